@@ -13,7 +13,7 @@ use crate::acl::AclBinding;
 use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::features::mirror::image::{
-    Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config,
+    DeleteRetention, Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config,
 };
 use crate::features::restore::{RestoredPartition, RestoredTopic};
 use crate::image::MetadataImage;
@@ -236,6 +236,7 @@ impl ChangeDecision<'_> {
             let leader_epoch = initial_epoch(image, *epoch)?;
             Ok::<_, ApiError>(RestoredPartition { leader_epoch, pointer: None })
         });
+        let delete_retention = request.delete_retention_ms.map(DeleteRetention::new);
         let keeps_id = is_unused(image, source_topic_id);
         let topic = RestoredTopic {
             name: name.clone(),
@@ -243,7 +244,7 @@ impl ChangeDecision<'_> {
             configs: configs.clone(),
             replication_factor: request.replication_factor,
             partitions: partitions.collect::<Result<_, _>>()?,
-            mirror: Some(state),
+            mirror: Some(MirrorTopic { delete_retention, ..state }),
         };
         restore::create_topic(image, &topic, self.random, &mut self.out)?;
         self.check_limits()
@@ -274,6 +275,8 @@ impl ChangeDecision<'_> {
             state_since_ms: self.context.now_ms,
             is_forced: false,
             complete_at_ms: self.context.now_ms,
+            is_initial_copy: true,
+            delete_retention: None,
             cutover_ms: 0,
             promotion: None,
             source_fence: None,

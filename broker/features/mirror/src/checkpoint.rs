@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_client::json_api::mirror::PartitionProgress;
 use controller::command::{MirrorChange, MirrorTopicChange};
-use controller::image::configs::{ConfigResource, ResourceConfigs};
+use controller::image::configs::ConfigResource;
 use protocol_codec::Uuid;
 use tokio::time::Instant;
 
@@ -43,7 +43,13 @@ impl Checkpoints {
         self.pending.retain(|id, _| is_fetching(id));
         let mut due = Vec::new();
         for local in topics.iter().filter(|local| local.mirrored.state.is_fetching()) {
-            let interval = interval(image.configs.get(&ConfigResource::topic(local.name())));
+            let policy = image.configs.value(&ConfigResource::topic(local.name()), "cleanup.policy");
+            let retention_ms = local.mirrored.delete_retention.map(|it| it.current_ms);
+            let interval = if local.mirrored.is_initial_copy {
+                INTERVAL_MIN
+            } else {
+                interval(policy.map_or("", |policy| policy), retention_ms)
+            };
             if self.last_rounds.get(&local.topic.id).is_none_or(|at| now - *at >= interval) {
                 self.last_rounds.insert(local.topic.id, now);
                 due.push(*local);
@@ -74,10 +80,9 @@ impl Checkpoints {
 
 /// Returns the time between two rounds. A checkpoint is up to two rounds old, and a new leader fails a compacted topic
 /// whose checkpoint is older than `delete.retention.ms`.
-fn interval(configs: Option<&ResourceConfigs>) -> Duration {
-    let value = |name: &str| configs?.get(name);
-    let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-    match value("delete.retention.ms").and_then(|ms| ms.parse::<u64>().ok()) {
+fn interval(cleanup_policy: &str, delete_retention_ms: Option<i64>) -> Duration {
+    let is_compacted = cleanup_policy.contains("compact");
+    match delete_retention_ms.map(i64::unsigned_abs) {
         Some(ms) if is_compacted => Duration::from_millis(ms / 4).clamp(INTERVAL_MIN, INTERVAL_MAX),
         _ => INTERVAL_MAX,
     }
@@ -98,15 +103,12 @@ mod tests {
     #[test]
     fn only_a_short_retention_of_tombstones_shortens_the_interval() {
         for (policy, retention_ms, seconds) in [
-            ("compact", "60000", 15),
-            ("compact,delete", "1", 5),
-            ("compact", "86400000", 150),
-            ("delete", "60000", 150),
+            ("compact", 60_000, 15),
+            ("compact,delete", 1, 5),
+            ("compact", 86_400_000, 150),
+            ("delete", 60_000, 150),
         ] {
-            let mut configs = ResourceConfigs::default();
-            configs.insert("cleanup.policy".into(), policy.into());
-            configs.insert("delete.retention.ms".into(), retention_ms.into());
-            assert_eq!(interval(Some(&configs)).as_secs(), seconds, "{policy} {retention_ms}");
+            assert_eq!(interval(policy, Some(retention_ms)).as_secs(), seconds, "{policy} {retention_ms}");
         }
     }
 

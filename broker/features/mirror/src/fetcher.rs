@@ -6,6 +6,7 @@
 //! | `fetcher/router.rs` | finds the source's leaders, and assigns partitions to fetch tasks |
 //! | `fetcher/task.rs` | one connection and fetch session |
 //! | `fetcher/position.rs` | checks that a response continues the local log, without I/O |
+//! | `fetcher/tombstones.rs` | checks that compaction has removed no tombstone that the local log needs |
 //! | `fetcher/append.rs` | writes a response to the log |
 //! | `fetcher/rate.rs` | limits and measures throughput |
 //! | `fetcher/cutover.rs` | the leader's steps in `Stopping` and `Truncating` |
@@ -21,6 +22,7 @@ mod rate;
 mod reporter;
 mod router;
 mod task;
+mod tombstones;
 
 use std::collections::BTreeMap;
 use std::fmt;

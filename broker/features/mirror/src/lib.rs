@@ -9,6 +9,7 @@
 //! | `selection.rs` | the patterns for topics and groups |
 //! | `definition.rs` | the settings of a mirror |
 //! | `configs.rs` | the topic configs that are copied |
+//! | `delete_retention.rs` | observing how long the source keeps tombstones |
 //! | `fetcher.rs` | copying the partitions that this broker leads |
 //! | `topics.rs`, `offsets.rs`, `acls.rs` | the sync of topics, committed offsets and ACLs |
 //! | `checkpoint.rs` | recording when each topic was last complete |
@@ -34,6 +35,7 @@ mod configs;
 mod context;
 mod cutover;
 mod definition;
+mod delete_retention;
 mod fence;
 mod fetcher;
 mod offsets;

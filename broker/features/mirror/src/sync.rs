@@ -23,7 +23,7 @@ use crate::offsets::{self, OffsetSync};
 use crate::promotion::SourceEnds;
 use crate::source::Source;
 use crate::writes::WriteWatcher;
-use crate::{acls, fence, topics};
+use crate::{acls, delete_retention, fence, topics};
 
 /// The interval for committed offsets and end offsets.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -52,6 +52,11 @@ pub(crate) fn is_cut_over(image: &MetadataImage, mirror: &str) -> bool {
 /// Returns false for a stopped topic that joined its mirror only through a cancelled failback.
 pub(crate) fn has_cutover(image: &MetadataImage, topic_id: Uuid) -> bool {
     image.mirrors.partition((topic_id, 0)).is_some()
+}
+
+fn metadata_interval(image: &MetadataImage) -> Duration {
+    let count = u32::try_from(image.mirrors.topics.len()).unwrap_or(u32::MAX);
+    METADATA_INTERVAL + METADATA_INTERVAL_PER_TOPIC * count
 }
 
 /// The state of one mirror's task.
@@ -93,7 +98,7 @@ impl MirrorSync {
     pub(crate) async fn run(self: Arc<Self>, index: u64) {
         if self.context.node.controller.wait_for_applied(index).await.is_ok() {
             let writes = Box::pin(self.writes.run(&self.context, &self.name, self.open()));
-            tokio::join!(self.sync_metadata(), self.sync_offsets(), self.watch_source(), writes);
+            tokio::join!(self.sync_metadata(), self.watch_configs(), self.sync_offsets(), self.watch_source(), writes);
         }
     }
 
@@ -114,8 +119,25 @@ impl MirrorSync {
                 };
             }
             self.set_error(error.filter(|_| !is_cut_over(&image, &self.name)));
-            let count = u32::try_from(image.mirrors.topics.len()).unwrap_or(u32::MAX);
-            sleep(METADATA_INTERVAL + METADATA_INTERVAL_PER_TOPIC * count).await;
+            sleep(metadata_interval(&image)).await;
+        }
+    }
+
+    /// It continues during a pause, because the source may then remove tombstones with a temporary config.
+    async fn watch_configs(&self) {
+        let source = self.open();
+        loop {
+            let image = self.context.node.image();
+            let mut topics = LocalTopic::all(&image, &self.name);
+            topics.retain(|local| local.mirrored.state.is_fetching());
+            // `sync_metadata` reports the errors of the source.
+            if !topics.is_empty()
+                && let Ok(cluster) = source.cluster().await
+                && let Err(error) = delete_retention::observe(&self.context, &cluster, &topics).await
+            {
+                tracing::debug!(mirror = %self.name, "Failed to observe the source's configs: {error}");
+            }
+            sleep(metadata_interval(&image)).await;
         }
     }
 

@@ -15,6 +15,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
 use crate::configs::{self, Described};
 use crate::context::{Context, LocalTopic, message, source_error};
+use crate::delete_retention;
 use crate::selection::Matcher;
 
 /// The source's topics by name, with their partitions in index order.
@@ -118,7 +119,7 @@ pub(crate) async fn plan(
         match wanted_configs(context, mirror, candidate.name, &described, &mut report) {
             Ok(configs) => {
                 let is_schedule = configs.contains_key(DELIVER_TO);
-                for change in changes(&image, mirror, candidate, configs) {
+                for change in changes(&image, mirror, candidate, configs, &described) {
                     planned.push((is_schedule, candidate, change));
                 }
             }
@@ -259,6 +260,7 @@ fn changes(
     mirror: &Mirror,
     candidate: &Candidate<'_>,
     configs: ConfigMap,
+    described: &Described,
 ) -> Vec<MirrorChange> {
     let partitions = &candidate.source.partitions;
     let source_epochs = partitions.iter().map(|it| LeaderEpoch(it.leader_epoch)).collect();
@@ -268,11 +270,14 @@ fn changes(
         // A partition has additional replicas during a reassignment.
         let replicas = partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
         let inherited = i16::try_from(replicas.min(brokers.count()).max(1)).unwrap_or(i16::MAX);
+        let mut source = described.get(candidate.name).into_iter().flatten().flatten();
+        let retention = source.find(|config| config.name == delete_retention::KEY);
         return vec![MirrorChange::CreateTopic(NewMirrorTopic {
             mirror: mirror.name.clone(),
             name: candidate.name.into(),
             source_topic_id: candidate.source.topic_id,
             configs,
+            delete_retention_ms: retention.and_then(|config| config.value.parse().ok()),
             replication_factor: mirror.replication_factor.unwrap_or(inherited),
             source_epochs,
         })];

@@ -65,6 +65,8 @@ pub struct NewMirrorTopic {
     pub source_topic_id: Uuid,
     /// Includes the overrides of the mirror.
     pub configs: ConfigMap,
+    /// The source's `delete.retention.ms`, regardless of any override, or `None` if it is unknown.
+    pub delete_retention_ms: Option<i64>,
     pub replication_factor: i16,
     /// The source's leader epoch of each partition, or -1 if it is unknown.
     pub source_epochs: Vec<LeaderEpoch>,
@@ -97,6 +99,8 @@ pub struct TruncatePartition {
 pub enum MirrorTopicChange {
     /// Records that the topic has all records that the source had at this time, in milliseconds since the Unix epoch.
     Checkpoint(i64),
+    /// Records the source's current `delete.retention.ms`.
+    SetDeleteRetention(i64),
     /// Adds the partitions that the topic lacks. The list has the source's leader epoch of every partition.
     AddPartitions(Vec<LeaderEpoch>),
     /// Replaces the configs of the topic. Omitted [local configs](crate::features::mirror::image::is_local_config) are kept.

@@ -137,6 +137,12 @@ pub struct MirrorTopic {
     pub is_forced: bool,
     /// A time at which the topic was empty or had all records of the source, like `state_since_ms`, or 0 if unknown.
     pub complete_at_ms: i64,
+    /// Whether the topic may still lack records from before its creation. The first checkpoint clears it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_initial_copy: bool,
+    /// `None` until the source has reported the config.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delete_retention: Option<DeleteRetention>,
     /// The records after the cutover points were written after this time. It is 0 before `Stopping`.
     pub cutover_ms: i64,
     /// Set in `Draining`.
@@ -161,6 +167,33 @@ impl MirrorTopic {
     pub fn repair_producer(&self) -> (ProducerId, i16) {
         let epoch = i16::try_from(self.state_epoch).unwrap_or(i16::MAX);
         (ProducerId(self.return_producer_id().0 - 1), epoch)
+    }
+}
+
+/// The values that `delete.retention.ms` has had on the source. A higher value does not restore removed tombstones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeleteRetention {
+    pub current_ms: i64,
+    /// The lowest value between [`MirrorTopic::complete_at_ms`] and `changed_at_ms`.
+    pub earlier_ms: i64,
+    /// The controller's time at the last change, in milliseconds since the Unix epoch.
+    pub changed_at_ms: i64,
+}
+
+impl DeleteRetention {
+    /// Returns the history of a config that has always been `current_ms`.
+    pub fn new(current_ms: i64) -> Self {
+        Self { current_ms, earlier_ms: current_ms, changed_at_ms: 0 }
+    }
+
+    /// Returns a lower bound of the values since `time_ms`, which must not precede [`MirrorTopic::complete_at_ms`].
+    pub fn lowest_since(self, time_ms: i64) -> i64 {
+        if time_ms > self.changed_at_ms {
+            self.current_ms
+        } else {
+            self.current_ms.min(self.earlier_ms)
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use super::{ChangeDecision, conflict, raised};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::features::mirror::image::{
-    Cutover, CutoverPoint, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId,
+    Cutover, CutoverPoint, DeleteRetention, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId,
     SourceFence, is_local_config,
 };
 use crate::image::MetadataImage;
@@ -55,10 +55,10 @@ impl ChangeDecision<'_> {
                 self.set_configs(topic, configs)?;
             }
             (Change::Checkpoint(at_ms), Mirroring | Draining) => {
-                if *at_ms != current.complete_at_ms {
-                    let next = MirrorTopic { complete_at_ms: *at_ms, ..current.clone() };
-                    self.write(MirrorRecord::Topic(topic_id, next));
-                }
+                self.checkpoint(topic_id, current, *at_ms);
+            }
+            (Change::SetDeleteRetention(ms), _) => {
+                self.set_delete_retention(topic_id, current, *ms);
             }
             (Change::Drain(promotion, fence), Mirroring | Draining) => {
                 let source_fence = fence.clone().or_else(|| current.source_fence.clone());
@@ -121,6 +121,27 @@ impl ChangeDecision<'_> {
         self.advance_epochs(topic);
         self.enter(topic.id, current, next);
         Ok(())
+    }
+
+    fn checkpoint(&mut self, topic_id: Uuid, current: &MirrorTopic, complete_at_ms: i64) {
+        let next = MirrorTopic { complete_at_ms, is_initial_copy: false, ..current.clone() };
+        if next != *current {
+            self.write(MirrorRecord::Topic(topic_id, next));
+        }
+    }
+
+    fn set_delete_retention(&mut self, topic_id: Uuid, current: &MirrorTopic, current_ms: i64) {
+        let next = match current.delete_retention {
+            None => DeleteRetention::new(current_ms),
+            Some(known) if known.current_ms == current_ms => return,
+            Some(known) => DeleteRetention {
+                current_ms,
+                earlier_ms: known.lowest_since(current.complete_at_ms),
+                changed_at_ms: self.context.now_ms,
+            },
+        };
+        let next = MirrorTopic { delete_retention: Some(next), ..current.clone() };
+        self.write(MirrorRecord::Topic(topic_id, next));
     }
 
     fn enter(&mut self, topic_id: Uuid, current: &MirrorTopic, state: MirrorState) {
@@ -240,11 +261,16 @@ impl ChangeDecision<'_> {
             self.write(MirrorRecord::Partition(id, entry));
         }
         let state_epoch = current.state_epoch;
-        // The source receives the writes again. The source of a previous mirror stays fenced.
-        let source_fence =
-            lifting(current).source_fence.filter(|_| current.mirror == request.mirror);
-        let complete_at_ms = request.complete_at_ms;
-        let previous = MirrorTopic { state_epoch, complete_at_ms, source_fence, ..initial };
+        let has_same_source = current.mirror == request.mirror;
+        let previous = MirrorTopic {
+            state_epoch,
+            complete_at_ms: request.complete_at_ms,
+            is_initial_copy: has_same_source && current.is_forced && current.is_initial_copy,
+            delete_retention: current.delete_retention.filter(|_| has_same_source),
+            // The source receives the writes again. The source of a previous mirror stays fenced.
+            source_fence: lifting(current).source_fence.filter(|_| has_same_source),
+            ..initial
+        };
         self.enter(topic.id, &previous, MirrorState::Truncating);
         Ok(())
     }

@@ -31,6 +31,7 @@ fn new_topic(name: &str) -> NewMirrorTopic {
         name: name.into(),
         source_topic_id: ID,
         configs: [("retention.ms".into(), "-1".into())].into(),
+        delete_retention_ms: Some(500),
         replication_factor: 3,
         source_epochs: vec![LeaderEpoch(50), LeaderEpoch(-1)],
     }
@@ -157,6 +158,22 @@ fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
     assert_eq!(MetadataDelta::between(&before, &cluster.image).partitions_changed[&ID].len(), 2);
     assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), OK);
     assert_eq!(cluster.image.mirrors.records().count(), 0);
+}
+
+#[test]
+fn a_low_delete_retention_counts_until_a_later_checkpoint() {
+    let mut cluster = ScenarioCluster::mirroring();
+    for (change, expected) in [
+        (Change::SetDeleteRetention(900), 500),
+        (Change::SetDeleteRetention(1), 1),
+        (Change::SetDeleteRetention(700), 1),
+        (Change::SetDeleteRetention(800), 1),
+        (Change::Checkpoint(i64::MAX), 800),
+    ] {
+        assert_eq!(cluster.change_mirrored(0, change), OK);
+        let topic = cluster.image.mirrors.topic(&ID).unwrap();
+        assert_eq!(topic.delete_retention.unwrap().lowest_since(topic.complete_at_ms), expected);
+    }
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Records whose timestamps differ from the time at which they were written.
+//! Records whose timestamps differ from the time at which they were written, and tombstones that the source removes.
 
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
 use tests::schedule::{now_ms, produce_request};
 
-use super::{Pair, Site, assert_contains};
+use super::{MIRROR, Pair, Site, assert_contains};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -17,46 +17,141 @@ fn append(site: &Site, time_ms: i64, key: &str, value: Option<&str>) {
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
-/// Copies a record, and resumes the mirror after the source has compacted the record's first tombstone. A second one
-/// follows it if `is_deleted_twice` is set. The producer's clock is wrong by `skew_ms`.
-fn compact_during_a_pause(delete_retention_ms: i64, skew_ms: i64, is_deleted_twice: bool) -> Pair {
-    let mut pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
+/// Starts a mirror with these options, which has copied one record of a compacted topic.
+fn compacted(delete_retention_ms: i64, skew_ms: i64, options: &str) -> Pair {
+    let pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
     pair.source.run(&format!(
         "topic create events --set cleanup.policy=compact --set segment.ms=1 \
          --set min.cleanable.dirty.ratio=0 --set delete.retention.ms={delete_retention_ms}"
     ));
-    let write = |site: &Site, key: &str, value| append(site, now_ms() + skew_ms, key, value);
-    write(&pair.source, "a", Some("erased"));
-    pair.mirror.run("create");
+    append(&pair.source, now_ms() + skew_ms, "a", Some("erased"));
+    pair.mirror.run(&format!("create {options}"));
     pair.wait_for_copy("events");
-    pair.pause();
-    write(&pair.source, "a", None);
+    pair
+}
+
+/// Deletes the record, and waits until compaction has removed its first tombstone. A second one follows it if
+/// `is_deleted_twice` is set. The producer's clock is wrong by `skew_ms`.
+fn delete(source: &Site, skew_ms: i64, is_deleted_twice: bool) {
+    let write = |key: &str, value| append(source, now_ms() + skew_ms, key, value);
+    write("a", None);
     if is_deleted_twice {
-        write(&pair.source, "a", None);
+        write("a", None);
     }
     wait_until("compaction removes the tombstone", || {
-        write(&pair.source, &now_ms().to_string(), Some("filler"));
-        let batches = pair.source.log("events").batches;
+        write(&now_ms().to_string(), Some("filler"));
+        let batches = source.log("events").batches;
         (!batches.iter().any(|it| it.starts_with(&1_i64.to_be_bytes()))).then_some(())
     });
+}
+
+fn compact_during_a_pause(delete_retention_ms: i64, skew_ms: i64, is_deleted_twice: bool) -> Pair {
+    let mut pair = compacted(delete_retention_ms, skew_ms, "");
+    pair.pause();
+    delete(&pair.source, skew_ms, is_deleted_twice);
     pair.mirror.run("resume");
     pair
+}
+
+fn set_retention(source: &Site, ms: i64) {
+    source.run(&format!("topic alter events --set delete.retention.ms={ms} --yes"));
+}
+
+#[track_caller]
+fn assert_fails(pair: &Pair, reason: &str) {
+    assert_contains(pair.mirror.wait_for_state("events", "failed"), reason);
+    assert_eq!(pair.destination.log("events").high_watermark, 1);
+}
+
+fn wait_until_complete(pair: &Pair) {
+    let end = pair.source.log("events").high_watermark;
+    wait_until("the copy is complete", || {
+        (pair.destination.log("events").high_watermark == end).then_some(())
+    });
+}
+
+/// Runs `events` while the running mirror cannot reach the source, which restarts before and afterwards.
+fn cut_off(pair: &mut Pair, events: impl Fn(&Site)) {
+    pair.sources.set(MIRROR, "", &[]);
+    pair.source.kill();
+    pair.mirror.wait_for("the fetcher has no address", |status| {
+        status["topics"].to_string().contains("bootstrap.servers is missing")
+    });
+    pair.source.restart();
+    events(&pair.source);
+    pair.source.restart();
+    pair.sources.set(MIRROR, &pair.source.address, &[]);
+}
+
+#[test]
+fn neither_a_raised_retention_nor_an_override_hides_a_missed_tombstone() {
+    let mut pair = compacted(1, 0, &format!("--set delete.retention.ms={HOUR_MS}"));
+    pair.destination.kill();
+    delete(&pair.source, 0, false);
+    set_retention(&pair.source, HOUR_MS);
+    pair.source.run("topic alter events --set cleanup.policy=delete --yes");
+    pair.destination.restart();
+    assert_fails(&pair, "delete.retention.ms=1,");
+}
+
+#[test]
+fn a_retention_that_was_lowered_during_an_outage_applies_to_the_first_fetch() {
+    let mut pair = compacted(HOUR_MS, 0, "");
+    pair.destination.kill();
+    set_retention(&pair.source, 1);
+    delete(&pair.source, 0, false);
+    pair.destination.restart();
+    assert_fails(&pair, "delete.retention.ms=1,");
+}
+
+#[test]
+#[ignore = "needs several seconds; run ./test full"]
+fn a_retention_that_was_lowered_and_restored_during_a_pause_counts() {
+    let mut pair = compacted(HOUR_MS, 0, "");
+    pair.pause();
+    set_retention(&pair.source, 1);
+    delete(&pair.source, 0, false);
+    pair.mirror.wait_for("the paused mirror has read the value", |status| {
+        status["topics"][0]["partitions"][0]["is_near_retention"] == true
+    });
+    set_retention(&pair.source, HOUR_MS);
+    pair.mirror.run("resume");
+    assert_fails(&pair, "delete.retention.ms=1,");
+}
+
+#[test]
+#[ignore = "needs several seconds; run ./test full"]
+fn the_removal_offset_reveals_a_purge_that_no_config_shows() {
+    let mut pair = compacted(HOUR_MS, 0, "");
+    cut_off(&mut pair, |source| {
+        set_retention(source, 1);
+        delete(source, 0, false);
+        set_retention(source, HOUR_MS);
+    });
+    assert_fails(&pair, "has removed tombstones");
+}
+
+#[test]
+#[ignore = "needs several seconds; run ./test full"]
+fn compaction_and_a_changed_retention_during_an_outage_are_harmless() {
+    let mut pair = compacted(HOUR_MS, 0, "--set delete.retention.ms=1");
+    cut_off(&mut pair, |source| {
+        set_retention(source, HOUR_MS / 2);
+        delete(source, 0, true);
+    });
+    wait_until_complete(&pair);
 }
 
 #[test]
 fn a_topic_that_may_have_missed_a_tombstone_fails_despite_future_timestamps() {
     let pair = compact_during_a_pause(1, HOUR_MS / 2, false);
-    assert_contains(pair.mirror.wait_for_state("events", "failed"), "delete.retention.ms=1,");
-    assert_eq!(pair.destination.log("events").high_watermark, 1);
+    assert_fails(&pair, "delete.retention.ms=1,");
 }
 
 #[test]
 fn a_short_pause_of_a_compacted_topic_is_harmless_despite_old_timestamps() {
     let pair = compact_during_a_pause(HOUR_MS, -48 * HOUR_MS, true);
-    let end = pair.source.log("events").high_watermark;
-    wait_until("the copy is complete", || {
-        (pair.destination.log("events").high_watermark == end).then_some(())
-    });
+    wait_until_complete(&pair);
 }
 
 #[test]

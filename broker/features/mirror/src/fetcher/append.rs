@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::leader::{Assignment, Leader, Problem, Shared};
 use super::position::{Accepted, Position};
+use super::tombstones;
 
 /// A larger step is appended in a blocking context, so that another thread serves the worker's other tasks.
 const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -127,7 +128,7 @@ fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Res
             return Err(local_error("it has changed during the fetch"));
         }
         if !was_empty {
-            check_tombstones(leader, accepted)?;
+            tombstones::check(leader, accepted)?;
         }
         check_transactions(leader, &accepted.records)?;
         write(leader, accepted)?;
@@ -146,7 +147,7 @@ fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Res
     status.missed_offsets += missed;
     status.source = Some(accepted.source.clone());
     if was_empty {
-        (status.complete_at, status.target) = (Some(sent_at), None);
+        (status.complete_at, status.target, status.is_initial_copy) = (Some(sent_at), None, true);
     }
     status.note_fetch(sent_at, offsets.end);
     if !accepted.records.is_empty() {
@@ -231,29 +232,6 @@ fn abort_deleted_transactions(
         .append_copied(leader.epoch, &Bytes::from(markers), now_ms)
         .map_err(local_error)?;
     Ok(())
-}
-
-/// Fails if the records that the source has compacted may include the tombstone or the marker of a local record.
-///
-/// The source keeps those for `delete.retention.ms` after it has first cleaned them. That happened after the local
-/// record was copied, and after the log was last complete. The timestamps of records prove nothing, because producers
-/// choose them. A gap counts even if the local topic is not compacted, because its configs may not be synced yet.
-fn check_tombstones(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
-    if !accepted.has_gap {
-        return Ok(());
-    }
-    let complete_at = leader.status.lock().complete_at;
-    let observed_ms = complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
-    let recorded_ms = leader.shared.node.clock.wall_ms().saturating_sub(leader.complete_at_ms);
-    let behind_ms = observed_ms.min(recorded_ms);
-    let retention_ms = leader.log.config().delete_retention_ms;
-    if behind_ms <= retention_ms {
-        return Ok(());
-    }
-    Err(Problem::Fatal(format!(
-        "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={retention_ms}, and the source has compacted its log after offset {}, so tombstones or transaction markers may be missing. Raise that config on the source before you copy the topic again",
-        accepted.offsets.start
-    )))
 }
 
 fn local_error(error: impl Display) -> Problem {

@@ -140,6 +140,10 @@ pub(super) struct Status {
     pub(super) complete_at: Option<Instant>,
     /// The next value of `complete_at`, and the source's end offset at that time.
     pub(super) target: Option<(Instant, Offset)>,
+    /// Whether the log may still lack records that the source had when the log was last empty.
+    pub(super) is_initial_copy: bool,
+    /// The time at which a fetch task last read the source's `delete.retention.ms`, and its value.
+    pub(super) described_retention: Option<(Instant, i64)>,
     pub(super) throughput: Throughput,
     pub(super) missed_offsets: u64,
 }
@@ -166,6 +170,7 @@ impl Status {
         let target = *self.target.get_or_insert(latest);
         if let Some((at, _)) = [latest, target].into_iter().find(|it| end >= it.1) {
             (self.complete_at, self.target) = (Some(at), Some(latest));
+            self.is_initial_copy = false;
         }
     }
 }
@@ -187,7 +192,7 @@ impl Leader {
             source_topic_id: topic.source_topic_id,
             complete_at_ms: topic.complete_at_ms,
             appending: Mutex::default(),
-            status: Mutex::default(),
+            status: Mutex::new(Status { is_initial_copy: topic.is_initial_copy, ..Status::default() }),
         })
     }
 
@@ -208,6 +213,7 @@ impl Leader {
         old.retire();
         let (old, mut status) = (old.status.lock(), self.status.lock());
         (status.complete_at, status.missed_offsets) = (old.complete_at, old.missed_offsets);
+        status.is_initial_copy = old.is_initial_copy;
     }
 
     /// Makes all tasks drop this partition.

@@ -59,6 +59,8 @@ pub(super) struct Accepted {
     pub(super) skipped: i64,
     /// Whether compaction has removed some of the records.
     pub(super) has_gap: bool,
+    /// The offset below which a Barnabas source has removed tombstones or markers, if it is above the fetch offset.
+    pub(super) removal_offset: Option<Offset>,
     /// The source's log start offset and high watermark.
     pub(super) source: Range<Offset>,
 }
@@ -81,6 +83,7 @@ impl Accepted {
             offsets: end..std::mem::replace(&mut self.offsets.end, end),
             skipped: 0,
             has_gap: false,
+            removal_offset: None,
             source: self.source.clone(),
         })
     }
@@ -143,10 +146,11 @@ impl Position {
                 source.end, self.end
             )));
         }
+        let removal_offset = Offset::from_wire(data.barnabas_removal_offset);
         let ours = match self.check {
             Check::Batch(ours) => ours,
             Check::Epoch(_) => return Ok(None),
-            Check::Passed => return self.accept(fetched, source).map(Some),
+            Check::Passed => return self.accept(fetched, source, removal_offset).map(Some),
         };
         let check_epoch = Check::Epoch(LeaderEpoch(ours.partition_leader_epoch));
         let mut records = Bytes::new();
@@ -168,11 +172,11 @@ impl Position {
         let is_complete = self.check == Check::Passed && source.end == self.end;
         let is_accepted = is_complete || headers(&records).next().is_some();
         is_accepted
-            .then(|| self.accept(Fetched { records, ..Fetched::default() }, source))
+            .then(|| self.accept(Fetched { records, ..Fetched::default() }, source, removal_offset))
             .transpose()
     }
 
-    fn accept(&mut self, fetched: Fetched, source: Range<Offset>) -> Result<Accepted, Problem> {
+    fn accept(&mut self, fetched: Fetched, source: Range<Offset>, removal_offset: Option<Offset>) -> Result<Accepted, Problem> {
         let mut records = fetched.records;
         let (from, mut first) = (self.end, self.next);
         let mut bytes = 0;
@@ -205,7 +209,7 @@ impl Position {
         records.truncate(bytes);
         self.is_continued = true;
         let skipped = first.min(self.end) - from;
-        Ok(Accepted { records, offsets: from..self.end, skipped, has_gap, source })
+        Ok(Accepted { records, offsets: from..self.end, skipped, has_gap, removal_offset, source })
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE` from a source whose log has the offsets `source`.

@@ -9,6 +9,7 @@ use protocol_codec::Offset;
 use tokio::time::Instant;
 
 use super::leader::{Leader, Leaders, Shared};
+use super::tombstones;
 
 /// A partition is near the source's retention once its lag exceeds this fraction of the retained offsets or time.
 const RETENTION_FRACTION: f64 = 0.8;
@@ -56,7 +57,7 @@ fn of_partition(leader: &Leader, now: Instant) -> PartitionProgress {
         missed_offsets: status.missed_offsets,
         is_near_retention: source.is_some_and(|source| is_near_start(source, end))
             || config.cleanup_policy.delete && is_near(config.retention_ms)
-            || config.cleanup_policy.compact && is_near(config.delete_retention_ms),
+            || config.cleanup_policy.compact && tombstones::recorded_retention_ms(leader, behind_ms as i64).is_some_and(is_near),
         error: status.error.clone(),
     }
 }

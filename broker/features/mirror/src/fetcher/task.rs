@@ -28,6 +28,7 @@ use tokio::time::{Instant, sleep};
 use super::append::{self, Appends};
 use super::leader::{Assignment, Problem, Shared};
 use super::position::{Accepted, Fetched, Position};
+use super::tombstones;
 
 /// The last Fetch version with topic names, and the last one that a mirror uses with topic IDs.
 const VERSION_WITH_NAMES: i16 = 12;
@@ -161,6 +162,8 @@ impl FetchTask {
             if !out_of_range.is_empty() {
                 self.reposition(&out_of_range).await?;
             }
+            let with_gap = appends.iter().filter(|it| it.1.has_gap).map(|it| &*it.0).collect();
+            tombstones::describe(&self.broker, with_gap).await?;
             in_flight = self.send(version)?;
             append::append_in_steps(&self.shared, appends, sent_at).await;
             self.sweep(is_complete.then_some(sent_at));
@@ -198,7 +201,9 @@ impl FetchTask {
             let entry = self.entries.get(key).filter(|_| !self.held.contains_key(key))?;
             let current_leader_epoch = LeaderEpoch::to_wire(entry.assignment.source_epoch);
             let position = entry.position.request(self.response_bytes_max);
-            Some(FetchPartition { partition: key.1, current_leader_epoch, ..position })
+            // Barnabas sends its removal offset only to a reader that sends one.
+            let barnabas_removal_offset = Offset::to_wire(self.is_barnabas.then_some(Offset::ZERO));
+            Some(FetchPartition { partition: key.1, current_leader_epoch, barnabas_removal_offset, ..position })
         };
         let probe = self.starved.take().and_then(|key| {
             let partitions = vec![position(&key)?];

@@ -96,6 +96,8 @@ fn a_mirror_topic_stays_read_only_but_does_not_resume() {
             state_since_ms: 0,
             is_forced: false,
             complete_at_ms: 0,
+            is_initial_copy: false,
+            delete_retention: None,
             cutover_ms: 0,
             promotion: None,
             source_fence: None,

@@ -183,7 +183,8 @@ pub(super) fn read_all(
     (reads, enough)
 }
 
-/// Adds the tagged fields for a follower, and keeps a consumer from skipping records that only other replicas have.
+/// Adds the tagged fields for a follower or a mirror, and keeps a consumer from skipping records that only other
+/// replicas have.
 fn compare_replicas(entry: &CachedPartition, reader: FetchReader, read: &mut PartitionRead) {
     let Some(partition) = entry.partition.as_ref().ok().filter(|_| !entry.position.tags.is_repair)
     else {
@@ -199,6 +200,9 @@ fn compare_replicas(entry: &CachedPartition, reader: FetchReader, read: &mut Par
         && partition.log().is_some_and(|log| partition.awaits_takeover(log))
     {
         read.error = ErrorCode::NotLeaderOrFollower;
+    } else if entry.position.tags.removal_offset.is_some() && read.error == ErrorCode::None {
+        read.tags.removal_offset =
+            partition.log().map(|log| log.removal_offset()).filter(|end| *end > offset);
     }
 }
 

@@ -1,0 +1,85 @@
+//! Decides whether the records that the source has compacted may include the tombstone or the marker of a local record.
+//!
+//! The source keeps those for `delete.retention.ms` after it has first cleaned them. That happened after the local
+//! record was copied, and after the log was last complete. The timestamps of records prove nothing, because producers
+//! choose them. A gap counts whatever the cleanup policy is, because compaction may have been enabled only for a time.
+
+use std::time::Duration;
+
+use broker_client::cluster::{Broker, ClusterError};
+use tokio::time::Instant;
+
+use super::leader::{Assignment, Leader, Problem};
+use super::position::Accepted;
+use crate::delete_retention;
+
+/// How long a value that a fetch task has read applies to later responses. It is below the interval of the sync task.
+const DESCRIBED_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// Reads `delete.retention.ms` for the partitions whose response has a gap, because the sync task may not have reached
+/// the source since an interruption. It interrupts those whose value is unavailable.
+pub(super) async fn describe(
+    broker: &Broker,
+    mut with_gap: Vec<&Assignment>,
+) -> Result<(), ClusterError> {
+    let now = Instant::now();
+    with_gap.retain(|assignment| {
+        let described = assignment.leader.status.lock().described_retention;
+        described.is_none_or(|(at, _)| now - at > DESCRIBED_AGE_MAX)
+    });
+    if with_gap.is_empty() {
+        return Ok(());
+    }
+    let mut topics: Vec<&str> = with_gap.iter().map(|it| it.leader.topic()).collect();
+    topics.sort_unstable();
+    topics.dedup();
+    let response = broker.call(&delete_retention::request(&topics)).await?;
+    let values = delete_retention::values(&response);
+    for assignment in with_gap {
+        let value = values.get(assignment.leader.topic()).cloned();
+        match value.unwrap_or_else(|| Err(delete_retention::unreported())) {
+            Ok(ms) => assignment.leader.status.lock().described_retention = Some((now, ms)),
+            Err(error) => assignment.interrupt(Problem::Retriable(format!(
+                "cannot read {} on the source, which needs DescribeConfigs on the topic: {error}",
+                delete_retention::KEY
+            ))),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the lowest `delete.retention.ms` that the metadata has recorded for the last `behind_ms`.
+pub(super) fn recorded_retention_ms(leader: &Leader, behind_ms: i64) -> Option<i64> {
+    let node = &leader.shared.node;
+    let retention = node.image().mirrors.topic(&leader.partition.topic_id())?.delete_retention?;
+    Some(retention.lowest_since(node.clock.wall_ms().saturating_sub(behind_ms)))
+}
+
+/// Fails if the response may lack a tombstone or a marker that the local log needs. [`describe`] must precede it.
+pub(super) fn check(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
+    if !accepted.has_gap {
+        return Ok(());
+    }
+    let status = leader.status.lock();
+    let (complete_at, is_initial_copy) = (status.complete_at, status.is_initial_copy);
+    let described_ms = status.described_retention.map_or(0, |(_, ms)| ms);
+    drop(status);
+    let observed_ms = complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
+    let recorded_ms = leader.shared.node.clock.wall_ms().saturating_sub(leader.complete_at_ms);
+    let behind_ms = observed_ms.min(recorded_ms);
+    let retention_ms =
+        recorded_retention_ms(leader, behind_ms).unwrap_or(i64::MAX).min(described_ms);
+    let offset = accepted.offsets.start;
+    if behind_ms > retention_ms {
+        return Err(Problem::Fatal(format!(
+            "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={retention_ms}, which is the source's lowest value in that time, and the source has compacted its log after offset {offset}, so tombstones or transaction markers may be missing. Raise that config on the source before you copy the topic again"
+        )));
+    }
+    // The initial copy also passes old tombstones, whose keys were gone before it began.
+    match accepted.removal_offset.filter(|end| *end > offset && !is_initial_copy) {
+        Some(end) => Err(Problem::Fatal(format!(
+            "the source has removed tombstones or transaction markers between offsets {offset} and {end} before they were mirrored"
+        ))),
+        None => Ok(()),
+    }
+}
