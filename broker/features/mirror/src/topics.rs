@@ -217,8 +217,9 @@ fn candidates<'a>(
             None => listed.get(name, Uuid::ZERO),
             Some(Some(mirrored)) if mirrored.mirror == mirror.name => continue,
             Some(_) => Err(format!(
-                "a topic with this name already exists in this cluster; delete it, exclude it from the mirror, \
-                 or run `barnabas mirror failback {}` if the source took it over from this cluster",
+                "a topic with this name already exists in this cluster; if the source took it over from this \
+                 cluster, run `barnabas mirror failback {}`; otherwise exclude it from the mirror, or delete it \
+                 here if you need none of its records",
                 mirror.name
             )),
         };
