@@ -156,6 +156,35 @@ pub(crate) async fn restore(
     remaining.pop_first().map_or(Ok(()), |(_, reason)| altered.and(Err(reason)))
 }
 
+/// Forgets the fences of those `topics` whose source no longer has them, as after its failback. Every online replica
+/// must confirm that, and a draining topic may not have set its fence yet.
+pub(crate) async fn forget_removed(
+    context: &Context,
+    source: &Cluster,
+    topics: &[LocalTopic<'_>],
+) -> Result<(), String> {
+    let mut topics = with_fence(topics, false);
+    topics.retain(|local| local.mirrored.state != MirrorState::Draining);
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let described = requests::describe(source, &list(source, &topics).await?, &topics).await;
+    let mut removed = Vec::new();
+    for local in topics {
+        let Some(fence) = &local.mirrored.source_fence else { continue };
+        let Some(Ok(replicas)) = described.get(local.name()) else { continue };
+        let remains = fenced_values(fence).iter().any(|(key, value)| {
+            fence.original_configs.get(key) != Some(value)
+                && replicas.iter().any(|(_, configs)| explicit(configs, key) == value.as_deref())
+        });
+        if !remains {
+            let steps = [MirrorTopicChange::LiftSourceFence, MirrorTopicChange::ForgetSourceFence];
+            removed.extend(steps.map(|step| local.change(step)));
+        }
+    }
+    if removed.is_empty() { Ok(()) } else { context.submit_all(removed).await.map_err(message) }
+}
+
 /// Lifts the fences of the selected topics, and returns the topics that had one.
 pub(crate) async fn lift(
     context: &Context,

@@ -206,6 +206,7 @@ impl MirrorSync {
     async fn watch_source(&self) {
         let (source, mut ends) = (self.open(), SourceEnds::default());
         let mut checkpoints = Checkpoints::default();
+        let mut fences_due = Instant::now();
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
             let all = LocalTopic::all(&image, &self.name);
@@ -221,10 +222,29 @@ impl MirrorSync {
                 };
             self.status.lock().waiting_for = waiting_for;
             self.report_late_writes(&ends, &image);
+            if Instant::now() >= fences_due && !self.is_draining() {
+                self.forget_removed_fences(&source, &image, &all).await;
+                fences_due = Instant::now() + metadata_interval(&image);
+            }
             sleep(DRAINING_INTERVAL).await;
             while Instant::now() < next && !self.is_draining() {
                 sleep(DRAINING_INTERVAL).await;
             }
+        }
+    }
+
+    /// It must run in the loop that sets the fences, so that none is set after it was found missing.
+    async fn forget_removed_fences(
+        &self,
+        source: &Source,
+        image: &MetadataImage,
+        all: &[LocalTopic<'_>],
+    ) {
+        if self.mirror(image).is_some_and(|mirror| !mirror.is_paused)
+            && let Ok(cluster) = source.cluster().await
+            && let Err(error) = fence::forget_removed(&self.context, &cluster, all).await
+        {
+            tracing::debug!(mirror = %self.name, "Failed to check the source fences: {error}");
         }
     }
 

@@ -56,6 +56,22 @@ fn a_slow_producer_cannot_write_to_the_source_after_a_promotion() {
 }
 
 #[test]
+#[ignore = "needs several seconds; run ./test full"]
+fn a_fence_is_forgotten_once_a_failback_has_removed_it() {
+    let pair = Pair::mirroring(&["orders", "refunds"]);
+    pair.mirror.run("promote --fence");
+    pair.sources.set("back", &pair.destination.address, &[]);
+    let back = Mirror::new("back", &pair.source.address);
+    assert_contains(back.try_run("create").stderr, "run `barnabas mirror failback back`");
+    back.run("failback --topics orders --yes");
+    let status = pair.mirror.wait_for("the fence is forgotten", |status| {
+        topic_status(status, "orders")["fenced_configs"] == json!({})
+    });
+    assert_ne!(topic_status(&status, "refunds")["fenced_configs"], json!({}));
+    assert_eq!(try_write(&pair.source.address, "refunds", 1), ErrorCode::NotEnoughReplicas);
+}
+
+#[test]
 fn a_fence_is_lifted_after_both_clusters_have_crashed() {
     let mut pair = Pair::mirroring(&["orders"]);
     pair.mirror.run("promote --fence");
