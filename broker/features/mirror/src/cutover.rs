@@ -96,7 +96,8 @@ fn plan_failover(
 
 fn started_cutover(selected: &[LocalTopic<'_>]) -> StartedCutover {
     let topics = selected.iter().map(|local| local.name().to_owned()).collect();
-    StartedCutover { topics, moved_groups: Vec::new() }
+    let already_writable = selected.iter().filter(|it| it.mirrored.state == MirrorState::Stopped).count();
+    StartedCutover { topics, already_writable, moved_groups: Vec::new() }
 }
 
 /// Returns the selected topics, and the changes that begin their promotion if it can complete.

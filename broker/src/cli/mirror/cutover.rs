@@ -82,9 +82,10 @@ impl PromoteArgs {
         }
         let (safeguard, moved) = (self.safeguard()?, self.moved.clone());
         let request = MirrorRequest::Promote { mirror, topics, safeguard, moved };
-        let names = begin_cutover(cluster, &request).await?;
+        let StartedCutover { topics: names, already_writable, .. } = begin_cutover(cluster, &request).await?;
         let advice = if self.when_idle { " Move the producers to this cluster now." } else { "" };
-        print_done(&format!("Promoting {}.{advice}", counted(names.len(), "topic")));
+        let count = counted(names.len().saturating_sub(already_writable), "topic");
+        print_done(&format!("Promoting {count}.{advice}"));
         if self.no_wait {
             return Ok(());
         }
@@ -101,7 +102,7 @@ impl PromoteArgs {
             status =
                 wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
         }
-        show_cutover(&status, &self.output)
+        show_cutover(&status, already_writable, &self.output)
     }
 
     fn safeguard(&self) -> Result<Safeguard, Failure> {
@@ -139,11 +140,11 @@ impl ChangeArgs {
                 return Ok(());
             }
         }
-        let names =
+        let StartedCutover { topics: names, already_writable, .. } =
             begin_cutover(cluster, &MirrorRequest::Failover { mirror: name, topics }).await?;
         let status =
             wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
-        show_cutover(&status, &self.output)
+        show_cutover(&status, already_writable, &self.output)
     }
 
     pub(super) async fn start(&self, cluster: &Cluster) -> Result<(), Failure> {
@@ -185,11 +186,11 @@ async fn submit(cluster: &Cluster, request: &MirrorRequest) -> Result<BTreeSet<S
     Ok(cluster.retry(|| mirror::call(cluster, request)).await?)
 }
 
-/// Begins a promotion or a failover, prints the groups that count as moved, and returns the names of the topics.
+/// Begins a promotion or a failover, and prints the groups that count as moved.
 async fn begin_cutover(
     cluster: &Cluster,
     request: &MirrorRequest,
-) -> Result<BTreeSet<String>, Failure> {
+) -> Result<StartedCutover, Failure> {
     let started: StartedCutover = cluster.retry(|| mirror::call(cluster, request)).await?;
     if !started.moved_groups.is_empty() {
         let names: Vec<_> = started.moved_groups.iter().map(|it| shell::quote(it)).collect();
@@ -199,7 +200,7 @@ async fn begin_cutover(
             names.join(", ")
         ));
     }
-    Ok(started.topics)
+    Ok(started)
 }
 
 fn is_stopping(status: &MirrorStatus, names: &BTreeSet<String>) -> bool {
@@ -221,7 +222,7 @@ async fn wait_for_stop(
 }
 
 /// Prints the cutover offsets, and fails unless all topics are writable.
-fn show_cutover(status: &MirrorStatus, output: &OutputArgs) -> Result<(), Failure> {
+fn show_cutover(status: &MirrorStatus, already_writable: usize, output: &OutputArgs) -> Result<(), Failure> {
     output.show(&status.topics)?;
     // A topic that the mirror could not create is not in the table.
     for problem in Summary::of(status).problems {
@@ -238,6 +239,11 @@ fn show_cutover(status: &MirrorStatus, output: &OutputArgs) -> Result<(), Failur
             shell::operand(&status.mirror)
         )));
     }
-    print_done(&format!("Made {} writable.", counted(status.topics.len(), "topic")));
+    let changed = counted(status.topics.len().saturating_sub(already_writable), "topic");
+    print_done(&match already_writable {
+        0 => format!("Made {changed} writable."),
+        1 => format!("Made {changed} writable. 1 topic was already writable."),
+        count => format!("Made {changed} writable. {count} topics were already writable."),
+    });
     Ok(())
 }

@@ -72,7 +72,9 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
     });
 
     source.run("topic create later");
-    mirror.run("promote --source-stopped");
+    let repeated = mirror.try_run("promote --source-stopped");
+    assert!(repeated.success, "{repeated:?}");
+    assert_contains(repeated.stderr, "Made 0 topics writable. 2 topics were already writable.");
     assert!(!destination.run("topic list").contains("later"));
     mirror.run("alter --topics later");
     mirror.wait_for_state("later", "mirroring");

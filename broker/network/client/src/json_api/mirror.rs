@@ -288,6 +288,8 @@ pub struct TopicCutover {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartedCutover {
     pub topics: BTreeSet<String>,
+    /// The number of `topics` that were writable before the request.
+    pub already_writable: usize,
     /// The groups that count as moved, so that the promotion leaves their offsets alone. It is empty for a failover, and if
     /// the promotion had already begun.
     pub moved_groups: Vec<String>,
