@@ -105,8 +105,8 @@ const EXAMPLES: &str = "Examples:\n  barnabas\n      Run a single node on localh
      barnabas log verify /srv/kafka\n      Check a log directory for corruption.\n  echo hello | \
      barnabas produce greetings; barnabas consume greetings\n      Produce a record to the local \
      node and consume it.\n  kafka-topics.sh --bootstrap-server localhost:9092 --list\n      Use \
-     the standard Kafka tools.\n\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 barnabas \
-     doctor found a problem, 78 a node has an invalid configuration.";
+     the standard Kafka tools.\n\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 a check \
+     found a problem, 78 a node has an invalid configuration.";
 
 /// A Kafka-compatible message broker in one small binary.
 ///
