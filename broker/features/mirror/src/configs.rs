@@ -8,6 +8,7 @@ use broker_config::registry::VALIDATION_KEYS;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, value};
 use controller::config_rules::ConfigMap;
+use controller::features::tier::image::REMOTE_STORAGE_ENABLE;
 use controller::image::configs::{ConfigResourceType, DELETION_PROTECTION, DELIVER_TO, READ_ONLY};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{
@@ -147,6 +148,10 @@ pub(crate) fn translate(
     for config in source.iter().filter(|config| !overrides.contains_key(config.name.as_str())) {
         // Deleting the source topic must not remove the default protection of its copy.
         if config.name == DELETION_PROTECTION && config.value == "false" {
+            continue;
+        }
+        // A topic that is not tiered on the source loses nothing.
+        if config.name == REMOTE_STORAGE_ENABLE && config.value == "false" {
             continue;
         }
         if config.name == READ_ONLY || fenced.contains(&config.name.as_str()) {

@@ -14,7 +14,7 @@ fn a_stricter_broker_limit_blocks_until_it_is_raised() {
         .with("log.message.timestamp.after.max.ms", "7200000")
         .with("num.partitions", "3");
     let mut pair = Pair::of(source, Node::new());
-    pair.source.run("topic create orders");
+    pair.source.run("topic create orders --set remote.storage.enable=false");
     pair.source.run("quota set --client reports --consume 10M");
     let report = pair.mirror.try_run("check").failed();
     assert_contains(
@@ -32,6 +32,7 @@ fn a_stricter_broker_limit_blocks_until_it_is_raised() {
     pair.destination.run("quota set --client reports --consume 10M");
     let report = pair.mirror.run("check");
     assert!(!report.contains("timeout.ms") && !report.contains("quota"), "{report}");
+    assert!(!report.contains("remote.storage.enable"), "{report}");
 
     pair.mirror.run("create");
     let described = pair.destination.run("topic describe orders");
