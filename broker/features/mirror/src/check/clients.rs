@@ -9,8 +9,8 @@ use broker_config::BrokerConfig;
 use controller::MetadataImage;
 use controller::image::client_quotas::{QuotaEntity, Quotas};
 use node_common::sort::OrderBy as _;
-use protocol_codec::ErrorCode;
-use protocol_codec::messages::{describe_client_quotas, describe_groups, list_groups};
+use protocol_codec::messages::{describe_client_quotas, describe_cluster, describe_groups, list_groups};
+use protocol_codec::{ApiKey, ErrorCode};
 
 use super::findings::Findings;
 use crate::context::Context;
@@ -19,6 +19,9 @@ use crate::{acls, offsets};
 
 /// Limits the size of a DescribeGroups response, which lists all members.
 const GROUPS_PER_REQUEST: usize = 200;
+
+/// The bit of the ClusterAction operation in `cluster_authorized_operations` (KIP-430).
+const CLUSTER_ACTION_BIT: i32 = 1 << 9;
 
 /// Returns the number of groups whose offsets the mirror would copy. `topics` are the selected ones.
 pub(super) async fn check_groups(
@@ -44,7 +47,34 @@ pub(super) async fn check_groups(
     {
         findings.blocker(Config, &reason, "");
     }
+    let mut shared = groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).peekable();
+    if shared.peek().is_some()
+        && findings.or_incomplete("the share groups", hides_share_state(source).await)
+    {
+        let advice = "the mirror's user cannot read the last acknowledgements of share groups, so their records \
+                      would be repeated; grant ClusterAction on the cluster, or exclude these groups";
+        shared.for_each(|group| findings.blocker(Permission, advice, &group.group_id));
+    }
     groups.len()
+}
+
+/// Returns whether the sync of share groups needs ReadShareGroupState, and the source would deny it.
+async fn hides_share_state(source: &Cluster) -> Result<bool, ClusterError> {
+    let request = describe_cluster::Request {
+        include_cluster_authorized_operations: true,
+        ..Default::default()
+    };
+    let response = source.send(SendTo::Any, &request).await?;
+    check(response.error_code, response.error_message.as_deref())?;
+    if response.cluster_authorized_operations & CLUSTER_ACTION_BIT != 0 {
+        return Ok(false);
+    }
+    // Barnabas reports exact start offsets without it.
+    match source.broker(response.controller_id).await?.version(ApiKey::Mirror, i16::MAX).await {
+        Ok(_) => Ok(false),
+        Err(ClusterError::Unsupported { .. }) => Ok(true),
+        Err(error) => Err(error),
+    }
 }
 
 async fn check_groups_of(

@@ -1,14 +1,18 @@
 //! Mirrors and the CLI with several releases of Apache Kafka as the source.
 
+use std::process::Command;
+
 use protocol_codec::ErrorCode;
 use serde_json::{Value, json};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::coordinator::retry_transient;
+use tests::environment::barnabas_binary;
 use tests::kafka::{Kafka, ZooKeeperKafka};
 use tests::mirror::{Mirror, Sources, read_log, wait_for_commit, wait_until_identical};
-use tests::tool::{kcat, run_kcat};
+use tests::secured::Secured;
+use tests::tool::{kcat, output_of, run_kcat};
 use tests::transactions::Producer;
 
 use crate::commands::{run_cli, run_cli_until};
@@ -73,6 +77,46 @@ fn a_consumer_that_commits_the_same_offset_on_kafka_is_left_behind() {
     mirror.run("create");
     mirror.run("wait --for 3m");
     assert_unchanged_commits_are_reported(&source, &destination, &mirror);
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn the_check_requires_cluster_action_for_the_share_groups_of_kafka() {
+    let secured = Secured::new("SASL_PLAINTEXT")
+        .with_authorizer()
+        .with("offsets.topic.num.partitions", "1")
+        .with("share.coordinator.state.topic.num.partitions", "1");
+    let (kafka, sources) = (secured.kafka(), Sources::default());
+    let source = kafka.bootstrap();
+    let (destination, mirror) = start_destination(&sources, &source);
+    sources.set(MIRROR, &source, &secured.access("bob").java());
+    let file = secured.admin().file();
+    let as_admin = |args: &str| run_cli(&source, &format!("{args} -F {}", file.display()));
+    for args in [
+        "topic create orders",
+        "acl add --user bob --operation Read --operation DescribeConfigs --topic *",
+        "acl add --user bob --operation Describe --operation DescribeConfigs --group * --cluster",
+        "config set --group workers share.auto.offset.reset=earliest",
+    ] {
+        let _ = as_admin(args).ok();
+    }
+    let produce = |value: &str| {
+        let mut command = Command::new(barnabas_binary());
+        let _ = output_of(command.args(["produce", "orders", "-b", &source, "-F"]).arg(&file), value).ok();
+    };
+    produce(&lines(0..3));
+    wait_until("the check passes without a share group", || mirror.try_run("check").success.then_some(()));
+    assert_eq!(as_admin("consume orders --share-group workers -n 3").ok(), lines(0..3));
+    produce(&lines(3..5));
+    assert_contains(mirror.try_run("check").failed(), "grant ClusterAction on the cluster");
+    mirror.run("check --exclude-groups workers");
+
+    let _ = as_admin("acl add --user bob --operation ClusterAction --cluster").ok();
+    wait_until("the check passes", || mirror.try_run("check").success.then_some(()));
+    mirror.run("create");
+    mirror.run("wait --for 3m");
+    mirror.run("wait --group workers --for 3m");
+    assert_eq!(destination.run("consume orders --share-group workers -n 2"), lines(3..5));
 }
 
 fn start_destination(sources: &Sources, source: &str) -> (Site, Mirror) {
