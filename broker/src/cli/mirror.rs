@@ -295,7 +295,8 @@ impl CheckArgs {
         self.output.show(&report)?;
         let message = match report.severity() {
             Some(Severity::Blocker) => {
-                "the migration is blocked; fix the listed problems, or exclude their topics"
+                "the migration is blocked; fix the listed problems, or exclude their topics. barnabas mirror create does \
+                 not repeat this check, so you can proceed if a difference affects none of your clients"
             }
             Some(Severity::Unknown) => {
                 "the check is incomplete; fix or verify the items that are listed as unknown"
