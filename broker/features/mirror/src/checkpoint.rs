@@ -43,7 +43,8 @@ impl Checkpoints {
         self.pending.retain(|id, _| is_fetching(id));
         let mut due = Vec::new();
         for local in topics.iter().filter(|local| local.mirrored.state.is_fetching()) {
-            let policy = image.configs.value(&ConfigResource::topic(local.name()), "cleanup.policy");
+            let policy =
+                image.configs.value(&ConfigResource::topic(local.name()), "cleanup.policy");
             let retention_ms = local.mirrored.delete_retention.map(|it| it.current_ms);
             let interval = if local.mirrored.is_initial_copy {
                 INTERVAL_MIN
@@ -108,7 +109,11 @@ mod tests {
             ("compact", 86_400_000, 150),
             ("delete", 60_000, 150),
         ] {
-            assert_eq!(interval(policy, Some(retention_ms)).as_secs(), seconds, "{policy} {retention_ms}");
+            assert_eq!(
+                interval(policy, Some(retention_ms)).as_secs(),
+                seconds,
+                "{policy} {retention_ms}"
+            );
         }
     }
 

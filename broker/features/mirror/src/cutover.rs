@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_client::ClientConfig;
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::call;
 use broker_client::json_api::mirror::{
@@ -18,7 +17,6 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::context::{Context, LocalTopic, source_error};
 use crate::selection::{Matcher, check_schedules, select};
-use crate::source::client_config;
 use crate::sync::{has_cutover, is_cut_over};
 use crate::topics::SourceTopics;
 use crate::{fence, preflight, rewind};
@@ -69,9 +67,7 @@ fn refusal(reason: String) -> ApiError {
 }
 
 async fn connect(context: &Context, mirror: &Mirror) -> Result<Cluster, String> {
-    // A source advertises the Mirror API only to the client IDs of Barnabas's tools.
-    let config = ClientConfig { client_id: "barnabas".into(), ..client_config(&mirror.name) };
-    let source = context.sources.open_with(&mirror.name, Some(&*mirror.source_cluster_id), config);
+    let source = context.sources.open(&mirror.name, Some(&*mirror.source_cluster_id));
     source.cluster().await.map_err(|error| error.to_string())
 }
 
@@ -96,7 +92,8 @@ fn plan_failover(
 
 fn started_cutover(selected: &[LocalTopic<'_>]) -> StartedCutover {
     let topics = selected.iter().map(|local| local.name().to_owned()).collect();
-    let already_writable = selected.iter().filter(|it| it.mirrored.state == MirrorState::Stopped).count();
+    let already_writable =
+        selected.iter().filter(|it| it.mirrored.state == MirrorState::Stopped).count();
     StartedCutover { topics, already_writable, moved_groups: Vec::new() }
 }
 

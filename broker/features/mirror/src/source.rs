@@ -66,8 +66,8 @@ pub(crate) fn is_valid_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
-/// Returns the default settings for the connections of the mirror `name`.
-pub(crate) fn client_config(name: &str) -> ClientConfig {
+/// Returns the settings for the connections of the mirror `name`. A Barnabas source recognizes the client ID's prefix.
+fn client_config(name: &str) -> ClientConfig {
     ClientConfig {
         client_id: format!("barnabas-mirror-{name}").into(),
         lost_after: CONNECT_TIMEOUT,
@@ -93,7 +93,14 @@ impl Sources {
     /// Returns the source of the mirror `name`, which connects on first use. Without a `cluster_id`, all brokers must
     /// belong to the same cluster as the first one that responds.
     pub(crate) fn open(&self, name: &str, cluster_id: Option<&str>) -> Source {
-        self.open_with(name, cluster_id, client_config(name))
+        let expected = cluster_id.map(|id| OnceLock::from(id.to_owned())).unwrap_or_default();
+        Source(Arc::new(Shared {
+            fs: self.fs.clone(),
+            path: is_valid_name(name).then(|| self.dir.join(format!("{name}.properties"))),
+            config: client_config(name),
+            cluster_id: Arc::new(expected),
+            state: tokio::sync::Mutex::default(),
+        }))
     }
 
     /// Like [`Self::open`], but connects at once, for one request of an operator.
@@ -104,23 +111,6 @@ impl Sources {
     ) -> Result<Cluster, ApiError> {
         let source = self.open(name, cluster_id);
         source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))
-    }
-
-    /// Like [`Self::open`], but with other limits. The security settings and the handshake of `config` are replaced.
-    pub(crate) fn open_with(
-        &self,
-        name: &str,
-        cluster_id: Option<&str>,
-        config: ClientConfig,
-    ) -> Source {
-        let expected = cluster_id.map(|id| OnceLock::from(id.to_owned())).unwrap_or_default();
-        Source(Arc::new(Shared {
-            fs: self.fs.clone(),
-            path: is_valid_name(name).then(|| self.dir.join(format!("{name}.properties"))),
-            config,
-            cluster_id: Arc::new(expected),
-            state: tokio::sync::Mutex::default(),
-        }))
     }
 }
 

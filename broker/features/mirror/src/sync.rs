@@ -98,7 +98,13 @@ impl MirrorSync {
     pub(crate) async fn run(self: Arc<Self>, index: u64) {
         if self.context.node.controller.wait_for_applied(index).await.is_ok() {
             let writes = Box::pin(self.writes.run(&self.context, &self.name, self.open()));
-            tokio::join!(self.sync_metadata(), self.watch_configs(), self.sync_offsets(), self.watch_source(), writes);
+            tokio::join!(
+                self.sync_metadata(),
+                self.watch_configs(),
+                self.sync_offsets(),
+                self.watch_source(),
+                writes
+            );
         }
     }
 
@@ -133,7 +139,8 @@ impl MirrorSync {
             // `sync_metadata` reports the errors of the source.
             if !topics.is_empty()
                 && let Ok(cluster) = source.cluster().await
-                && let Err(error) = delete_retention::observe(&self.context, &cluster, &topics).await
+                && let Err(error) =
+                    delete_retention::observe(&self.context, &cluster, &topics).await
             {
                 tracing::debug!(mirror = %self.name, "Failed to observe the source's configs: {error}");
             }

@@ -22,11 +22,12 @@ const ANY_NODE: i32 = -1;
 const VERSION_FEATURES_FROM_0: i16 = 4;
 
 /// Returns the APIs available on this connection, excluding the internal quorum APIs. The other APIs that Kafka lacks
-/// are listed only for Barnabas's own tools and lag sampler, so that Kafka clients see no unknown keys.
+/// are listed only for Barnabas's own tools, mirrors and lag sampler, so that Kafka clients see no unknown keys.
 fn api_keys(context: &RequestContext) -> Vec<ApiVersion> {
     let client_id = context.client_id.as_deref().unwrap_or_default();
     let is_lag_sampler = client_id.starts_with("broker-") && client_id.ends_with("-lag");
-    let is_own_tool = is_own_tool(context) || is_lag_sampler;
+    let is_mirror = client_id.starts_with("barnabas-mirror-");
+    let is_own_tool = is_own_tool(context) || is_lag_sampler || is_mirror;
     let is_named = |api: &&Api| {
         api.serves != Serves::Quorum
             && api.serves.is_reachable_by(&context.connection)

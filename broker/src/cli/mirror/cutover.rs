@@ -82,7 +82,8 @@ impl PromoteArgs {
         }
         let (safeguard, moved) = (self.safeguard()?, self.moved.clone());
         let request = MirrorRequest::Promote { mirror, topics, safeguard, moved };
-        let StartedCutover { topics: names, already_writable, .. } = begin_cutover(cluster, &request).await?;
+        let StartedCutover { topics: names, already_writable, .. } =
+            begin_cutover(cluster, &request).await?;
         let advice = if self.when_idle { " Move the producers to this cluster now." } else { "" };
         let count = counted(names.len().saturating_sub(already_writable), "topic");
         print_done(&format!("Promoting {count}.{advice}"));
@@ -222,7 +223,11 @@ async fn wait_for_stop(
 }
 
 /// Prints the cutover offsets, and fails unless all topics are writable.
-fn show_cutover(status: &MirrorStatus, already_writable: usize, output: &OutputArgs) -> Result<(), Failure> {
+fn show_cutover(
+    status: &MirrorStatus,
+    already_writable: usize,
+    output: &OutputArgs,
+) -> Result<(), Failure> {
     output.show(&status.topics)?;
     // A topic that the mirror could not create is not in the table.
     for problem in Summary::of(status).problems {

@@ -11,8 +11,8 @@ use super::{ChangeDecision, conflict, raised};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::features::mirror::image::{
-    Cutover, CutoverPoint, DeleteRetention, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId,
-    SourceFence, is_local_config,
+    Cutover, CutoverPoint, DeleteRetention, MirrorPartition, MirrorRecord, MirrorState,
+    MirrorTopic, PartitionId, SourceFence, is_local_config,
 };
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;

@@ -9,7 +9,9 @@ use broker_config::BrokerConfig;
 use controller::MetadataImage;
 use controller::image::client_quotas::{QuotaEntity, Quotas};
 use node_common::sort::OrderBy as _;
-use protocol_codec::messages::{describe_client_quotas, describe_cluster, describe_groups, list_groups};
+use protocol_codec::messages::{
+    describe_client_quotas, describe_cluster, describe_groups, list_groups,
+};
 use protocol_codec::{ApiKey, ErrorCode};
 
 use super::findings::Findings;
@@ -47,7 +49,8 @@ pub(super) async fn check_groups(
     {
         findings.blocker(Config, &reason, "");
     }
-    let mut shared = groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).peekable();
+    let mut shared =
+        groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).peekable();
     if shared.peek().is_some()
         && findings.or_incomplete("the share groups", hides_share_state(source).await)
     {

@@ -192,7 +192,10 @@ impl Leader {
             source_topic_id: topic.source_topic_id,
             complete_at_ms: topic.complete_at_ms,
             appending: Mutex::default(),
-            status: Mutex::new(Status { is_initial_copy: topic.is_initial_copy, ..Status::default() }),
+            status: Mutex::new(Status {
+                is_initial_copy: topic.is_initial_copy,
+                ..Status::default()
+            }),
         })
     }
 

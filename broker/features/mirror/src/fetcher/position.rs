@@ -176,7 +176,12 @@ impl Position {
             .transpose()
     }
 
-    fn accept(&mut self, fetched: Fetched, source: Range<Offset>, removal_offset: Option<Offset>) -> Result<Accepted, Problem> {
+    fn accept(
+        &mut self,
+        fetched: Fetched,
+        source: Range<Offset>,
+        removal_offset: Option<Offset>,
+    ) -> Result<Accepted, Problem> {
         let mut records = fetched.records;
         let (from, mut first) = (self.end, self.next);
         let mut bytes = 0;

@@ -57,7 +57,8 @@ fn of_partition(leader: &Leader, now: Instant) -> PartitionProgress {
         missed_offsets: status.missed_offsets,
         is_near_retention: source.is_some_and(|source| is_near_start(source, end))
             || config.cleanup_policy.delete && is_near(config.retention_ms)
-            || config.cleanup_policy.compact && tombstones::recorded_retention_ms(leader, behind_ms as i64).is_some_and(is_near),
+            || config.cleanup_policy.compact
+                && tombstones::recorded_retention_ms(leader, behind_ms as i64).is_some_and(is_near),
         error: status.error.clone(),
     }
 }

@@ -203,7 +203,12 @@ impl FetchTask {
             let position = entry.position.request(self.response_bytes_max);
             // Barnabas sends its removal offset only to a reader that sends one.
             let barnabas_removal_offset = Offset::to_wire(self.is_barnabas.then_some(Offset::ZERO));
-            Some(FetchPartition { partition: key.1, current_leader_epoch, barnabas_removal_offset, ..position })
+            Some(FetchPartition {
+                partition: key.1,
+                current_leader_epoch,
+                barnabas_removal_offset,
+                ..position
+            })
         };
         let probe = self.starved.take().and_then(|key| {
             let partitions = vec![position(&key)?];

@@ -102,10 +102,14 @@ fn the_check_requires_cluster_action_for_the_share_groups_of_kafka() {
     }
     let produce = |value: &str| {
         let mut command = Command::new(barnabas_binary());
-        let _ = output_of(command.args(["produce", "orders", "-b", &source, "-F"]).arg(&file), value).ok();
+        let _ =
+            output_of(command.args(["produce", "orders", "-b", &source, "-F"]).arg(&file), value)
+                .ok();
     };
     produce(&lines(0..3));
-    wait_until("the check passes without a share group", || mirror.try_run("check").success.then_some(()));
+    wait_until("the check passes without a share group", || {
+        mirror.try_run("check").success.then_some(())
+    });
     assert_eq!(as_admin("consume orders --share-group workers -n 3").ok(), lines(0..3));
     produce(&lines(3..5));
     assert_contains(mirror.try_run("check").failed(), "grant ClusterAction on the cluster");
