@@ -49,14 +49,16 @@ pub(super) async fn check_groups(
     {
         findings.blocker(Config, &reason, "");
     }
-    let mut shared =
-        groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).peekable();
-    if shared.peek().is_some()
+    let shared: Vec<_> =
+        groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).collect();
+    if !shared.is_empty()
         && findings.or_incomplete("the share groups", hides_share_state(source).await)
     {
         let advice = "the mirror's user cannot read the last acknowledgements of share groups, so their records \
                       would be repeated; grant ClusterAction on the cluster, or exclude these groups";
-        shared.for_each(|group| findings.blocker(Permission, advice, &group.group_id));
+        for group in shared {
+            findings.blocker(Permission, advice, &group.group_id);
+        }
     }
     groups.len()
 }
