@@ -10,7 +10,7 @@ mod moved;
 mod read;
 mod round;
 pub(crate) mod share;
-mod share_state;
+pub(crate) mod share_state;
 mod target;
 mod write;
 

@@ -16,8 +16,9 @@ use controller::features::mirror::image::{Cutover, Mirror, MirrorState};
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, Offset};
 
-use crate::context::{Context, LocalTopic};
-use crate::selection::select;
+use crate::context::{Context, LocalTopic, source_error};
+use crate::offsets::share_state::correct_reported;
+use crate::selection::{Matcher, select};
 use crate::sync::has_cutover;
 use crate::{cutover, offsets, rewind};
 
@@ -159,8 +160,16 @@ pub(crate) async fn compare(
     mirror: &Mirror,
     source: SourceOffsets,
 ) -> Result<CommitOutcome, ApiError> {
-    let SourceOffsets { group, is_share_group, topic, offsets, .. } = source;
+    let SourceOffsets { group, is_share_group, topic, mut offsets, .. } = source;
     let since_ms = find(&context.node.image(), mirror, &topic)?.mirrored.since_ms;
+    // The last copy is a corrected start offset, so the reported one would look like progress on the source.
+    if is_share_group
+        && Matcher::new(&mirror.groups.include, &mirror.groups.exclude)?.matches(&group)
+    {
+        let source =
+            context.sources.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await?;
+        correct_reported(&source, &group, &topic, &mut offsets).await.map_err(source_error)?;
+    }
     let entry = |&(partition, offset): &(i32, i64)| PartitionCommit {
         partition,
         offset,

@@ -5,16 +5,49 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::RecordState;
 use protocol_codec::codes::coordinator_type;
-use protocol_codec::messages::describe_share_group_offsets::DescribeShareGroupOffsetsResponseTopic;
+use protocol_codec::messages::describe_share_group_offsets::{
+    self, DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsResponseTopic,
+};
 use protocol_codec::messages::find_coordinator;
 use protocol_codec::messages::read_share_group_state::{
     self, PartitionData, ReadStateData, StateBatch,
 };
 use protocol_codec::{ErrorCode, StrBytes};
+
+/// Applies [`skip_completed`] to those `offsets` that equal the start offsets which the source reports for `topic`. Each
+/// entry has the index and the offset of a partition.
+pub(crate) async fn correct_reported(
+    source: &Cluster,
+    group: &str,
+    topic: &str,
+    offsets: &mut [(i32, i64)],
+) -> Result<(), ClusterError> {
+    let groups =
+        vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
+    let to = SendTo::Coordinator(CoordinatorKeyType::Group, group);
+    let mut corrected = BTreeMap::new();
+    for group in source.send(to, &describe_share_group_offsets::Request { groups }).await?.groups {
+        check(group.error_code, group.error_message.as_deref())?;
+        for mut described in group.topics.into_iter().filter(|it| *it.topic_name == *topic) {
+            let reported: Vec<_> = described
+                .partitions
+                .iter()
+                .map(|it| (it.partition_index, it.start_offset))
+                .collect();
+            skip_completed(source, &group.group_id, &mut described).await?;
+            let starts = described.partitions.iter().map(|it| it.start_offset);
+            corrected.extend(reported.into_iter().zip(starts));
+        }
+    }
+    for entry in offsets {
+        entry.1 = corrected.get(&*entry).copied().unwrap_or(entry.1);
+    }
+    Ok(())
+}
 
 /// Advances each start offset of `topic` past the completed records that follow it. An offset stays as it is if the mirror's
 /// user lacks ClusterAction, or if the partition has a new leader. `wait --group` detects the remaining records by the lag.

@@ -120,7 +120,13 @@ fn the_check_requires_cluster_action_for_the_share_groups_of_kafka() {
     mirror.run("create");
     mirror.run("wait --for 3m");
     mirror.run("wait --group workers --for 3m");
+    let back = format!("return --yes --source {source} --source-config {}", file.display());
+    assert!(!mirror.run(&back).contains("workers"), "a group that has not moved is left alone");
     assert_eq!(destination.run("consume orders --share-group workers -n 2"), lines(3..5));
+
+    mirror.run(&back);
+    produce(&lines(5..6));
+    assert_eq!(as_admin("consume orders --share-group workers -n 1").ok(), lines(5..6));
 }
 
 fn start_destination(sources: &Sources, source: &str) -> (Site, Mirror) {

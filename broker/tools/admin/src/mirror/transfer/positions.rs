@@ -279,7 +279,9 @@ impl Transfer<'_> {
             });
             let outcome: CommitOutcome =
                 self.local.retry(|| mirror::call(self.local, &request)).await?;
-            if !outcome.has_source_progress {
+            // Kafka reports a start offset from before the last acknowledgement, so even its copy seems to be ahead.
+            let is_share_copy = group.is_share && !outcome.is_in_use;
+            if !outcome.has_source_progress && !is_share_copy {
                 continue;
             }
             // A failover loses the last commits of every running group, which repeats those records here.
