@@ -57,6 +57,9 @@ pub(in crate::cli) struct ReturnArgs {
     /// Confirm that the source's consumers need no schema that only the built-in registry has.
     #[arg(long, conflicts_with = "source_registry")]
     skip_schemas: bool,
+    /// Confirm that this group has moved to this cluster, although its topics are not promoted. May be repeated.
+    #[arg(long, value_name = "GROUP")]
+    moved: Vec<String>,
     #[command(flatten)]
     pub(super) transfer: TransferArgs,
 }
@@ -128,6 +131,22 @@ impl TransferArgs {
 }
 
 impl ReturnArgs {
+    /// Fails if a group could skip the records of a rehearsal on the source.
+    fn check_groups(&self, plan: &ReturnPlan) -> Result<(), Failure> {
+        let groups = plan.unconfirmed_groups.iter().filter(|group| !self.moved.contains(group));
+        let options: Vec<_> = groups.map(|group| shell::option("--moved", group)).collect();
+        if options.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "{} group(s) have consumed topics that are not promoted, so their applications would skip those records on \
+             the source if that was a rehearsal; run `barnabas group delete` here for each rehearsed group, and confirm \
+             those that have moved: {}",
+            options.len(),
+            options.join(" ")
+        )))
+    }
+
     /// Fails if the records could have schema IDs that the source's registry lacks. It considers the topics of earlier
     /// returns too, so that a repeated command does not succeed without the check.
     async fn check_schemas(&self, local: &Cluster, plan: &ReturnPlan) -> Result<(), Failure> {
@@ -171,6 +190,7 @@ impl ReturnArgs {
         let source = args.connect(local).await?;
         let (transfer, selection) = (args.between(local, &source), args.selected.selection());
         let plan = transfer.plan_return(&selection, self.skip_deleted).await?;
+        self.check_groups(&plan)?;
         self.check_schemas(local, &plan).await?;
         let prompt = "Make these topics read-only in this cluster, and write their records and positions to the source?";
         if !args.confirm.confirm(&plan, &args.output, prompt)? {

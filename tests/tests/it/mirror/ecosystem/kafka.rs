@@ -124,7 +124,7 @@ fn the_check_requires_cluster_action_for_the_share_groups_of_kafka() {
     assert!(!mirror.run(&back).contains("workers"), "a group that has not moved is left alone");
     assert_eq!(destination.run("consume orders --share-group workers -n 2"), lines(3..5));
 
-    mirror.run(&back);
+    mirror.run(&format!("{back} --moved workers"));
     produce(&lines(5..6));
     assert_eq!(as_admin("consume orders --share-group workers -n 1").ok(), lines(5..6));
 }

@@ -20,7 +20,10 @@ fn a_return_replaces_the_offset_of_a_group_only_if_it_has_moved() {
     assert_contains(refused.failed(), "group rehearsed could skip records");
 
     destination.run("group delete rehearsed --yes");
-    let _ = pair.transfer("return --yes").ok();
+    // Without progress on the source, a rehearsal has the same offsets as a move.
+    assert_contains(pair.transfer("return --yes").failed(), "have moved: --moved moved");
+    assert_eq!(committed_offset(&source.address, "moved", ORDERS), Some(2));
+    let _ = pair.transfer("return --yes --moved moved").ok();
     assert_eq!(committed_offset(&source.address, "rehearsed", ORDERS), Some(5));
     assert_eq!(committed_offset(&source.address, "moved", ORDERS), Some(10));
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 use broker_client::json_api::mirror::groups::CommitOutcome;
 use broker_client::json_api::mirror::transfer::SourceOffsets;
-use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, TopicState};
+use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, TopicState, TopicStatus};
 use protocol_codec::messages::describe_groups;
 use protocol_codec::messages::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -61,12 +61,16 @@ impl Positions {
         })
     }
 
-    /// Returns whether the group has read a record that this cluster has received after a failover.
-    fn has_followed_failover(&self, status: &MirrorStatus) -> bool {
+    /// Returns whether the group has read beyond a cutover point of one of the topics that `is_counted` selects.
+    fn has_passed_cutover(
+        &self,
+        status: &MirrorStatus,
+        is_counted: fn(&TopicStatus) -> bool,
+    ) -> bool {
         self.local.iter().any(|(id, offset)| {
             status.topics.iter().any(|topic| {
                 let cutover = || topic.cutover.iter().find(|it| it.partition == id.partition);
-                topic.is_forced
+                is_counted(topic)
                     && *topic.topic == *id.topic
                     && *offset > cutover().map_or(0, |it| it.offset)
             })
@@ -209,11 +213,13 @@ impl Transfer<'_> {
 
     /// Keeps the positions that are ahead of the source's, and fails if the source would reject them. A group that is
     /// ahead on the source has processed those records there.
+    ///
+    /// Returns whether the positions may be those of a rehearsal. A promotion has ruled that out for its topics.
     pub(super) async fn retain_ahead(
         &self,
         group: &mut Positions,
         status: &MirrorStatus,
-    ) -> Result<(), TransferError> {
+    ) -> Result<bool, TransferError> {
         let refuse =
             |reason: &str| TransferError::Refused(format!("group {} {reason}", group.group));
         let remote = match group.read(self.source, &[]).await {
@@ -241,8 +247,14 @@ impl Transfer<'_> {
                 return Err(refuse("cannot be changed on the source; grant this user Read on it"));
             }
         }
+        let has_topic = |commits: &Commits, name: &str| commits.keys().any(|id| *id.topic == *name);
+        let replaces_unpromoted = status.topics.iter().any(|it| {
+            it.state == TopicState::Mirroring
+                && has_topic(&ahead, &it.topic)
+                && has_topic(&remote, &it.topic)
+        });
         group.commits = ahead;
-        Ok(())
+        Ok(replaces_unpromoted && !group.has_passed_cutover(status, |it| it.state.is_cut_over()))
     }
 
     /// Returns the topics for which `group` has made progress only on the source since the last sync. Fails if it has
@@ -285,7 +297,8 @@ impl Transfer<'_> {
                 continue;
             }
             // A failover loses the last commits of every running group, which repeats those records here.
-            let has_lost_commits = topic.is_forced && group.has_followed_failover(status);
+            let has_lost_commits =
+                topic.is_forced && group.has_passed_cutover(status, |it| it.is_forced);
             if !outcome.is_in_use {
                 owned.insert(topic.topic.as_str());
             } else if !has_lost_commits {

@@ -31,6 +31,8 @@ pub struct ReturnPlan {
     /// The partitions of the promoted topics.
     pub partitions: Vec<PartitionReturn>,
     pub groups: Vec<GroupMove>,
+    /// The groups whose offsets on the source would be replaced by positions that a rehearsal may have reached.
+    pub unconfirmed_groups: Vec<String>,
     #[serde(skip)]
     topics: Vec<TransferTopic>,
     #[serde(skip)]
@@ -131,7 +133,9 @@ impl Transfer<'_> {
                 .extend(self.survey_topic(topic, &status, &mut groups, skips_deleted).await?);
         }
         for mut group in groups {
-            self.retain_ahead(&mut group, &status).await?;
+            if self.retain_ahead(&mut group, &status).await? {
+                plan.unconfirmed_groups.push(group.group.clone());
+            }
             plan.groups.extend(group.moves());
             plan.positions.extend((!group.commits.is_empty()).then_some(group));
         }
