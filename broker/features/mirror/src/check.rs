@@ -7,7 +7,7 @@ mod defaults;
 mod findings;
 mod volume;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
@@ -29,7 +29,7 @@ pub(crate) use self::brokers::check_this_broker;
 use self::findings::Findings;
 use crate::context::{Context, message, source_error};
 use crate::selection::Matcher;
-use crate::{configs, definition, topics};
+use crate::{configs, definition, delete_retention, topics};
 
 /// The bit of the Read operation in `topic_authorized_operations` (KIP-430).
 const READ_BIT: i32 = 1 << 3;
@@ -84,8 +84,9 @@ pub(crate) async fn check(
     }
     let result = check_hidden_topics(&source, settings, &mut findings).await;
     findings.or_incomplete("the visibility of topics", result);
-    let result = check_tiering(&source, &topics, &mut findings).await;
-    findings.or_incomplete("the topic configs", result);
+    let result = check_configs(&source, &topics, &mut findings).await;
+    let mut compacted = findings.or_incomplete("the topic configs", result);
+    compacted.retain(|topic, _| image.topics.by_name(topic).is_none());
     if let Err(error) = validate(context, mirror, &source, &topics, &mut findings).await {
         let text = format!("cannot validate the topics: {}; repeat the check", message(error));
         findings.unknown(Conflict, &text, "");
@@ -96,6 +97,7 @@ pub(crate) async fn check(
         clients::check_groups(context, name, &source, &group_matcher, &names, &mut findings).await;
     clients::check_access(&source, &image, &config, settings.sync_acls, &mut findings).await;
     let volume = volume::measure(&source, &topics, settings.bytes_per_second, &mut findings).await;
+    volume::check_tombstones(&volume, &compacted, &mut findings);
     Ok(CheckReport {
         source_cluster_id: source.id().unwrap_or_default(),
         brokers: source.brokers().len(),
@@ -237,20 +239,29 @@ async fn check_hidden_topics(
     Ok(())
 }
 
-async fn check_tiering(
+/// Reports the tiered topics, and returns the `delete.retention.ms` of each compacted topic.
+async fn check_configs(
     source: &Cluster,
     topics: &[MetadataResponseTopic],
     findings: &mut Findings,
-) -> Result<(), ClusterError> {
+) -> Result<BTreeMap<String, u64>, ClusterError> {
+    let mut compacted = BTreeMap::new();
     let names: Vec<&str> = topics.iter().map(name_of).collect();
     for (topic, result) in &configs::describe(source, &names).await? {
-        let mut values = result.iter().flatten();
-        if values.any(|it| it.name == "remote.storage.enable" && it.value == "true") {
+        let value = |name: &str| {
+            result.iter().flatten().find(|it| it.name == name).map(|it| it.value.as_str())
+        };
+        if value("remote.storage.enable") == Some("true") {
             let text = "the size and the duration exclude the remote data of these tiered topics";
             findings.warning(Feature, text, topic);
         }
+        if value("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+            && let Some(Ok(ms)) = value(delete_retention::KEY).map(str::parse::<u64>)
+        {
+            compacted.insert(topic.clone(), ms);
+        }
     }
-    Ok(())
+    Ok(compacted)
 }
 
 #[cfg(test)]

@@ -54,6 +54,20 @@ fn the_check_applies_the_limits_of_the_controller_and_changes_nothing() {
 }
 
 #[test]
+fn a_compacted_topic_must_be_copied_before_its_tombstones_expire() {
+    let pair = Pair::start();
+    pair.source.run("topic create brief --set cleanup.policy=compact --set delete.retention.ms=0");
+    pair.source.run("topic create lasting --set cleanup.policy=compact");
+    pair.source.run("topic create plain --set delete.retention.ms=0");
+    for topic in ["brief", "lasting", "plain"] {
+        pair.source.write(topic, 0..10);
+    }
+    assert_contains(pair.mirror.try_run("check").failed(), "these compacted topics: brief\n");
+    let report = pair.mirror.run("check --exclude brief");
+    assert!(!report.contains("delete.retention.ms"), "{report}");
+}
+
+#[test]
 fn every_broker_must_be_able_to_read_the_source() {
     let sources = Sources::default();
     let other = Sources::default();

@@ -61,6 +61,36 @@ pub(super) async fn measure(
     summarize(&logs, rate.map(|rate| rate.min(rate_limit.unwrap_or(u64::MAX))))
 }
 
+/// Reports the topics whose copy would fail because it takes longer than the source keeps tombstones. `compacted` has the
+/// `delete.retention.ms` by topic name.
+pub(super) fn check_tombstones(
+    report: &CheckReport,
+    compacted: &BTreeMap<String, u64>,
+    findings: &mut Findings,
+) {
+    let Some(rate) = report.bytes_per_second else { return };
+    for topic in report.topics.iter().filter(|topic| topic.records > 0) {
+        let Some(retention_ms) = compacted.get(&topic.name) else { continue };
+        let is_too_slow = |bytes: Option<u64>| {
+            bytes.is_some_and(|bytes| {
+                bytes.saturating_mul(1000).div_ceil(rate.max(1)) > *retention_ms
+            })
+        };
+        let advice = |verb: &str| {
+            format!(
+                "a copy fails if it takes longer than delete.retention.ms, which it {verb} according to the estimate; \
+                 raise that config on the source for these compacted topics"
+            )
+        };
+        if is_too_slow(topic.bytes) {
+            findings.blocker(FindingKind::Config, &advice("does"), &topic.name);
+        } else if is_too_slow(report.bytes) {
+            // The topics share the rate.
+            findings.warning(FindingKind::Config, &advice("may"), &topic.name);
+        }
+    }
+}
+
 fn summarize(logs: &Logs, bytes_per_second: Option<u64>) -> CheckReport {
     let add = |a: Option<u64>, b: Option<u64>| Some(a?.saturating_add(b?));
     let mut topics: BTreeMap<&str, CheckedTopic> = BTreeMap::new();
