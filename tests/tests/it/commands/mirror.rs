@@ -63,7 +63,7 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     assert_contains(&cli("mirror delete kafka --dry-run").failed(), "orders is not stopped");
     assert_contains(&cli("mirror failover kafka").failed(), "confirmation required");
     assert_contains(&cli("mirror failover kafka --dry-run").ok(), "orders mirroring");
-    assert_contains(&cli("mirror promote kafka --fence").ok(), "orders 0 3 -");
+    assert_contains(&cli("mirror promote kafka --fence --moved billing").ok(), "orders 0 3 -");
     let _ = produce(new, &[], "4\n").ok();
     assert_contains(&cli("mirror start kafka --dry-run").ok(), "orders 0 3 to 3");
     assert_contains(&cli("mirror start kafka").failed(), "confirmation required");
