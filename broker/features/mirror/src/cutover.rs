@@ -116,7 +116,7 @@ async fn plan_promotion(
     let mut topics = select(&image, name, selection, MirrorState::is_copying)?;
     let mut started = started_cutover(&topics);
     if matches!(safeguard, Safeguard::Fence | Safeguard::FenceWhenIdle) {
-        reject_unfenced(&topics)?;
+        reject_unfenced(context, mirror, &topics).await?;
     }
     topics.retain(|it| !matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
     let Some(first) = topics.first() else { return Ok((started, Vec::new())) };
@@ -165,21 +165,34 @@ async fn plan_promotion(
     Ok((started, changes))
 }
 
-/// Fails for a topic whose cutover has happened without a verified fence, because only a promotion sets one.
-fn reject_unfenced(topics: &[LocalTopic<'_>]) -> Result<(), ApiError> {
-    for local in topics {
+/// Fails for a topic that has had its cutover and has no verified fence, because only a promotion sets one.
+async fn reject_unfenced(
+    context: &Context,
+    mirror: &Mirror,
+    topics: &[LocalTopic<'_>],
+) -> Result<(), ApiError> {
+    let advice = "stop its producers there, and omit it with --exclude";
+    let mut cut_over = topics.to_vec();
+    cut_over.retain(|it| matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
+    for local in &cut_over {
         let topic = local.mirrored;
-        let is_fenced =
-            !topic.is_forced && topic.source_fence.as_ref().is_some_and(|it| !it.is_lifting);
-        if matches!(topic.state, MirrorState::Stopping | MirrorState::Stopped) && !is_fenced {
+        if topic.is_forced || topic.source_fence.as_ref().is_none_or(|it| it.is_lifting) {
             return Err(refusal(format!(
-                "topic {} has had its cutover, and its source is not fenced; stop its producers there, and omit it \
-                 with --exclude",
+                "topic {} has had its cutover, and its source is not fenced; {advice}",
                 local.name()
             )));
         }
     }
-    Ok(())
+    if cut_over.is_empty() {
+        return Ok(());
+    }
+    // An operator or a tool may have reverted the configs since.
+    let confirmed = async { fence::confirm(&connect(context, mirror).await?, &cut_over).await };
+    confirmed.await.map_err(|reason| {
+        refusal(format!(
+            "a topic has had its cutover, and its source may no longer be fenced: {reason}; {advice}"
+        ))
+    })
 }
 
 /// Cancels the promotion of the selected topics that are still draining, and returns them.

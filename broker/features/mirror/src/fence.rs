@@ -119,6 +119,14 @@ pub(crate) async fn set(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(
         .map_or(Ok(()), |(_, reason)| Err(format!("the source is not fenced yet: {reason}")))
 }
 
+/// Checks that every online replica still describes the fences of `topics`. It changes nothing.
+pub(crate) async fn confirm(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(), String> {
+    let listed = list(source, topics).await?;
+    let mut changes = changes(topics, fenced_values);
+    changes.retain(|(local, _)| !listed.is_gone(*local));
+    differences(source, &listed, &changes).await.pop_first().map_or(Ok(()), |(_, it)| Err(it))
+}
+
 /// Checks that the leaders enforce the fences of `topics`. Kafka describes a new config before its logs use it.
 pub(crate) async fn verify(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(), String> {
     let topics = with_fence(topics, false);
@@ -277,7 +285,7 @@ async fn differences(
                 let (key, _) = wanted
                     .iter()
                     .find(|(key, value)| explicit(configs, key) != value.as_deref())?;
-                Some(format!("broker {broker} has not changed {key} of topic {name}"))
+                Some(format!("broker {broker} has another value for {key} of topic {name}"))
             }),
         };
         reasons.extend(reason.map(|reason| (name.to_owned(), reason)));

@@ -72,6 +72,16 @@ fn a_fence_is_forgotten_once_a_failback_has_removed_it() {
 }
 
 #[test]
+fn a_repeated_promotion_fails_once_the_fence_has_been_reverted() {
+    let pair = Pair::mirroring(&["orders"]);
+    pair.mirror.run("promote --fence");
+    pair.mirror.run("pause");
+    pair.mirror.run("promote --fence");
+    pair.source.run("topic alter orders --unset barnabas.read.only --yes");
+    assert_contains(pair.mirror.try_run("promote --fence").failed(), "fenced");
+}
+
+#[test]
 fn a_fence_is_lifted_after_both_clusters_have_crashed() {
     let mut pair = Pair::mirroring(&["orders"]);
     pair.mirror.run("promote --fence");
