@@ -8,12 +8,13 @@ use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
 /// Phrases of broker messages for which the usual advice for the error code would be wrong.
-const SELF_EXPLANATORY: [&str; 8] = [
+const SELF_EXPLANATORY: [&str; 9] = [
     "violates policy",
     "barnabas.policy.",
     "serves no applications",
     "belongs to mirror",
     "cutover of mirror",
+    "source of mirror",
     "barnabas mirror",
     "schema registry",
     "schema validation",
@@ -174,6 +175,16 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_returned_topic_is_not_an_exceeded_limit() {
+        let advise = |message: &str| {
+            let message = Some(message.to_owned());
+            advice(&ClusterError::Rejected { code: ErrorCode::PolicyViolation, message })
+        };
+        assert_eq!(advise("The topic has returned to the source of mirror kafka"), None);
+        assert!(advise("Too many partitions").is_some());
+    }
 
     #[test]
     fn suggests_the_intended_key() {
