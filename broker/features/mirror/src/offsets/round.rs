@@ -316,7 +316,8 @@ impl<'a> Round<'a> {
             if end < wanted && target.is_promoted() {
                 let reason = format!(
                     "group {name} has read {topic}-{index} up to offset {wanted} on the source, but the cutover was at \
-                     {end}; move the group, and then delete it on the source"
+                     {end}; start the group in this cluster, where it resumes at the cutover and reads any repaired \
+                     records again, and then delete it on the source"
                 );
                 report.raise(GroupState::Diverged, Some(reason));
             } else if end < wanted && !self.scope.accepts_capped(target.id, target.partition(index))

@@ -268,7 +268,8 @@ fn topic_problems(status: &MirrorStatus) -> Vec<String> {
         for (topic, count) in &sync.written_after_cutover {
             let reason = format!(
                 "the source has {count} offset(s) after the cutover, which this cluster lacks; move \
-                 its remaining producers, and run barnabas mirror repair"
+                 its remaining producers, and run barnabas mirror repair {} --source HOST:PORT",
+                status.mirror
             );
             reasons.add(topic, reason);
         }
