@@ -136,7 +136,8 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
             "if the record needs a key, set one with --key or read it from each line with --key-separator"
         }
         ErrorCode::MessageTooLarge => {
-            "the topic's max.message.bytes limits the record size; raise it with barnabas config set"
+            "the topic's max.message.bytes limits the record size; raise it with barnabas config set, unless it is \
+             78, which means that a mirror has fenced the topic and its producers must move"
         }
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
             "run barnabas cluster status to see which replicas are offline"
