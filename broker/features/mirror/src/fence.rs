@@ -14,11 +14,12 @@ use controller::ApiError;
 use controller::command::MirrorTopicChange;
 use controller::features::mirror::image::{FencedConfigs, Mirror, MirrorState, SourceFence};
 use controller::image::configs::READ_ONLY;
+use node_common::shell;
 use protocol_codec::{ApiKey, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use self::requests::{Change, explicit};
-use crate::configs::FENCE_SIZE_LIMIT;
+use crate::configs::{FENCE_SIZE_LIMIT, SourceConfig};
 use crate::context::{Context, LocalTopic, message};
 use crate::producers::may_have_transactions;
 use crate::selection::select;
@@ -166,10 +167,14 @@ pub(crate) async fn restore(
 
 /// Forgets the fences of those `topics` whose source no longer has them, as after its failback. Every online replica
 /// must confirm that, and a draining topic may not have set its fence yet.
-pub(crate) async fn forget_removed(
+///
+/// It updates `broken`, which has a message for each topic whose fence is partly reverted. Such a fence is kept, because
+/// its other configs must still be restored.
+pub(crate) async fn review(
     context: &Context,
     source: &Cluster,
     topics: &[LocalTopic<'_>],
+    broken: &mut BTreeMap<String, String>,
 ) -> Result<(), String> {
     let mut topics = with_fence(topics, false);
     topics.retain(|local| local.mirrored.state != MirrorState::Draining);
@@ -185,12 +190,41 @@ pub(crate) async fn forget_removed(
             fence.original_configs.get(key) != Some(value)
                 && replicas.iter().any(|(_, configs)| explicit(configs, key) == value.as_deref())
         });
-        if !remains {
+        broken.remove(local.name());
+        if remains {
+            let reason = breach(local.name(), fence, replicas);
+            broken.extend(reason.map(|reason| (local.name().to_owned(), reason)));
+        } else {
             let steps = [MirrorTopicChange::LiftSourceFence, MirrorTopicChange::ForgetSourceFence];
             removed.extend(steps.map(|step| local.change(step)));
         }
     }
     if removed.is_empty() { Ok(()) } else { context.submit_all(removed).await.map_err(message) }
+}
+
+/// Returns the condition and its fix if a replica lacks a config without which `fence` lets writes pass.
+fn breach(
+    topic: &str,
+    fence: &SourceFence,
+    replicas: &[(i32, Vec<SourceConfig>)],
+) -> Option<String> {
+    let mut options = Vec::new();
+    for (key, value) in CONFIGS {
+        // The minimum ISR only changes the error that producers get.
+        if key != MIN_ISR.0
+            && fence.original_configs.contains_key(key)
+            && replicas.iter().any(|(_, configs)| explicit(configs, key) != Some(value))
+        {
+            options.push(format!("--set {key}={value}"));
+        }
+    }
+    (!options.is_empty()).then(|| {
+        format!(
+            "the source accepts writes again, because a part of its fence was reverted; run `barnabas topic alter {}` \
+             against the source, or lift the rest of the fence with `barnabas mirror unfence`",
+            shell::operand_with(topic, &options.join(" "))
+        )
+    })
 }
 
 /// Lifts the fences of the selected topics, and returns the topics that had one.
@@ -239,7 +273,7 @@ pub(crate) async fn wait_until_lifted(
     }
 }
 
-fn with_fence<'a>(topics: &[LocalTopic<'a>], is_lifting: bool) -> Vec<LocalTopic<'a>> {
+pub(crate) fn with_fence<'a>(topics: &[LocalTopic<'a>], is_lifting: bool) -> Vec<LocalTopic<'a>> {
     let matches = |local: &LocalTopic<'_>| {
         local.mirrored.source_fence.as_ref().is_some_and(|it| it.is_lifting == is_lifting)
     };

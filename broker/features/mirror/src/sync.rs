@@ -3,7 +3,7 @@
 //! The task stores nothing, so any broker can take it over. Two brokers may run it for a short time, which is safe
 //! because the controller rejects a change that is based on an old state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +67,8 @@ pub(crate) struct MirrorSync {
     offsets: tokio::sync::Mutex<OffsetSync>,
     status: Mutex<SyncStatus>,
     topics_synced: Mutex<Option<Instant>>,
+    /// The message for each stopped topic whose source fence is partly reverted.
+    broken_fences: Mutex<BTreeMap<String, String>>,
     writes: WriteWatcher,
 }
 
@@ -79,6 +81,7 @@ impl MirrorSync {
             source_cluster_id: mirror.source_cluster_id.clone(),
             offsets: Default::default(),
             topics_synced: Mutex::new(None),
+            broken_fences: Mutex::default(),
             writes: WriteWatcher::default(),
         }
     }
@@ -91,7 +94,23 @@ impl MirrorSync {
     pub(crate) fn status(&self) -> SyncStatus {
         let age = self.topics_synced.lock().map(|at| at.elapsed());
         let topics_age_ms = age.and_then(|age| u64::try_from(age.as_millis()).ok());
-        SyncStatus { topics_age_ms, writes: self.writes.status(), ..self.status.lock().clone() }
+        let writes = self.writes.status();
+        let mut status = SyncStatus { topics_age_ms, writes, ..self.status.lock().clone() };
+        status.topic_errors.extend(self.broken_fences());
+        status
+    }
+
+    /// Omits the findings about topics that have since changed their state or been unfenced.
+    fn broken_fences(&self) -> BTreeMap<String, String> {
+        let mut broken = self.broken_fences.lock().clone();
+        if !broken.is_empty() {
+            let image = self.context.node.image();
+            let mut fenced = fence::with_fence(&LocalTopic::all(&image, &self.name), false);
+            fenced.retain(|local| local.mirrored.state == MirrorState::Stopped);
+            let names: BTreeSet<&str> = fenced.iter().map(|local| local.name()).collect();
+            broken.retain(|topic, _| names.contains(topic.as_str()));
+        }
+        broken
     }
 
     /// Runs until it is aborted, starting when the metadata entry `index` is published.
@@ -230,7 +249,7 @@ impl MirrorSync {
             self.status.lock().waiting_for = waiting_for;
             self.report_late_writes(&ends, &image);
             if Instant::now() >= fences_due && !self.is_draining() {
-                self.forget_removed_fences(&source, &image, &all).await;
+                self.review_fences(&source, &image, &all).await;
                 fences_due = Instant::now() + metadata_interval(&image);
             }
             sleep(DRAINING_INTERVAL).await;
@@ -241,18 +260,16 @@ impl MirrorSync {
     }
 
     /// It must run in the loop that sets the fences, so that none is set after it was found missing.
-    async fn forget_removed_fences(
-        &self,
-        source: &Source,
-        image: &MetadataImage,
-        all: &[LocalTopic<'_>],
-    ) {
+    async fn review_fences(&self, source: &Source, image: &MetadataImage, all: &[LocalTopic<'_>]) {
+        // A finding outlasts an outage of the source.
+        let mut broken = self.broken_fences();
         if self.mirror(image).is_some_and(|mirror| !mirror.is_paused)
             && let Ok(cluster) = source.cluster().await
-            && let Err(error) = fence::forget_removed(&self.context, &cluster, all).await
+            && let Err(error) = fence::review(&self.context, &cluster, all, &mut broken).await
         {
             tracing::debug!(mirror = %self.name, "Failed to check the source fences: {error}");
         }
+        *self.broken_fences.lock() = broken;
     }
 
     fn is_draining(&self) -> bool {
@@ -378,6 +395,7 @@ impl MirrorSync {
     }
 
     pub(crate) fn collect(&self, out: &mut Exposition) {
+        let broken_fences = self.broken_fences().len();
         let (image, status) = (self.context.node.image(), self.status.lock());
         let label = ("mirror", &*self.name);
         for state in [
@@ -401,7 +419,7 @@ impl MirrorSync {
         let unfence_error = status.unfence_error.as_ref();
         let errors =
             [status.error.as_ref(), status.offsets.error.as_ref(), acl_error, unfence_error];
-        let errors = errors.iter().flatten().count() + status.topic_errors.len();
+        let errors = errors.iter().flatten().count() + status.topic_errors.len() + broken_fences;
         let help = "Errors in the last sync of topics, committed offsets, ACLs and source fences.";
         out.gauge("barnabas_mirror_sync_errors", help, &[label], errors as f64);
         // `sum` returns -0.0 for no values.

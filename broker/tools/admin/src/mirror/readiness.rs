@@ -14,7 +14,7 @@ use broker_client::json_api::mirror::{MirrorStatus, SyncStatus, TopicState, Topi
 use node_common::sort::OrderBy as _;
 use serde::Serialize;
 
-use super::summary::{OBSERVATION_AGE_MAX_MS, Progress};
+use super::summary::{OBSERVATION_AGE_MAX_MS, Progress, has_broken_fence, unsynced_topics};
 use crate::names::abbreviate;
 
 /// The default of [`Readiness::idle_ms`].
@@ -164,7 +164,7 @@ impl Readiness {
                           add them, or exclude them";
             found.add("topic", topic, reason);
         }
-        for topic in sync.topic_errors.keys().filter(|topic| selects(topic)) {
+        for topic in unsynced_topics(status).into_iter().filter(|topic| selects(topic)) {
             found.add("topic", topic, "cannot be synced; run barnabas mirror describe");
         }
         let offsets = &sync.offsets;
@@ -257,6 +257,9 @@ fn topic_use(
         add(
             "were failed over, so their groups are not observed; run barnabas group list on the source",
         );
+    }
+    if has_broken_fence(status, topic) {
+        add("accept writes on the source again despite their fence; run barnabas mirror describe");
     }
     if sync.written_after_cutover.contains_key(name) {
         add("have records on the source that this cluster lacks; run barnabas mirror repair");

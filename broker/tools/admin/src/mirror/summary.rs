@@ -1,6 +1,6 @@
 //! Derives the totals and the problems of a mirror from its status. A lag that is not known is never shown as zero.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use broker_client::json_api::mirror::{MirrorStatus, SyncStatus, TopicState, TopicStatus};
@@ -93,6 +93,23 @@ fn is_fetching(topic: &TopicStatus) -> bool {
     matches!(topic.state, TopicState::Mirroring | TopicState::Draining)
 }
 
+/// Returns whether the source fence of a topic is partly reverted, which is the only sync error of a stopped topic.
+pub(super) fn has_broken_fence(status: &MirrorStatus, topic: &TopicStatus) -> bool {
+    topic.state == TopicState::Stopped
+        && !topic.fenced_configs.is_empty()
+        && status.sync.as_ref().is_some_and(|sync| sync.topic_errors.contains_key(&topic.topic))
+}
+
+/// Returns the topics that cannot be created or updated.
+pub(super) fn unsynced_topics(status: &MirrorStatus) -> BTreeSet<&String> {
+    let mut names: BTreeSet<&String> =
+        status.sync.iter().flat_map(|sync| sync.topic_errors.keys()).collect();
+    for topic in status.topics.iter().filter(|topic| has_broken_fence(status, topic)) {
+        names.remove(&topic.topic);
+    }
+    names
+}
+
 fn lacks_leaders(topic: &TopicStatus) -> bool {
     usize::try_from(topic.partition_count).is_ok_and(|count| topic.partitions.len() < count)
 }
@@ -123,6 +140,7 @@ impl Summary {
             ));
         }
         let fenced = status.topics.iter().filter(|topic| !topic.fenced_configs.is_empty());
+        let fenced = fenced.filter(|topic| !has_broken_fence(status, topic));
         let fenced: Vec<String> = fenced.map(|topic| topic.topic.clone()).collect();
         if !fenced.is_empty() {
             summary.notes.push(format!(
@@ -156,7 +174,7 @@ impl Summary {
         match &status.sync {
             // The source of a finished mirror may have been shut down.
             Some(_) if is_finished => summary.is_complete = true,
-            Some(sync) => summary.add_sync(sync),
+            Some(sync) => summary.add_sync(status, sync),
             None => summary.notes.push(
                 "the broker that syncs topics and offsets did not report; run barnabas cluster status".to_owned(),
             ),
@@ -169,9 +187,10 @@ impl Summary {
         self.is_complete && self.progress.lag.is_some_and(|lag| lag <= max_lag)
     }
 
-    fn add_sync(&mut self, sync: &SyncStatus) {
-        let is_synced =
-            sync.topics_age_ms.is_some() && sync.error.is_none() && sync.topic_errors.is_empty();
+    fn add_sync(&mut self, status: &MirrorStatus, sync: &SyncStatus) {
+        let is_synced = sync.topics_age_ms.is_some()
+            && sync.error.is_none()
+            && unsynced_topics(status).is_empty();
         self.is_complete = is_synced && !self.topics.is_empty();
         if is_synced && self.topics.is_empty() {
             self.notes.push(

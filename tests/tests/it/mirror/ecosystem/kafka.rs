@@ -205,6 +205,19 @@ fn fence(source: &str, expected: ErrorCode) {
     assert_eq!(configs(&destination.address), before[1]);
     destination.write("plain", 1..2);
 
+    let is_broken = |status: &Value| status["sync"]["topic_errors"]["plain"].is_string();
+    let revert = "topic alter plain --unset max.message.bytes --yes";
+    let _ = run_cli(source, revert).ok();
+    mirror.wait_for("the reverted fence is reported", is_broken);
+    let description = mirror.try_run("describe").stdout;
+    assert_contains(&description, "topic alter plain --set max.message.bytes=78");
+    assert!(!description.contains("have a source fence"), "{description}");
+    let readiness = mirror.try_run("readiness");
+    assert_contains(readiness.stdout + &readiness.stderr, "accept writes on the source again");
+    assert_contains(run_cli(&destination.address, "doctor").stdout, "accepts writes again");
+    let _ = run_cli(source, "topic alter plain --set max.message.bytes=78 --yes").ok();
+    mirror.wait_for("the fence is intact", |status| !is_broken(status));
+
     mirror.run("unfence");
     assert_eq!(configs(source), before[0]);
     wait_until("a write", || (try_write(source, "plain", -1) == ErrorCode::None).then_some(()));
