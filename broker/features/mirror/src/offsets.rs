@@ -140,7 +140,11 @@ impl OffsetSync {
             invisible.filter(|(_, it)| it.has_promoted_topic && !it.status.source.has_members);
         let watched: BTreeSet<String> = invisible.map(|(name, _)| name.clone()).collect();
         let in_log = self.commit_log.poll(&mirror.name, source, &watched).await;
-        self.record(round.reports, &in_log, Instant::now());
+        let mut reports = round.reports;
+        if self.status.error.is_some() {
+            keep_local_use(&self.status.listed, &mut reports);
+        }
+        self.record(reports, &in_log, Instant::now());
         self.status.error.clone().map_or(Ok(()), Err)
     }
 
@@ -218,6 +222,28 @@ impl OffsetSync {
         listed.order_by_key(|group| Reverse(urgency(group)));
         listed.truncate(LISTED_GROUPS_MAX);
         status.listed = listed;
+    }
+}
+
+/// Keeps what is known about the use of groups in this cluster after a failed round. A failover needs it to name the
+/// rehearsed groups when the source is gone.
+fn keep_local_use(previous: &[GroupStatus], reports: &mut BTreeMap<String, Report>) {
+    for old in previous.iter().filter(|it| it.destination != GroupActivity::default()) {
+        let report = reports.entry(old.group.clone()).or_insert_with(|| {
+            let reason = format!("group {} could not be read on the source", old.group);
+            let status = GroupStatus {
+                state: GroupState::Unknown,
+                reason: Some(reason),
+                source: GroupActivity::default(),
+                is_left_behind: false,
+                ..old.clone()
+            };
+            Report { status, ..Report::default() }
+        });
+        if report.status.state == GroupState::Unknown {
+            report.status.destination = old.destination;
+            report.status.topics.clone_from(&old.topics);
+        }
     }
 }
 

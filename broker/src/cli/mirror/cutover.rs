@@ -10,6 +10,7 @@ use broker_client::json_api::mirror::{
 };
 use clap::Args;
 use node_common::shell;
+use tokio::time::timeout;
 
 use super::settings::{TopicsArgs, matcher};
 use super::text::{self, Description};
@@ -19,6 +20,12 @@ use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::session::OutputArgs;
 use crate::cli::style::{counted, print_done};
+
+/// How long a confirmed failover waits for the status of the groups.
+const REHEARSAL_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+const UNCHECKED_GROUPS: &str = "The status of the groups is unavailable. If one was rehearsed in this cluster, rewind it \
+                                with `barnabas group seek` before its application starts.";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PromoteArgs {
@@ -132,10 +139,20 @@ impl UnfenceArgs {
 impl ChangeArgs {
     pub(super) async fn fail_over(&self, cluster: &Cluster) -> Result<(), Failure> {
         let (name, topics) = (self.target.name.clone(), self.selected.selection());
-        if !self.confirm.is_confirmed() {
+        let is_selected = matcher(&topics)?;
+        let describe = async {
             let mut status = mirror::describe(cluster, &name).await?;
-            let is_selected = matcher(&topics)?;
             status.topics.retain(|entry| is_selected(&entry.topic));
+            print_rehearsed_groups(&status);
+            Ok::<_, Failure>(status)
+        };
+        if self.confirm.is_confirmed() {
+            // The failover must not depend on the status. It reports an unknown mirror itself.
+            if timeout(REHEARSAL_CHECK_TIMEOUT, describe).await.is_err() {
+                print_stderr(UNCHECKED_GROUPS);
+            }
+        } else {
+            let status = describe.await?;
             let prompt = "Make these topics writable, without the records that are not copied yet?";
             if !self.confirm.confirm(&Description::new(status, false), &self.output, prompt)? {
                 return Ok(());
@@ -163,6 +180,23 @@ impl ChangeArgs {
             print_done(&format!("Started to mirror {}.", counted(started.len(), "topic")));
         }
         Ok(())
+    }
+}
+
+/// Names the groups that would skip records after a failover if they were rehearsed.
+fn print_rehearsed_groups(status: &MirrorStatus) {
+    if status.sync.is_none() {
+        print_stderr(UNCHECKED_GROUPS);
+    }
+    let groups = mirror::groups_used_before_cutover(status);
+    let names: Vec<_> = groups.iter().map(|it| shell::quote(&it.group)).collect();
+    if !names.is_empty() {
+        print_stderr(&format!(
+            "These groups have already consumed in this cluster, and keep those offsets: {}. If one of them was a \
+             rehearsal, its application skips records. Before it starts, rewind it with `barnabas group seek GROUP \
+             --topic TOPIC --to start`, or to its last position on the source.",
+            names.join(", ")
+        ));
     }
 }
 

@@ -11,6 +11,7 @@ use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus};
 use protocol_codec::ErrorCode;
 use serde::de::DeserializeOwned;
 
+pub use self::group_problems::groups_used_before_cutover;
 pub use self::readiness::{GroupUse, IDLE_DEFAULT_MS, Location, Readiness, TopicSide, TopicUse};
 pub use self::summary::{Progress, Summary, TopicSummary};
 

@@ -174,6 +174,26 @@ fn a_promotion_needs_evidence_that_a_group_has_moved() {
 }
 
 #[test]
+fn a_failover_names_a_rehearsed_group_after_the_source_is_lost() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    for group in ["billing", "untouched"] {
+        pair.source.commit(group, 2);
+        wait_for_commit(&pair.destination.address, group, ORDERS, 2);
+    }
+    pair.destination.commit("billing", 7);
+    pair.mirror.wait_for("the rehearsal", |it| group_status(it, "billing")["state"] == "moved");
+    assert_contains(run_cli(&pair.destination.address, "doctor").stdout, "not synced: billing;");
+
+    pair.source.kill();
+    pair.mirror.wait_for("the outage", |it| group_status(it, "billing")["state"] == "unknown");
+    let output = pair.mirror.try_run("failover --yes");
+    assert!(output.success, "{output:?}");
+    assert_contains(output.stderr, "keep those offsets: billing.");
+    pair.destination.run("group seek billing --topic orders --to start --yes");
+    wait_for_commit(&pair.destination.address, "billing", ORDERS, 0);
+}
+
+#[test]
 fn a_rehearsal_without_progress_is_synced_again() {
     let pair = Pair::mirroring(&["orders"]);
     pair.source.commit("billing", 4);

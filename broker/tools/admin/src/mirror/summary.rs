@@ -171,6 +171,7 @@ impl Summary {
         if let Some(sync) = &status.sync {
             summary.problems.extend(group_problems::of(&sync.offsets));
         }
+        summary.notes.extend(group_problems::rehearsal_note(status));
         match &status.sync {
             // The source of a finished mirror may have been shut down.
             Some(_) if is_finished => summary.is_complete = true,
