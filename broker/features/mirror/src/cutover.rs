@@ -17,7 +17,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::context::{Context, LocalTopic, source_error};
 use crate::selection::{Matcher, check_schedules, select};
-use crate::sync::{has_cutover, is_cut_over};
+use crate::sync::{has_cutover, may_retire_source};
 use crate::topics::SourceTopics;
 use crate::{fence, preflight, rewind};
 
@@ -107,7 +107,7 @@ async fn plan_promotion(
 ) -> Result<(StartedCutover, Vec<MirrorChange>), ApiError> {
     let name = &mirror.name;
     let mut source = None;
-    if !mirror.is_paused && !is_cut_over(&context.node.image(), name) {
+    if !mirror.is_paused && !may_retire_source(&context.node.image(), name) {
         let matcher = Matcher::new(&selection.include, &selection.exclude)?;
         let source = source.insert(connect(context, mirror).await.map_err(refusal)?);
         preflight::sync(context, mirror, source, &matcher).await.map_err(refusal)?;

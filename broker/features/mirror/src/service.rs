@@ -28,7 +28,7 @@ use tokio::runtime::Handle;
 use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, ShareStore, message};
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
-use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
+use crate::sync::{MirrorSync, may_retire_source, syncing_broker};
 use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics, transfer, writes};
 
 /// How long a request waits for the source's new topics.
@@ -222,7 +222,7 @@ impl Mirroring {
         let selects_topics = old.topics != new.topics || old.is_paused;
         self.store(Some(old), new.clone()).await?;
         // The sync task of such a mirror creates no topics.
-        if selects_topics && is_cut_over(&self.context.node.image(), &new.name) {
+        if selects_topics && may_retire_source(&self.context.node.image(), &new.name) {
             self.discover(&new).await.map_err(|reason| {
                 ApiError::invalid(format!(
                     "the mirror was changed, but cannot add topics: {reason}; pause and resume it to try again"

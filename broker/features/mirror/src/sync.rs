@@ -43,7 +43,7 @@ pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
 }
 
 /// Returns whether the cutover of all topics has begun. The source may then be gone, which is no error.
-pub(crate) fn is_cut_over(image: &MetadataImage, mirror: &str) -> bool {
+pub(crate) fn may_retire_source(image: &MetadataImage, mirror: &str) -> bool {
     let topics = || image.mirrors.topics_of(mirror);
     topics().all(|(_, topic)| !topic.state.is_copying())
         && topics().any(|(id, _)| has_cutover(image, id))
@@ -143,7 +143,7 @@ impl MirrorSync {
                     Err(error) => Some(error.to_string()),
                 };
             }
-            self.set_error(error.filter(|_| !is_cut_over(&image, &self.name)));
+            self.set_error(error.filter(|_| !may_retire_source(&image, &self.name)));
             sleep(metadata_interval(&image)).await;
         }
     }
@@ -177,7 +177,7 @@ impl MirrorSync {
 
     async fn metadata_round(&self, mirror: &Mirror, source: &Cluster) -> Result<(), String> {
         let began = Instant::now();
-        let is_active = || !is_cut_over(&self.context.node.image(), &self.name);
+        let is_active = || !may_retire_source(&self.context.node.image(), &self.name);
         let (mut acls, mut report) = (None, topics::Report::default());
         if mirror.syncs_acls && is_active() {
             acls = Some(acls::sync(&self.context, mirror, source).await);
@@ -219,7 +219,7 @@ impl MirrorSync {
                 offsets::mark_unknown(&mut self.status.lock().offsets);
                 false
             };
-            if !is_read && is_cut_over(&image, &self.name) {
+            if !is_read && may_retire_source(&image, &self.name) {
                 // The source may have been retired.
                 let offsets = &mut self.status.lock().offsets;
                 offsets.synced_at_ms = None;

@@ -15,8 +15,8 @@ use crate::context::LocalTopic;
 /// Returns whether the offsets for a topic are synced. After a failover, the source may have progress whose results this
 /// cluster lacks, so a group must repeat those records.
 pub(super) fn is_synced(topic: &MirrorTopic) -> bool {
-    let is_cut_over = matches!(topic.state, MirrorState::Stopping | MirrorState::Stopped);
-    topic.state.is_fetching() || (is_cut_over && !topic.is_forced)
+    let has_stopped = matches!(topic.state, MirrorState::Stopping | MirrorState::Stopped);
+    topic.state.is_fetching() || (has_stopped && !topic.is_forced)
 }
 
 /// A topic whose offsets are synced.
