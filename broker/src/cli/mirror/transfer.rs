@@ -254,6 +254,9 @@ impl Printable for ReturnPlan {
 
 impl Printable for Vec<PartitionRepair> {
     fn text(&self) -> String {
+        if self.is_empty() {
+            return String::new();
+        }
         let names =
             ["TOPIC", "PARTITION", "SOURCE OFFSETS", "TO COPY", "DELETED", "SKIPPED OFFSETS"];
         let mut rows = vec![heading(&names)];

@@ -51,9 +51,10 @@ impl CopyArgs {
             let mut problems = Vec::from_iter(access.rejection.clone());
             let memory = MemoryRegistry::load(&destination)?.restricted(access);
             memory.load_modes(&destination, &subjects)?;
+            let existing = memory.count_existing(&export);
             problems.extend(export.import(&memory)?);
             warnings.extend(memory.unparsed(&export));
-            let plan = plan(&export, &warnings, &problems);
+            let plan = plan(&export, existing, &warnings, &problems);
             if !problems.is_empty() {
                 self.common.output.show(&plan)?;
                 let problems = counted(problems.len(), "problem");
@@ -82,13 +83,15 @@ pub(in crate::cli) fn missing_at(
     Ok(export.lacks(&MemoryRegistry::load(builtin)?)?)
 }
 
-fn plan(export: &Export, warnings: &[String], problems: &[String]) -> Shown {
+fn plan(export: &Export, existing: usize, warnings: &[String], problems: &[String]) -> Shown {
     let (subjects, versions) = export.counts();
-    let mut lines = vec![format!("Subjects to copy: {subjects}\nVersions to copy: {versions}")];
+    let new = versions.saturating_sub(existing);
+    let mut lines =
+        vec![format!("Subjects: {subjects}\nVersions to copy: {new} ({existing} already exist)")];
     lines.extend(warnings.iter().map(|warning| format!("Warning: {warning}")));
     lines.extend(problems.iter().map(|problem| format!("Problem: {problem}")));
     Shown {
-        json: json!({"subjects": subjects, "versions": versions, "warnings": warnings, "problems": problems}),
+        json: json!({"subjects": subjects, "versions": versions, "existing_versions": existing, "warnings": warnings, "problems": problems}),
         text: lines.join("\n"),
     }
 }
@@ -142,6 +145,12 @@ impl MemoryRegistry {
             code: ErrorCode::UnknownServerError,
             message: Some(format!("the registry returned a malformed record: {error}")),
         })
+    }
+
+    /// Returns the number of versions of `export` whose subject already has their ID.
+    fn count_existing(&self, export: &Export) -> usize {
+        let store = self.store.borrow();
+        export.ids().filter(|(subject, id)| store.find_id(subject, *id).is_some()).count()
     }
 
     /// Describes the versions of `export` that are stored, but cannot be parsed.
