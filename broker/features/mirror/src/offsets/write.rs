@@ -1,6 +1,7 @@
 //! Routes copied offsets to the group coordinators of this cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::{
@@ -14,6 +15,7 @@ use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
+use tokio::time::{Instant, sleep};
 
 use super::{is_synced, share};
 use crate::context::Context;
@@ -27,13 +29,30 @@ const REQUEST_BYTES: usize = 256 * 1024;
 /// The approximate size of a commit or an offset in JSON, without its strings.
 const ENTRY_BYTES: usize = 80;
 
-/// Sends each commit once, and returns its outcome.
+/// How long the first commits of a cluster wait for the offsets topic to be created and loaded.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
+
+const CREATION_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Sends each commit, and returns its outcome. It retries only if it has to create the offsets topic.
 pub(crate) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome> {
+    if commits.is_empty() || context.node.image().topics.by_name(OFFSETS_TOPIC).is_some() {
+        return send_once(context, commits).await;
+    }
+    (context.create_topic)(OFFSETS_TOPIC);
+    let deadline = Instant::now() + CREATION_TIMEOUT;
+    loop {
+        sleep(CREATION_INTERVAL).await;
+        let outcomes = send_once(context, commits.clone()).await;
+        if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) || Instant::now() >= deadline {
+            return outcomes;
+        }
+    }
+}
+
+async fn send_once(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome> {
     let image = context.node.image();
     let topic = image.topics.by_name(OFFSETS_TOPIC);
-    if topic.is_none() && !commits.is_empty() {
-        (context.create_topic)(OFFSETS_TOPIC);
-    }
     let mut by_coordinator: BTreeMap<Option<BrokerId>, Vec<GroupCommit>> = BTreeMap::new();
     for commit in commits {
         let coordinator = topic.and_then(|topic| {
