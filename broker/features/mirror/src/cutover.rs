@@ -36,7 +36,7 @@ pub(crate) async fn stop(
     safeguard: Option<Safeguard>,
     moved: &[String],
 ) -> Result<StartedCutover, ApiError> {
-    let mut attempts = 0;
+    let (mut attempts, mut moved_groups) = (0, BTreeSet::new());
     loop {
         let (started, changes) = match safeguard {
             None => plan_failover(context, mirror, selection)?,
@@ -53,9 +53,14 @@ pub(crate) async fn stop(
             }
         };
         attempts += 1;
+        // A failed attempt may have begun to drain some topics, whose groups the next one does not check again.
+        moved_groups.extend(started.moved_groups);
         match context.submit_all(changes).await {
             Err(it) if it.code == ErrorCode::InvalidUpdateVersion && attempts < STOP_ATTEMPTS => {}
-            result => return result.map(|()| started),
+            result => {
+                let moved_groups = moved_groups.into_iter().collect();
+                return result.map(|()| StartedCutover { moved_groups, ..started });
+            }
         }
     }
 }
