@@ -10,7 +10,7 @@ use broker_client::json_api::mirror::{
     StartedTopic, TopicCutover, Truncation,
 };
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
-use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState, Promotion};
+use controller::features::mirror::image::{Cutover, CutoverPoint, Mirror, MirrorState, Promotion};
 use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
@@ -225,9 +225,18 @@ pub(crate) fn points(image: &MetadataImage, topic_id: Uuid) -> Vec<PartitionCuto
             epoch: cutover.point.last_epoch.map_or(-1, |epoch| epoch.0),
             first_local_epoch: entry.first_local_epoch?.0,
             aborted_producer_ids: cutover.aborted.iter().map(|it| it.producer_id.0).collect(),
+            last_stable_offset: last_stable_offset(cutover).0,
         })
     });
     entries.collect()
+}
+
+/// Returns the first offset of the oldest transaction that was open at a cutover, or zero if the list is incomplete.
+fn last_stable_offset(cutover: &Cutover) -> Offset {
+    if cutover.aborted.len() >= Cutover::ABORTED_MAX {
+        return Offset::ZERO;
+    }
+    cutover.aborted.iter().map(|it| it.first_offset).fold(cutover.point.end_offset, Offset::min)
 }
 
 /// Returns the topics that are or were mirrored from a cluster.
@@ -260,11 +269,16 @@ pub(crate) async fn plan_truncations(
                 && let Some((Offset(offset), Offset(end_offset))) =
                     replica.plan_truncation(registration.leader_epoch, point)
             {
-                let local = replica.log().map_or(Offset::ZERO, |log| log.removal_offset());
+                let log = replica.log();
+                let local = log.as_ref().map_or(Offset::ZERO, |log| log.removal_offset());
                 // Remote compaction does not record which tombstones it has removed.
                 let remote = image.tier.pointer((topic.id, partition)).first_dirty_offset;
                 let removal_offset = local.max(remote).0;
-                let range = Truncation { partition, offset, end_offset, removal_offset };
+                let is_compacted_locally = log.is_some_and(|log| {
+                    let has_compacted = log.first_dirty_offset() > Some(Offset::ZERO);
+                    (log.config().cleanup_policy.compact || has_compacted) && !log.is_tiered()
+                });
+                let range = Truncation { partition, offset, end_offset, removal_offset, is_compacted_locally };
                 planned.push((name.clone(), range));
             }
         }
@@ -369,7 +383,7 @@ async fn plan(
                 // This cluster has also lost records from before the cutover.
                 complete_at_ms = 0;
             }
-            target.point.end_offset = Offset(range.offset);
+            target.point.end_offset = first_removed_offset(&prefix.points, range);
             truncations.extend((range.offset < range.end_offset).then(|| range.clone()));
             partitions.push(target);
         }
@@ -485,15 +499,26 @@ fn is_later(a: &[PartitionCutover], b: &[PartitionCutover]) -> bool {
     a.first().map(|it| it.first_local_epoch) > b.first().map(|it| it.first_local_epoch)
 }
 
+/// Returns the offset to which a failback truncates a partition.
+///
+/// The two clusters can have ended the transactions that were open at a failover differently, and compaction has then
+/// applied the wrong outcome to records below the cutover point. These transactions are therefore copied again.
+fn first_removed_offset(points: &[PartitionCutover], range: &Truncation) -> Offset {
+    let point = point_of(points, range.partition).filter(|_| range.is_compacted_locally);
+    Offset(point.map_or(range.offset, |it| it.last_stable_offset.min(range.offset)))
+}
+
+fn point_of(points: &[PartitionCutover], index: i32) -> Option<&PartitionCutover> {
+    points.get(points.binary_search_by_key(&index, |point| point.partition).ok()?)
+}
+
 fn truncation_target(
     points: &[PartitionCutover],
     index: i32,
     is_failback: bool,
 ) -> TruncatePartition {
-    let position = points.binary_search_by_key(&index, |point| point.partition).ok();
     // A partition that was added after the cutover has nothing in common with the source's.
-    let (offset, epoch, first_epoch) = position
-        .and_then(|position| points.get(position))
+    let (offset, epoch, first_epoch) = point_of(points, index)
         .map_or((0, -1, 0), |point| (point.offset, point.epoch, point.first_local_epoch));
     let last_epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));
     TruncatePartition {

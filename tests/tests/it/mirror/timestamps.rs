@@ -1,9 +1,13 @@
-//! Records whose timestamps differ from the time at which they were written, and tombstones that the source removes.
+//! Records whose timestamps differ from the time at which they were written, and records that the source compacts.
 
+use protocol_codec::messages::produce;
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
+use tests::coordinator::retry_transient;
+use tests::mirror::Mirror;
 use tests::schedule::{now_ms, produce_request};
+use tests::transactions::Producer;
 
 use super::{MIRROR, Pair, Site, assert_contains};
 
@@ -168,4 +172,37 @@ fn batches_that_are_an_hour_apart_share_a_segment() {
     let is_segment = |name: &str| name.ends_with(".log");
     let segments = files.flatten().filter(|it| is_segment(&it.file_name().to_string_lossy()));
     assert_eq!(segments.count(), 1);
+}
+
+#[test]
+fn a_failback_restores_a_value_that_an_aborted_transaction_has_replaced() {
+    let pair = compacted(HOUR_MS, -HOUR_MS, "");
+    let Pair { source, destination, mirror, sources } = &pair;
+    let client = &mut source.client();
+    let mut producer = Producer::start(client, "app");
+    assert_eq!(retry_transient(|| producer.add_partitions(client, 3, "events", &[0])), 0);
+    let mut batch = BatchBuilder::new().producer(producer.id, producer.epoch, 0).transactional(true);
+    batch.append(now_ms() - HOUR_MS / 2, Some(b"a"), Some(b"aborted"), &[]).unwrap();
+    let transactional_id = Some("app".into());
+    let request = produce::Request { transactional_id, ..produce_request("events", batch, &[]) };
+    let write = || client.call(9, &request).responses[0].partition_responses[0].error_code;
+    assert_eq!(retry_transient(write), 0);
+    append(source, now_ms(), "b", Some("other"));
+    // The cutover point and the marker are in the active segment, so the cleaner does not pass them.
+    source.run(&format!("topic alter events --set segment.ms={HOUR_MS} --yes"));
+    pair.wait_for_copy("events");
+    mirror.run("failover --yes");
+
+    assert_eq!(producer.end(client, 3, true), 0);
+    wait_until("compaction removes the old value", || {
+        let batches = source.log("events").batches;
+        (!batches.iter().any(|it| it.starts_with(&0_i64.to_be_bytes()))).then_some(())
+    });
+    sources.set("back", &destination.address, &[]);
+    let back = Mirror::new("back", &source.address);
+    back.run("create");
+    wait_until("the failback begins", || back.try_run("failback --yes").success.then_some(()));
+    back.wait_for_state("events", "mirroring");
+    back.run("wait");
+    assert_eq!(source.run("consume events"), "erased\nother\n");
 }

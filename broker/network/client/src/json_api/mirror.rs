@@ -269,6 +269,8 @@ pub struct PartitionCutover {
     pub first_local_epoch: i32,
     /// The producers whose open transactions a failover has aborted.
     pub aborted_producer_ids: Vec<i64>,
+    /// No transaction that began below this offset was open at the cutover. It equals `offset` after a promotion.
+    pub last_stable_offset: i64,
 }
 
 /// The cutover points of a topic, from which its former source can fail back.
@@ -311,6 +313,8 @@ pub struct Truncation {
     pub end_offset: i64,
     /// The offset below which compaction may have removed tombstones, or zero.
     pub removal_offset: i64,
+    /// Whether the replicas compact this partition, or have done so. It is `false` for a tiered partition.
+    pub is_compacted_locally: bool,
 }
 
 impl StartedTopic {
