@@ -278,7 +278,13 @@ pub(crate) async fn plan_truncations(
                     let has_compacted = log.first_dirty_offset() > Some(Offset::ZERO);
                     (log.config().cleanup_policy.compact || has_compacted) && !log.is_tiered()
                 });
-                let range = Truncation { partition, offset, end_offset, removal_offset, is_compacted_locally };
+                let range = Truncation {
+                    partition,
+                    offset,
+                    end_offset,
+                    removal_offset,
+                    is_compacted_locally,
+                };
                 planned.push((name.clone(), range));
             }
         }

@@ -181,7 +181,8 @@ fn a_failback_restores_a_value_that_an_aborted_transaction_has_replaced() {
     let client = &mut source.client();
     let mut producer = Producer::start(client, "app");
     assert_eq!(retry_transient(|| producer.add_partitions(client, 3, "events", &[0])), 0);
-    let mut batch = BatchBuilder::new().producer(producer.id, producer.epoch, 0).transactional(true);
+    let mut batch =
+        BatchBuilder::new().producer(producer.id, producer.epoch, 0).transactional(true);
     batch.append(now_ms() - HOUR_MS / 2, Some(b"a"), Some(b"aborted"), &[]).unwrap();
     let transactional_id = Some("app".into());
     let request = produce::Request { transactional_id, ..produce_request("events", batch, &[]) };

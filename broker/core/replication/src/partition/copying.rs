@@ -315,7 +315,8 @@ pub(super) fn truncate_to_common_end(
     let Some(offset) = excess_start(&log, point).filter(|it| *it >= remote_end(&log)) else {
         return Ok(());
     };
-    let restarts = offset < log.log_start_offset() || log.may_be_compacted_past(offset);
+    // If compaction has removed the batch before `offset`, followers could not reach the new log end offset.
+    let restarts = offset < log.log_start_offset() || log.may_be_compacted_past(offset - 1);
     let to =
         if restarts { log.remote().map_or(Offset::ZERO, |range| range.end_offset) } else { offset };
     tracing::warn!(
