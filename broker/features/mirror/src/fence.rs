@@ -3,6 +3,7 @@
 //! A request stores the original values in the metadata, and only the sync task changes the source. A fence is
 //! therefore never set without a way back, and any broker can continue to set or lift it.
 
+mod late;
 mod requests;
 
 use std::collections::BTreeMap;
@@ -15,9 +16,11 @@ use controller::command::MirrorTopicChange;
 use controller::features::mirror::image::{FencedConfigs, Mirror, MirrorState, SourceFence};
 use controller::image::configs::READ_ONLY;
 use node_common::shell;
+use parking_lot::Mutex;
 use protocol_codec::{ApiKey, ErrorCode};
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::late::LateRequests;
 use self::requests::{Change, explicit};
 use crate::configs::{FENCE_SIZE_LIMIT, SourceConfig};
 use crate::context::{Context, LocalTopic, message};
@@ -142,11 +145,12 @@ pub(crate) async fn verify(source: &Cluster, topics: &[LocalTopic<'_>]) -> Resul
 }
 
 /// Restores the original configs of those `topics` whose fences are being lifted, and forgets each fence that no replica
-/// reports any more.
+/// reports any more. It records a failed request in `late`.
 pub(crate) async fn restore(
     context: &Context,
     source: &Source,
     topics: &[LocalTopic<'_>],
+    late: &Mutex<LateRequests>,
 ) -> Result<(), String> {
     let mut topics = with_fence(topics, true);
     if topics.is_empty() {
@@ -158,6 +162,9 @@ pub(crate) async fn restore(
     changes.retain(|(local, _)| !listed.is_gone(*local));
     // An operator may have restored the configs after the mirror's user had lost the permission.
     let altered = requests::alter(source, &changes, false).await;
+    if altered.is_err() {
+        changes.iter().for_each(|(local, _)| late.lock().record(local.name(), Instant::now()));
+    }
     let mut remaining = differences(source, &listed, &changes).await;
     topics.retain(|local| !remaining.contains_key(local.name()));
     let lifted = topics.iter().map(|it| it.change(MirrorTopicChange::ForgetSourceFence)).collect();

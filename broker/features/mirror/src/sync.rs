@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::checkpoint::Checkpoints;
 use crate::context::{Context, LocalTopic, message};
+use crate::fence::LateRequests;
 use crate::offsets::{self, OffsetSync};
 use crate::promotion::SourceEnds;
 use crate::source::Source;
@@ -69,6 +70,7 @@ pub(crate) struct MirrorSync {
     topics_synced: Mutex<Option<Instant>>,
     /// The message for each stopped topic whose source fence is partly reverted.
     broken_fences: Mutex<BTreeMap<String, String>>,
+    late_requests: Mutex<LateRequests>,
     writes: WriteWatcher,
 }
 
@@ -82,6 +84,7 @@ impl MirrorSync {
             offsets: Default::default(),
             topics_synced: Mutex::new(None),
             broken_fences: Mutex::default(),
+            late_requests: Mutex::default(),
             writes: WriteWatcher::default(),
         }
     }
@@ -233,10 +236,17 @@ impl MirrorSync {
         let (source, mut ends) = (self.open(), SourceEnds::default());
         let mut checkpoints = Checkpoints::default();
         let mut fences_due = Instant::now();
+        // The previous task may have sent a request just before it ended.
+        for local in
+            fence::with_fence(&LocalTopic::all(&self.context.node.image(), &self.name), true)
+        {
+            self.late_requests.lock().record(local.name(), Instant::now());
+        }
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
             let all = LocalTopic::all(&image, &self.name);
-            let unfence_error = fence::restore(&self.context, &source, &all).await.err();
+            let unfence_error =
+                fence::restore(&self.context, &source, &all, &self.late_requests).await.err();
             self.status.lock().unfence_error = unfence_error;
             let waiting_for =
                 match self.watch_round(&source, &mut ends, &mut checkpoints, &image).await {
@@ -324,6 +334,9 @@ impl MirrorSync {
         topics: &[LocalTopic<'_>],
         all: &[LocalTopic<'_>],
     ) -> Result<BTreeMap<String, String>, String> {
+        for local in fence::with_fence(topics, false) {
+            self.late_requests.lock().check(local.name(), Instant::now())?;
+        }
         let progress = self.context.progress(&self.name).await;
         let blockers = ends.blockers(topics, &progress);
         let mut due = topics.to_vec();

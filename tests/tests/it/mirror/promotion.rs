@@ -123,6 +123,13 @@ fn a_promotion_waits_only_for_its_own_topics() {
     mirror.run("promote --cancel");
     assert_unchanged(&pair, "partner");
     assert_eq!(producer.end(&mut source.client(), 3, false), 0);
+
+    // The source has confirmed the removal of the fence, so the next one is not delayed.
+    mirror.run("promote --topics partner --fence --no-wait");
+    mirror.wait_for("the second promotion", |status| {
+        assert!(!status.to_string().contains("unconfirmed"), "{status}");
+        topic_status(status, "partner")["state"] == "stopped"
+    });
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_config::describe::ConfigSource;
 use bytes::Bytes;
@@ -127,7 +128,7 @@ pub(super) async fn alter(
     for chunk in changes.chunks(TOPICS_PER_ALTER) {
         let resources = chunk.iter().map(altered).collect();
         let request = incremental_alter_configs::Request { resources, validate_only };
-        let response = source.send(SendTo::Any, &request).await;
+        let response = send_once(source, &request).await;
         let response =
             response.map_err(|it| format!("cannot change the source's configs: {it}"))?;
         for result in response.responses {
@@ -141,6 +142,28 @@ pub(super) async fn alter(
         }
     }
     outcome
+}
+
+/// Sends a request to the first reachable broker. [`Cluster::send`] would repeat it after a lost connection, and hide that
+/// the first copy can still take effect.
+async fn send_once(
+    source: &Cluster,
+    request: &incremental_alter_configs::Request,
+) -> Result<incremental_alter_configs::Response, String> {
+    let mut reason = "the source lists no broker".to_owned();
+    for id in source.brokers() {
+        let send = async {
+            let broker = source.broker(id).await?;
+            let version = broker.version(ApiKey::IncrementalAlterConfigs, i16::MAX).await?;
+            Ok::<_, ClusterError>(broker.client().call(version, request).await)
+        };
+        match send.await {
+            Err(error) => reason = format!("broker {id}: {error}"),
+            Ok(Err(error @ ClientError::Unreachable { .. })) => reason = error.to_string(),
+            Ok(result) => return result.map_err(|error| error.to_string()),
+        }
+    }
+    Err(reason)
 }
 
 fn altered((local, values): &Change<'_>) -> AlterConfigsResource {
