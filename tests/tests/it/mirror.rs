@@ -25,6 +25,7 @@ use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::mirror::{
     CONFIG_DIR_KEY, Mirror, PartitionLog, Sources, read_log, wait_until_identical,
 };
+use tests::proxy::Proxy;
 use tests::schedule::{PartitionClient, Record};
 
 use crate::commands::run_cli;
@@ -102,6 +103,15 @@ fn write(bootstrap: &str, topic: &str, offsets: Range<i64>) {
 /// Returns the output of `barnabas consume` for the records of [`write`].
 fn lines(offsets: Range<i64>) -> String {
     offsets.map(|offset| offset.to_string() + "\n").collect()
+}
+
+/// Returns a node with a second listener at `address`, which advertises the proxy.
+fn node_behind(proxy: &Proxy, address: &str) -> Node {
+    let node = Node::new();
+    let direct = format!("PLAINTEXT://{}", node.bootstrap());
+    node.with("listeners", &format!("{direct},PROXIED://{address}"))
+        .with("advertised.listeners", &format!("{direct},PROXIED://{}", proxy.address()))
+        .with("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT")
 }
 
 /// Two running clusters, and the handle of a mirror between them.

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::process::Command;
 
 use protocol_codec::ApiKey;
-use tests::barnabas::Node;
 use tests::environment::workspace;
 use tests::mirror::wait_for_commit;
 use tests::ports::free_port;
@@ -13,7 +12,7 @@ use tests::process::Process;
 use tests::proxy::Proxy;
 use tests::tool::output_of;
 
-use crate::mirror::{Pair, lines};
+use crate::mirror::{Pair, lines, node_behind};
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
@@ -38,15 +37,6 @@ fn wait_until_received(relay: &Process, cluster: &str, end: i64) -> Vec<i64> {
 
 fn send(relay: &mut Process, numbers: Range<i64>) {
     numbers.for_each(|number| relay.write_line(&number.to_string()));
-}
-
-/// Returns a node with a second listener at `address`, which advertises the proxy.
-fn node_behind(proxy: &Proxy, address: &str) -> Node {
-    let node = Node::new();
-    let direct = format!("PLAINTEXT://{}", node.bootstrap());
-    node.with("listeners", &format!("{direct},PROXIED://{address}"))
-        .with("advertised.listeners", &format!("{direct},PROXIED://{}", proxy.address()))
-        .with("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,PROXIED:PLAINTEXT")
 }
 
 fn assert_survives_switch(client: (&str, &str)) {
