@@ -2,18 +2,20 @@
 
 use std::thread;
 
-use protocol_codec::ErrorCode;
 use protocol_codec::records::BatchBuilder;
+use protocol_codec::{ApiKey, ErrorCode};
 use serde_json::json;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
 use tests::mirror::{Mirror, Sources, read_log, topic_status};
+use tests::ports::free_port;
+use tests::proxy::Proxy;
 use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::transactions::produce_request;
 
 use super::cutover::begin;
-use super::{MIRROR, Pair, Site, assert_contains, lines, write};
+use super::{MIRROR, Pair, Site, assert_contains, lines, node_behind, write};
 use crate::commands::run_cli;
 
 /// Writes the smallest possible batch to partition 0, and returns the error code.
@@ -236,4 +238,30 @@ fn a_fence_is_neither_lost_with_its_topic_nor_reported_without_being_set() {
     mirror.run("unfence");
     assert_contains(mirror.try_run(promote).failed(), "its source is not fenced");
     destination.run(delete);
+}
+
+#[test]
+fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let proxy = Proxy::start(address.clone(), ApiKey::IncrementalAlterConfigs);
+    let pair = Pair::of(node_behind(&proxy, &address), Node::new());
+    pair.sources.set(MIRROR, proxy.address(), &[]);
+    let pair = pair.with_mirrored(&["orders"]);
+    let Pair { source, mirror, .. } = &pair;
+    source.write("orders", 10..11);
+    mirror.run("promote --source-stopped --no-wait");
+    let mut producer = begin(source, ("orders", &[0]));
+    mirror.run("promote --fence --no-wait");
+    wait_until("the fence", || {
+        (try_write(&source.address, "orders", 1) == ErrorCode::NotEnoughReplicas).then_some(())
+    });
+
+    proxy.withhold_next();
+    mirror.run("promote --cancel");
+    assert_eq!(producer.end(&mut source.client(), 3, false), 0);
+    mirror.run("promote --fence --no-wait");
+    mirror.wait_for("the delay", |status| {
+        assert_ne!(topic_status(status, "orders")["state"], "stopped");
+        status["sync"]["waiting_for"].to_string().contains("unconfirmed request")
+    });
 }
