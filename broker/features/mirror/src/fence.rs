@@ -280,6 +280,11 @@ pub(crate) async fn wait_until_lifted(
     }
 }
 
+/// Returns `false` if the topic has changed its state at most once, to begin its first promotion.
+pub(crate) fn may_have_been_lifted(local: LocalTopic<'_>) -> bool {
+    local.mirrored.state_epoch > u64::from(local.mirrored.state == MirrorState::Draining)
+}
+
 pub(crate) fn with_fence<'a>(topics: &[LocalTopic<'a>], is_lifting: bool) -> Vec<LocalTopic<'a>> {
     let matches = |local: &LocalTopic<'_>| {
         local.mirrored.source_fence.as_ref().is_some_and(|it| it.is_lifting == is_lifting)

@@ -237,10 +237,10 @@ impl MirrorSync {
         let mut checkpoints = Checkpoints::default();
         let mut fences_due = Instant::now();
         // The previous task may have sent a request just before it ended.
-        for local in
-            fence::with_fence(&LocalTopic::all(&self.context.node.image(), &self.name), true)
-        {
-            self.late_requests.lock().record(local.name(), Instant::now());
+        for local in LocalTopic::all(&self.context.node.image(), &self.name) {
+            if fence::may_have_been_lifted(local) {
+                self.late_requests.lock().record(local.name(), Instant::now());
+            }
         }
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);

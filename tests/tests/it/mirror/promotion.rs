@@ -246,7 +246,7 @@ fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
     let proxy = Proxy::start(address.clone(), ApiKey::IncrementalAlterConfigs);
     let pair = Pair::of(node_behind(&proxy, &address), Node::new());
     pair.sources.set(MIRROR, proxy.address(), &[]);
-    let pair = pair.with_mirrored(&["orders"]);
+    let mut pair = pair.with_mirrored(&["orders"]);
     let Pair { source, mirror, .. } = &pair;
     source.write("orders", 10..11);
     mirror.run("promote --source-stopped --no-wait");
@@ -260,6 +260,12 @@ fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
     mirror.run("promote --cancel");
     assert_eq!(producer.end(&mut source.client(), 3, false), 0);
     mirror.run("promote --fence --no-wait");
+    wait_for_delay(mirror);
+    pair.destination.restart();
+    wait_for_delay(&pair.mirror);
+}
+
+fn wait_for_delay(mirror: &Mirror) {
     mirror.wait_for("the delay", |status| {
         assert_ne!(topic_status(status, "orders")["state"], "stopped");
         status["sync"]["waiting_for"].to_string().contains("unconfirmed request")
