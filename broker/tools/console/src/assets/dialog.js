@@ -1,7 +1,7 @@
 // Modal forms with an optional preview step and the equivalent CLI command.
 
 import { notify, selectOptions } from "./components.js";
-import { commandButton, h, render } from "./dom.js";
+import { commandButton, h, render, showDialog } from "./dom.js";
 
 /** @param {Field} field */
 function createField({
@@ -129,7 +129,7 @@ export function openFormDialog(
 
   const dialog = h(
     "dialog",
-    { class: wide ? "wide" : null, "aria-label": title, onclose: () => dialog.remove() },
+    { class: wide ? "wide" : null, "aria-label": title },
     h(
       "form",
       { onsubmit: submit },
@@ -151,7 +151,6 @@ export function openFormDialog(
   );
   showStep(null);
   onInput();
-  document.body.append(dialog);
-  dialog.showModal();
+  showDialog(dialog);
   if (preview && fields.length === 0) submit();
 }

@@ -35,12 +35,84 @@ export function h(name, attributes = {}, ...children) {
 }
 
 /**
- * Replaces the children of `parent`.
+ * The element that receives the focus when the open dialog closes.
+ * @type {Node | undefined}
+ */
+let dialogOpener;
+
+/**
+ * Returns what a node has in common with the node that replaces it. The first cell identifies a table row.
+ * @param {Node} node
+ */
+function identity(node) {
+  if (node instanceof HTMLTableRowElement) return `TR ${node.cells[0]?.textContent}`;
+  return node instanceof Element ? `${node.nodeName} ${node.classList[0]}` : node.nodeName;
+}
+
+/**
+ * Returns the node that corresponds to `node` after the children `previous` of `parent` were replaced, if any does.
+ * @param {Node} node
+ * @param {Element} parent
+ * @param {Node[]} previous
+ * @returns {Node | undefined}
+ */
+function successor(node, parent, previous) {
+  if (node.isConnected) return node;
+  const newParent = node.parentNode ? successor(node.parentNode, parent, previous) : parent;
+  /** @param {Iterable<Node>} nodes */
+  const alike = (nodes) => [...nodes].filter((other) => identity(other) === identity(node));
+  const candidates = alike(newParent?.childNodes ?? []);
+  // Several rows can have the same first cell, such as the ACLs of one principal.
+  const equalRow = node instanceof HTMLTableRowElement && candidates.find((row) => row.isEqualNode(node));
+  return equalRow || candidates[alike(node.parentNode?.childNodes ?? previous).indexOf(node)];
+}
+
+/** @param {Node} node */
+const nodeLength = (node) => node.nodeValue?.length ?? node.childNodes.length;
+
+/**
+ * Replaces the children of `parent`. The keyboard focus, the text selection and the scroll positions move to the
+ * corresponding new nodes, so that a periodic refresh does not interrupt the user.
  * @param {Element} parent
  * @param {...Child} children
  */
 export function render(parent, ...children) {
+  const previous = [...parent.childNodes];
+  const focused = document.activeElement;
+  const selection = getSelection();
+  const { anchorNode, anchorOffset = 0, focusNode, focusOffset = 0 } = selection?.type === "Range" ? selection : {};
+  const isSelected = [anchorNode, focusNode].some((node) => node && parent.contains(node));
+  const scrolled = [...parent.querySelectorAll(".table, pre")]
+    .map((element) => ({ element, left: element.scrollLeft, top: element.scrollTop }))
+    .filter(({ left, top }) => left !== 0 || top !== 0);
   parent.replaceChildren(...toNodes(children).filter(Boolean));
+
+  /** @param {Node | null | undefined} node */
+  const find = (node) => (node ? successor(node, parent, previous) : undefined);
+  for (const { element, left, top } of scrolled)
+    /** @type {Element | undefined} */ (find(element))?.scrollTo(left, top);
+  dialogOpener = find(dialogOpener);
+  if (focused !== document.activeElement)
+    /** @type {HTMLElement | undefined} */ (find(focused))?.focus({ preventScroll: true });
+  const [anchor, end] = [find(anchorNode), find(focusNode)];
+  if (!isSelected || !anchorNode || !focusNode || !anchor || !end) return;
+  /** @type {(offset: number, from: Node, to: Node) => number} */
+  const fit = (offset, from, to) => (offset === nodeLength(from) ? nodeLength(to) : Math.min(offset, nodeLength(to)));
+  selection?.setBaseAndExtent(anchor, fit(anchorOffset, anchorNode, anchor), end, fit(focusOffset, focusNode, end));
+}
+
+/**
+ * Shows a modal dialog. When it closes, it is removed and the focus returns, even if the view was refreshed meanwhile.
+ * @param {HTMLDialogElement} dialog
+ */
+export function showDialog(dialog) {
+  dialogOpener = document.activeElement ?? undefined;
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    if (dialogOpener instanceof HTMLElement) dialogOpener.focus({ preventScroll: true });
+  });
+  document.body.append(dialog);
+  dialog.showModal();
 }
 
 /**

@@ -1,7 +1,7 @@
 // The global search dialog, which finds a topic, a group or a page by a part of its name.
 
 import { get } from "./api.js";
-import { h, render } from "./dom.js";
+import { h, render, showDialog } from "./dom.js";
 import { groupUrl, topicUrl } from "./links.js";
 
 /** @param {[name: string, link: string][]} pages */
@@ -56,12 +56,7 @@ export function openSearchDialog(pages) {
       links[0]?.click();
     }
   };
-  const close = () => {
-    controller.abort();
-    dialog.remove();
-  };
-  const dialog = h("dialog", { class: "search", onclose: close, onkeydown: onKeyDown }, field, list);
-  document.body.append(dialog);
-  dialog.showModal();
+  const dialog = h("dialog", { class: "search", onclose: () => controller.abort(), onkeydown: onKeyDown }, field, list);
+  showDialog(dialog);
   search();
 }

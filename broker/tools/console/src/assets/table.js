@@ -62,11 +62,7 @@ function headerCell(column, state, update) {
     { class: columnClass(column), "aria-sort": order },
     h(
       "button",
-      {
-        type: "button",
-        "data-focus": column.key,
-        onclick: () => update({ sort: state.sort === first ? second : first }),
-      },
+      { type: "button", onclick: () => update({ sort: state.sort === first ? second : first }) },
       column.label,
     ),
   );
@@ -87,7 +83,7 @@ function pager(from, count, matching, pageSize, update) {
    * @param {boolean} disabled
    */
   const button = (label, target, disabled) =>
-    h("button", { type: "button", "data-focus": label, disabled, onclick: () => update({ from: target }) }, label);
+    h("button", { type: "button", disabled, onclick: () => update({ from: target }) }, label);
   return h(
     "div",
     { class: "pager" },
@@ -134,11 +130,6 @@ export function tableFrame({ columns, search, toolbar, empty = "No entries.", no
         body,
         h("div", { class: "panel empty" }, total === 0 ? empty : "No entries match the search and filters."),
       );
-    // A refresh replaces the table, which must not move the keyboard focus or the horizontal scroll position.
-    const focused = body.contains(document.activeElement)
-      ? document.activeElement?.getAttribute("data-focus")
-      : undefined;
-    const { scrollLeft } = body.children[0];
     render(
       body,
       h(
@@ -171,11 +162,6 @@ export function tableFrame({ columns, search, toolbar, empty = "No entries.", no
       ),
       pager(state.from, rows.length, matching, pageSize, update),
     );
-    if (scrollLeft) body.children[0].scrollLeft = scrollLeft;
-    if (focused)
-      [...body.querySelectorAll("button")]
-        .find((button) => button.dataset.focus === focused)
-        ?.focus({ preventScroll: true });
   };
   const element = h(
     "div",
