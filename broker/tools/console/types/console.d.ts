@@ -98,6 +98,8 @@ interface TableOptions<Row> extends FrameOptions<Row> {
   searchText?: (row: Row) => string;
   /** Supplies the initial search text and sort order. If it is set, changes are mirrored in the URL. */
   query?: URLSearchParams;
+  /** Replaces `query` in a view with several tables. The URL parameters are `ID.search` and `ID.sort`. */
+  id?: string;
 }
 
 type Table<Row> = { element: HTMLElement; setRows: (rows: Row[]) => void };

@@ -171,11 +171,17 @@ async function nodesTab({ body, may, setHeader, signal, onError }) {
         ));
   const [quorumError, noDirectories, missingDirectories] = [h("span", {}), h("span", {}), h("div", {})];
   const brokers = dataTable({
+    id: "brokers",
     columns: [...BROKER_COLUMNS, { label: "", number: true, cell: drainButton }],
     sort: "id",
   });
-  const directories = dataTable({ columns: DIRECTORY_COLUMNS, sort: "broker", empty: noDirectories });
-  const controllers = dataTable({ columns: CONTROLLER_COLUMNS, empty: quorumError });
+  const directories = dataTable({
+    id: "directories",
+    columns: DIRECTORY_COLUMNS,
+    sort: "broker",
+    empty: noDirectories,
+  });
+  const controllers = dataTable({ id: "controllers", columns: CONTROLLER_COLUMNS, empty: quorumError });
   const lagging = dataTable({ columns: LAGGING_COLUMNS, pageSize: 10 });
   const laggingSection = section("Replicas that are catching up", {}, lagging.element);
   const refresh = async () => {

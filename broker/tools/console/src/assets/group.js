@@ -221,6 +221,7 @@ export async function groupView({ main, session, signal, onError }, name) {
   const body = h("div", {}, h("div", { class: "panel loading" }, "Loading…"));
   const chart = timeChart({ title: "Since this view was opened", series: ["Lag"], format: formatCompact }, signal);
   const partitionTable = dataTable({
+    id: "partitions",
     columns: partitionColumns(may("Read") && reset),
     sort: "name",
     search: "Search partitions",
@@ -228,6 +229,7 @@ export async function groupView({ main, session, signal, onError }, name) {
     empty: "The group has no committed offsets or assigned partitions.",
   });
   const memberTable = dataTable({
+    id: "members",
     columns: MEMBER_COLUMNS,
     sort: "client_id",
     empty: "The group has no active members.",

@@ -141,8 +141,20 @@ function summary(mirror) {
 export async function mirrorsTab({ body, setHeader, signal, onError }) {
   const top = h("div", {});
   const sort = "location";
-  const table = dataTable({ columns: COLUMNS, sort, search: "Search topics", empty: "No topic is mirrored." });
-  const groups = dataTable({ columns: GROUP_COLUMNS, sort, search: "Search groups", empty: "No group is synced." });
+  const table = dataTable({
+    id: "topics",
+    columns: COLUMNS,
+    sort,
+    search: "Search topics",
+    empty: "No topic is mirrored.",
+  });
+  const groups = dataTable({
+    id: "groups",
+    columns: GROUP_COLUMNS,
+    sort,
+    search: "Search groups",
+    empty: "No group is synced.",
+  });
   const topicSection = section("Topics", {}, table.element);
   const groupSection = section("Groups", {}, groups.element);
   topicSection.hidden = true;

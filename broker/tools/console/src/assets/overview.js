@@ -262,7 +262,7 @@ export async function overviewView(context) {
   const [noTopics, noGroups] = [h("span", {}), h("span", {})];
   const topics = dataTable({ columns: TOPIC_COLUMNS, empty: noTopics });
   const groups = dataTable({ columns: GROUP_COLUMNS, empty: noGroups });
-  const brokers = dataTable({ columns: BROKER_COLUMNS, sort: "id" });
+  const brokers = dataTable({ id: "brokers", columns: BROKER_COLUMNS, sort: "id" });
   /** @param {string} value */
   const setRange = (value) => {
     minutes = Number(value);

@@ -165,6 +165,7 @@ export async function reassignmentsTab({ body, may, setHeader, signal, onError }
   });
   /** @type {Table<Api.Move>} */
   const moves = dataTable({
+    id: "moves",
     columns: [
       ...MOVE_COLUMNS,
       cancelColumn(
@@ -177,6 +178,7 @@ export async function reassignmentsTab({ body, may, setHeader, signal, onError }
   moves.element.classList.add("moves");
   /** @type {Table<Api.Drain>} */
   const drains = dataTable({
+    id: "drains",
     columns: [
       { key: "broker", label: "Broker" },
       { label: "State", cell: drainState },

@@ -95,11 +95,13 @@ function summary(status) {
 export async function scheduleTab({ container, signal, onError }, name) {
   const [top, next] = [h("div", {}), h("div", {})];
   const partitions = dataTable({
+    id: "partitions",
     columns: PARTITION_COLUMNS,
     sort: "partition",
     empty: "No leader has reported a partition.",
   });
   const records = dataTable({
+    id: "records",
     columns: RECORD_COLUMNS,
     sort: "delivery_ms",
     empty: "No further record is scheduled. A record whose delivery has begun is not listed.",

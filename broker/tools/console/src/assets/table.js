@@ -201,9 +201,11 @@ function sortRows(rows, columns, sort) {
  * @returns {Table<Row>}
  */
 export function dataTable(options) {
-  const { columns, query, pageSize = 50, sort: defaultSort = "" } = options;
+  const { columns, id, pageSize = 50, sort: defaultSort = "" } = options;
+  const query = id ? new URLSearchParams(location.hash.split("?")[1]) : options.query;
+  const [searchParam, sortParam] = id ? [`${id}.search`, `${id}.sort`] : ["search", "sort"];
   const searchText = options.searchText ?? ((row) => columns.map((column) => cellValue(column, row) ?? "").join("\n"));
-  const state = { search: query?.get("search") ?? "", sort: query?.get("sort") ?? defaultSort, from: 0 };
+  const state = { search: query?.get(searchParam) ?? "", sort: query?.get(sortParam) ?? defaultSort, from: 0 };
   /** @type {Row[] | null} */
   let rows = null;
   /** @type {Row[] | null} */
@@ -223,7 +225,7 @@ export function dataTable(options) {
   const frame = tableFrame(options, state, (changes) => {
     Object.assign(state, { from: 0 }, changes);
     if (changes.sort) sorted = null;
-    if (query) mirrorInUrl({ search: state.search, sort: state.sort === defaultSort ? "" : state.sort });
+    if (query) mirrorInUrl({ [searchParam]: state.search, [sortParam]: state.sort === defaultSort ? "" : state.sort });
     show();
   });
   /** @param {Row[]} latest */

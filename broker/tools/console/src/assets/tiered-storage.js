@@ -76,8 +76,13 @@ function summary(status) {
 /** @param {TabContext} context */
 export async function tieredStorageTab({ body, setHeader, signal, onError }) {
   const top = h("div", {});
-  const brokers = dataTable({ columns: BROKER_COLUMNS, sort: "id" });
-  const topics = dataTable({ columns: TOPIC_COLUMNS, sort: "name", empty: "No topic has remote.storage.enable=true." });
+  const brokers = dataTable({ id: "brokers", columns: BROKER_COLUMNS, sort: "id" });
+  const topics = dataTable({
+    id: "topics",
+    columns: TOPIC_COLUMNS,
+    sort: "name",
+    empty: "No topic has remote.storage.enable=true.",
+  });
   const tables = h(
     "div",
     { hidden: true },

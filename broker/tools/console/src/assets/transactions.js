@@ -188,7 +188,7 @@ export async function transactionsTab(context) {
     ({ state, may_abort }) => session.writable && may_abort && state === "Ongoing",
     (row) => openAbortDialog(row, () => void refresh().catch(onError)),
   );
-  const table = dataTable({ columns: [...OPEN_COLUMNS, abort], sort: "-age_ms", empty });
+  const table = dataTable({ id: "open", columns: [...OPEN_COLUMNS, abort], sort: "-age_ms", empty });
   const refresh = async () => {
     const { transactions, total, now_ms: now, warnings: causes } = await get("transactions", {}, signal);
     render(
