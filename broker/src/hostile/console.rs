@@ -72,7 +72,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "GET /api/topics/orders/records?backward=0:9223372036854775807",
         "GET /api/topics/orders/records?newest=0:1",
         "GET /api/topics/orders/records/0/0/value",
-        "GET /api/groups?search=g&from=0",
+        "GET /api/groups?search=g&from=0&sort=-lag",
         "GET /api/group?group=g",
         "GET /api/users?search=a&from=0",
         "GET /api/acls?search=a",

@@ -8,6 +8,12 @@ use broker_server::broker::Broker;
 /// The time that a coordinator or partition leader has to respond before a view is shown without its data.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time for inspecting all groups.
+pub(super) const INSPECTION_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The number of groups whose offsets are in memory at the same time.
+pub(super) const GROUPS_PER_BATCH: usize = 100;
+
 /// Returns one sentence for each cause of missing `items`, whose coordinators store their state in `topic`.
 pub(super) fn warnings(
     broker: &Broker,

@@ -2,7 +2,6 @@
 //!
 //! The group ID is passed as a parameter because not every ID is a valid path segment.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
@@ -11,24 +10,33 @@ use axum::http::StatusCode;
 use broker_admin::configs::{self, ConfigTarget};
 use broker_admin::groups::{self, GroupDescription, GroupLag, GroupListing};
 use broker_admin::offsets::{self, OffsetSpec, Position};
+use broker_client::cluster::Cluster;
 use broker_config::table::Scope;
 use broker_security::{Operation, ResourceType};
 use broker_server::broker::Broker;
 use node_common::clock::Clock;
 use node_common::internal_topics::OFFSETS_TOPIC;
-use node_common::sort::CollectBTree as _;
+use node_common::sort::OrderBy as _;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
 
 use super::configs::DocumentedConfig;
-use super::coordinators::{self, RESPONSE_TIMEOUT};
-use super::paging::{Counts, PageQuery};
+use super::coordinators::{self, GROUPS_PER_BATCH, INSPECTION_TIMEOUT, RESPONSE_TIMEOUT};
+use super::paging::{Counts, PageQuery, SortOrder, sort_order};
 use super::permissions::on_resource;
 use super::{ApiError, number, selection};
 use crate::user::{ConsoleUser, Editor};
 
 /// The page size. It is small because the lag of each group is fetched.
 const GROUPS_MAX: usize = 50;
+
+const SORT_ORDERS: [SortOrder<GroupRow>; 4] = [
+    ("group", false, |a, b| a.group.group.cmp(&b.group.group)),
+    ("members", true, |a, b| a.details.members.cmp(&b.details.members)),
+    ("lag", true, |a, b| a.details.lag.cmp(&b.details.lag)),
+    ("time_lag_ms", true, |a, b| a.details.time_lag_ms.cmp(&b.details.time_lag_ms)),
+];
 
 /// The maximum number of members that an error message names.
 const NAMED_MEMBERS_MAX: usize = 5;
@@ -46,6 +54,13 @@ pub(super) struct GroupList {
 struct GroupRow {
     #[serde(flatten)]
     group: GroupListing,
+    #[serde(flatten)]
+    details: RowDetails,
+}
+
+/// The fields of a row that need requests for its group.
+#[derive(Debug, Default, Serialize)]
+struct RowDetails {
     members: Option<usize>,
     /// The topics with committed offsets or assigned partitions.
     topics: Vec<String>,
@@ -109,30 +124,74 @@ pub(super) async fn list(
     State(broker): State<Arc<Broker>>,
     Query(query): Query<PageQuery>,
 ) -> Result<Json<GroupList>, ApiError> {
+    let deadline = Instant::now() + INSPECTION_TIMEOUT;
+    let ((_, sorts_by_detail, compare), is_descending) = sort_order(&query.sort, &SORT_ORDERS)?;
     let (all, errors) = groups::list_available(&user.cluster, RESPONSE_TIMEOUT).await?;
-    let (page, counts) = query.page(all, GROUPS_MAX, |entry| entry.group.clone());
-    let names: Vec<String> = page.iter().map(|entry| entry.group.clone()).collect();
-    let lags = groups::lag_available(&user.cluster, &names, RESPONSE_TIMEOUT).await?;
-    let mut lags: BTreeMap<String, _> = names.into_iter().zip(lags).collect_btree();
-    let row = |group: GroupListing| {
-        let result = lags.remove(&group.group).transpose();
-        let error = result.as_ref().err().map(ToString::to_string);
-        let (described, lag) = result.ok().flatten().unzip();
-        let lag = lag.unwrap_or_default();
-        let leaderless = lag.leaderless().next().is_some();
-        GroupRow {
-            group,
-            members: described.map(|described| described.members.len()),
+    let mut warnings = coordinators::warnings(&broker, OFFSETS_TOPIC, "groups", &errors);
+    let (matching, counts) = query.search(all, |entry| entry.group.clone());
+    let row = |group| GroupRow { group, details: RowDetails::default() };
+    let mut rows: Vec<GroupRow> = matching.into_iter().map(row).collect();
+    if sorts_by_detail {
+        add_details(&user.cluster, &mut rows, deadline).await?;
+        let mut errors = rows.iter().filter_map(|row| row.details.error.as_ref());
+        if let Some(first) = errors.next() {
+            let (count, total) = (1 + errors.count(), rows.len());
+            warnings.push(format!(
+                "The position of {count} of {total} groups in this order is unknown: {first}."
+            ));
+        }
+    }
+    // The sort is stable, so equal rows stay in the order of their names.
+    rows.order_by(|a, b| if is_descending { compare(b, a) } else { compare(a, b) });
+    let mut groups = query.slice(rows, GROUPS_MAX);
+    if !sorts_by_detail {
+        add_details(&user.cluster, &mut groups, deadline).await?;
+    }
+    Ok(Json(GroupList { groups, counts, warnings }))
+}
+
+/// Fills in the details of the rows. Those that are unavailable at the deadline get an error instead.
+async fn add_details(
+    cluster: &Cluster,
+    rows: &mut [GroupRow],
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let mut measured = 0;
+    for batch in rows.chunks_mut(GROUPS_PER_BATCH) {
+        let names: Vec<String> = batch.iter().map(|row| row.group.group.clone()).collect();
+        let lags = groups::lag_available(cluster, &names, RESPONSE_TIMEOUT);
+        let Ok(lags) = timeout_at(deadline, lags).await else { break };
+        measured += batch.len();
+        for (row, result) in batch.iter_mut().zip(lags?) {
+            row.details = match result {
+                Ok((described, lag)) => RowDetails::new(&described, &lag),
+                Err(error) => RowDetails::failed(error.to_string()),
+            };
+        }
+    }
+    for row in rows.iter_mut().skip(measured) {
+        row.details = RowDetails::failed(format!(
+            "the lag could not be measured within {INSPECTION_TIMEOUT:?}; search for fewer groups"
+        ));
+    }
+    Ok(())
+}
+
+impl RowDetails {
+    fn new(described: &GroupDescription, lag: &GroupLag) -> Self {
+        Self {
+            members: Some(described.members.len()),
+            topics: lag.topics.iter().map(|topic| topic.topic.clone()).collect(),
             lag: lag.lag,
             time_lag_ms: lag.time_lag_ms,
-            leaderless,
-            topics: lag.topics.into_iter().map(|topic| topic.topic).collect(),
-            error,
+            leaderless: lag.leaderless().next().is_some(),
+            error: None,
         }
-    };
-    let groups = page.into_iter().map(row).collect();
-    let warnings = coordinators::warnings(&broker, OFFSETS_TOPIC, "groups", &errors);
-    Ok(Json(GroupList { groups, counts, warnings }))
+    }
+
+    fn failed(error: String) -> Self {
+        Self { error: Some(error), ..Self::default() }
+    }
 }
 
 pub(super) async fn describe(

@@ -42,17 +42,18 @@ function topicLinks({ topics }) {
 
 /** @type {Column<Api.GroupRow>[]} */
 const COLUMNS = [
-  { label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
+  { key: "group", label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
   { label: "State", cell: ({ state }) => (state ? groupStateBadge(state) : NO_VALUE) },
   { label: "Type", optional: true, value: ({ type, protocol }) => type ?? protocol },
   { label: "Topics", optional: true, wrap: true, cell: topicLinks },
-  { label: "Members", number: true, optional: true, value: ({ members }) => members },
+  { key: "members", label: "Members", number: true, optional: true },
   {
+    key: "lag",
     label: "Lag",
     number: true,
     cell: ({ lag, leaderless, error }) => (error ? badge("unknown", "warning", error) : formatLag(lag, leaderless)),
   },
-  { label: "Time lag", number: true, optional: true, cell: formatTimeLag },
+  { key: "time_lag_ms", label: "Time lag", number: true, optional: true, cell: formatTimeLag },
 ];
 
 /** @param {ViewContext} context */
@@ -79,6 +80,7 @@ export async function groupListView(context) {
   const list = paginatedList(context, {
     path: "groups",
     columns: COLUMNS,
+    sort: "group",
     search: "Search groups",
     noun: "group",
     empty,

@@ -1,4 +1,4 @@
-// A table for long lists. The node searches the list and returns one page at a time.
+// A table for long lists. The node searches and sorts the list, and returns one page at a time.
 
 import { get } from "./api.js";
 import { mirrorInUrl, tableFrame } from "./table.js";
@@ -7,15 +7,15 @@ import { mirrorInUrl, tableFrame } from "./table.js";
 
 /**
  * Returns `{element, load}`. `path` is the API path and the response field that holds the rows; the response also has
- * the fields `matching` and `total`. The query parameters are `search` and `from`. `onResponse` receives each response.
- * For the other options, see `dataTable`.
+ * the fields `matching` and `total`. The query parameters are `search`, `sort` and `from`. The node must accept the
+ * `key` of each column as a sort key. `onResponse` receives each response. For the other options, see `dataTable`.
  * @template {keyof Rows} Path
  * @param {ViewContext} context
- * @param {FrameOptions<Rows[Path]> & {path: Path, onResponse?: (response: Api.Get[Path]) => void}} options
+ * @param {FrameOptions<Rows[Path]> & {path: Path, sort?: string, onResponse?: (response: Api.Get[Path]) => void}} options
  */
 export function paginatedList({ signal, onError, query }, options) {
-  const { path, onResponse } = options;
-  const state = { search: query.get("search") ?? "", from: 0 };
+  const { path, onResponse, sort: defaultSort = "" } = options;
+  const state = { search: query.get("search") ?? "", sort: query.get("sort") ?? defaultSort, from: 0 };
   let latestRequestId = 0;
   let pageSize = 0;
   const load = async () => {
@@ -32,7 +32,7 @@ export function paginatedList({ signal, onError, query }, options) {
   /** @param {Partial<TableState>} changes */
   const update = (changes) => {
     Object.assign(state, { from: 0 }, changes);
-    mirrorInUrl({ search: state.search });
+    mirrorInUrl({ search: state.search, sort: state.sort === defaultSort ? "" : state.sort });
     load().catch(onError);
   };
   const frame = tableFrame(options, state, update);

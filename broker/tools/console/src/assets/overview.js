@@ -133,7 +133,7 @@ function keyFigures(cluster, history) {
       detail: `${formatCompact(latest("records_in"))} records/s`,
     }),
     statTile("Consumed", formatByteRate(latest("bytes_out")), { detail: "By consumers" }),
-    statTile("Consumer lag", formatCompact(latest("lag")), { href: "#/groups", detail: "In records" }),
+    statTile("Consumer lag", formatCompact(latest("lag")), { href: "#/groups?sort=-lag", detail: "In records" }),
   );
 }
 

@@ -2,23 +2,15 @@
 //!
 //! Kafka has no request for this, so every group is inspected, within a time limit.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::extract::Path;
 use broker_admin::groups::{self, GroupLag, GroupListing};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::coordinators::RESPONSE_TIMEOUT;
+use crate::api::coordinators::{GROUPS_PER_BATCH, INSPECTION_TIMEOUT, RESPONSE_TIMEOUT};
 use crate::error::ApiError;
 use crate::user::ConsoleUser;
-
-/// The time for finding all consumers.
-const INSPECTION_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// The number of groups whose offsets are in memory at the same time.
-const GROUPS_PER_BATCH: usize = 100;
 
 #[derive(Debug, Serialize)]
 pub(super) struct TopicConsumers {

@@ -3,7 +3,6 @@
 //! Names and health come from this node's metadata. The details (size, record count, rates and cleanup policy) need
 //! requests to other brokers, so they are optional and are fetched only for the returned page, unless they define the order.
 
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use axum::Json;
@@ -15,16 +14,14 @@ use node_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 
 use crate::api::nodes;
+use crate::api::paging::{SortOrder, sort_order};
 use crate::error::ApiError;
 use crate::user::ConsoleUser;
 
 /// The page size of the topic list.
 const TOPICS_MAX: usize = 100;
 
-/// A sort key, whether it needs the details, and its ascending order.
-type SortOrder = (&'static str, bool, fn(&TopicRow, &TopicRow) -> Ordering);
-
-const SORT_ORDERS: [SortOrder; 8] = [
+const SORT_ORDERS: [SortOrder<TopicRow>; 8] = [
     ("name", false, |a, b| a.summary.topic.name.cmp(&b.summary.topic.name)),
     ("partitions", false, |a, b| a.summary.topic.partitions.cmp(&b.summary.topic.partitions)),
     ("replication_factor", false, |a, b| {
@@ -85,7 +82,7 @@ pub(super) async fn list(
     ConsoleUser { cluster, .. }: ConsoleUser,
     Query(query): Query<TopicListQuery>,
 ) -> Result<Json<TopicList>, ApiError> {
-    let ((_, sorts_by_detail, compare), is_descending) = sort_order(&query.sort)?;
+    let ((_, sorts_by_detail, compare), is_descending) = sort_order(&query.sort, &SORT_ORDERS)?;
     let details = query.details || sorts_by_detail;
     let unreachable = if details { unreachable_brokers(&cluster).await? } else { BTreeSet::new() };
     let mut summaries = topics::summaries_without(&cluster, None, &unreachable).await?;
@@ -121,17 +118,6 @@ pub(super) async fn summary(
     let mut rows: Vec<TopicRow> = summaries.into_iter().map(TopicRow::new).collect();
     add_details(&cluster, &mut rows).await?;
     rows.pop().map(Json).ok_or_else(|| ApiError::not_found(format!("topic {name} does not exist")))
-}
-
-/// Returns the sort order and whether it is reversed.
-fn sort_order(sort: &str) -> Result<(SortOrder, bool), ApiError> {
-    let key = sort.strip_prefix('-').unwrap_or(sort);
-    let order = SORT_ORDERS.iter().find(|(name, ..)| *name == key || key.is_empty());
-    let unknown = || {
-        let keys = SORT_ORDERS.map(|(name, ..)| name).join(", ");
-        ApiError::bad_request(format!("unknown sort key {key:?}; expected one of {keys}"))
-    };
-    Ok((*order.ok_or_else(unknown)?, sort.starts_with('-')))
 }
 
 async fn unreachable_brokers(cluster: &Cluster) -> Result<BTreeSet<i32>, ApiError> {
