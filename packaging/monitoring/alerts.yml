@@ -357,7 +357,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A group consumes more slowly than producers write.
-          runbook: docs/operate/monitoring.md#consumer-lag
+          runbook: docs/operate/consumer-lag.md
 
       - alert: BarnabasConsumerTimeLag
         expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lag_seconds) > 900
@@ -365,7 +365,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A group has not consumed a record that is more than 15 minutes old.
-          runbook: docs/operate/monitoring.md#consumer-lag
+          runbook: docs/operate/consumer-lag.md
 
       - alert: BarnabasConstantRebalances
         expr: |-

@@ -379,7 +379,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A group has not consumed a record that is more than 15 minutes old.
-              runbook: docs/operate/monitoring.md#consumer-lag
+              runbook: docs/operate/consumer-lag.md
 
   - interval: 1m
     input_series:
@@ -392,7 +392,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A group consumes more slowly than producers write.
-              runbook: docs/operate/monitoring.md#consumer-lag
+              runbook: docs/operate/consumer-lag.md
 
   - interval: 1m
     input_series:
