@@ -2,8 +2,7 @@
 //!
 //! A published port does not reach the container's loopback address, so the console must bind all interfaces. That is
 //! the default only if the Kafka API is already open to everyone there. The console's login is not enough for other
-//! nodes: `/metrics` names topics and groups without one, passwords and records would travel unencrypted, and rules for
-//! client addresses would see the node's own address.
+//! nodes: passwords and records would travel unencrypted, and rules for client addresses would see the node's own address.
 
 use super::settings::{Origin, Setting};
 use super::{BrokerConfig, Endpoint, SecurityProtocol};

@@ -385,8 +385,10 @@ pub struct HttpConfig {
     pub is_explicit: bool,
     /// Whether the node runs in the container image, where browsers reach it only through a published port.
     pub in_image: bool,
-    /// Whether `/metrics` is served. If not, no response to an unauthenticated client names a topic or a group.
+    /// Whether `/metrics` is served.
     pub serves_metrics: bool,
+    /// Whether `/metrics` needs neither credentials nor an ACL, even on a secured node.
+    pub has_public_metrics: bool,
     /// Additional host names by which browsers reach this node.
     pub names: Vec<String>,
     /// The name that the web console shows for the cluster.

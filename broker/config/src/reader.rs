@@ -511,6 +511,7 @@ impl<'a> Reader<'a> {
             is_explicit: self.layers.get(HTTP).is_some_and(|set| set.origin != Origin::BuiltIn),
             in_image: self.layers.in_image,
             serves_metrics: self.flag("barnabas.http.metrics.enable"),
+            has_public_metrics: self.flag("barnabas.http.metrics.public"),
             names: self.list("barnabas.http.names").unwrap_or_default(),
             cluster_name: self.text("barnabas.cluster.name").filter(|name| !name.is_empty()),
             trusted_proxies: self.trusted_proxies()?,

@@ -48,8 +48,8 @@ pub enum NotReady {
 }
 
 impl NotReady {
-    /// Returns the reason with the name of a remaining partition, if there is one. It is meant for the log and for the
-    /// HTTP listener, whose `/metrics` already lists all partitions.
+    /// Returns the reason with the name of a remaining partition, if there is one. It is meant for the log and for
+    /// clients that may read `/metrics`, which lists all partitions.
     pub fn with_example(&self) -> String {
         match self {
             Self::CatchingUp { example, .. } => format!("{self}, such as {example}"),

@@ -77,8 +77,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
          listener.name.https.ssl.keystore.location. An empty list disables HTTP. In the container \
          image, a broker that is open to all clients binds all interfaces by default."),
     boolean("barnabas.http.metrics.enable").default("true").implemented(
-        "Whether the HTTP listeners serve /metrics, which needs no authentication and names topics and \
-         groups. If false, /readyz names no partition either."),
+        "Whether the HTTP listeners serve /metrics."),
+    boolean("barnabas.http.metrics.public").default("false").implemented(
+        "Whether everyone can read /metrics, which names topics, groups and clients. If false, a \
+         node with authentication or ACLs requires a user with Describe on the cluster."),
     list("barnabas.http.names").default("").implemented(
         "Additional hostnames under which browsers reach the web console, such as that of a \
          reverse proxy. IP addresses, localhost and the hosts of advertised.listeners are always \

@@ -9,8 +9,8 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use broker_config::BrokerConfig;
 use broker_config::tls::ClientAuth;
+use broker_config::{BrokerConfig, Endpoint};
 use broker_security::authenticator::http::SaslMethod;
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
 use broker_security::tls::NodeTls;
@@ -18,7 +18,7 @@ use node_common::sasl_mechanism::SaslMechanism;
 
 use crate::connections::{ConnectionAddrs, Peer};
 
-/// The Kafka listeners of this broker, as the sources of principals.
+/// The Kafka listeners of this node, as the sources of principals.
 #[derive(Debug)]
 pub struct KafkaListeners {
     tls: Arc<NodeTls>,
@@ -37,17 +37,29 @@ pub struct Methods {
     pub implicit: Option<Arc<ConnectionInfo>>,
 }
 
+/// Returns the listeners whose users HTTP accepts. A dedicated controller has only controller listeners.
+fn endpoints(config: &BrokerConfig) -> impl Iterator<Item = (&Endpoint, ListenerInfo)> {
+    let (endpoints, kind) = if config.roles.is_broker() {
+        (&config.listeners.bound, ListenerKind::Broker)
+    } else {
+        (&config.listeners.controller, ListenerKind::Controller)
+    };
+    endpoints.iter().map(move |endpoint| {
+        let protocol = config.listeners.protocol(&endpoint.name);
+        (endpoint, ListenerInfo { name: endpoint.name.as_str().into(), kind, protocol })
+    })
+}
+
+/// Returns whether all Kafka listeners that provide principals admit anonymous clients.
+pub fn is_open(config: &BrokerConfig) -> bool {
+    endpoints(config).all(|(_, it)| !it.protocol.has_sasl() && !requires_certificate(config, &it))
+}
+
 impl KafkaListeners {
     /// Resolves the addresses of the listeners.
     pub async fn new(config: &BrokerConfig, tls: Arc<NodeTls>) -> Self {
         let mut listeners = Vec::new();
-        for endpoint in &config.listeners.bound {
-            let protocol = config.listeners.protocol(&endpoint.name);
-            let info = ListenerInfo {
-                name: endpoint.name.as_str().into(),
-                kind: ListenerKind::Broker,
-                protocol,
-            };
+        for (endpoint, info) in Vec::from_iter(endpoints(config)) {
             let mut addresses = None;
             if !endpoint.is_wildcard() {
                 // If the name no longer resolves, only local clients can use the listener.
@@ -71,10 +83,6 @@ impl KafkaListeners {
 
     fn find_methods(&self, config: &BrokerConfig, addrs: ConnectionAddrs, peer: &Peer) -> Methods {
         let local = addrs.local.ip();
-        let is_open = self
-            .listeners
-            .iter()
-            .all(|(it, _)| !it.protocol.has_sasl() && !requires_certificate(config, it));
         let reachable = self.listeners.iter().filter(|(_, addresses)| {
             local.is_loopback() || addresses.as_ref().is_none_or(|it| it.contains(&local))
         });
@@ -111,7 +119,7 @@ impl KafkaListeners {
                     client.authenticated_as(principal);
                     certified = certified.or(Some(client));
                 }
-            } else if is_open {
+            } else if is_open(config) {
                 anonymous = Some(client);
             }
         }

@@ -107,10 +107,15 @@ impl Authenticator {
         self.has_caught_up.store(true, Ordering::Release);
     }
 
+    /// Returns whether [`Self::set_caught_up`] has been called.
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire)
+    }
+
     /// Returns whether the client's credentials may be in metadata that this node has not loaded yet. On a controller
     /// listener, only SCRAM qualifies, so that nodes with a wrong static password learn why no quorum forms.
     fn may_lack_credentials(&self, client: &ConnectionInfo, mechanism: SaslMechanism) -> bool {
-        !self.has_caught_up.load(Ordering::Acquire)
+        !self.has_caught_up()
             && (client.kind == ListenerKind::Broker
                 || ScramMechanism::from_sasl(mechanism).is_some())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRef, FromRequestParts};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use broker_http::{ConnectionAddrs, Peer};
 use broker_server::broker::Broker;
 use controller::acl::HostPattern;
@@ -30,6 +30,11 @@ impl Caller {
     pub(super) fn cookie(&self, name: &str) -> Option<&str> {
         items(&self.headers, "cookie", b';')
             .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// Returns the value of the `Authorization` header.
+    pub(super) fn authorization(&self) -> Option<&[u8]> {
+        self.headers.get("authorization").map(HeaderValue::as_bytes)
     }
 
     /// Returns whether the browser uses HTTPS. A forged header only restricts the sender's own cookie.
@@ -98,8 +103,6 @@ where
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
-
     use super::*;
 
     #[test]

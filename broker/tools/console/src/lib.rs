@@ -2,7 +2,8 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `probes.rs` | the unauthenticated `/metrics`, `/healthz` and `/readyz` endpoints |
+//! | `probes.rs` | the `/metrics`, `/healthz` and `/readyz` endpoints |
+//! | `scraper.rs` | authentication and authorization for `/metrics` |
 //! | `guard.rs` | host and origin checks for the web console and its API |
 //! | `caller.rs`, `user.rs`, `sessions.rs`, `per_user.rs` | authentication and sessions of console users |
 //! | `auth.rs`, `assume.rs` | the Kafka connections of anonymous and of authenticated users |
@@ -31,6 +32,7 @@ mod probes;
 mod record_memory;
 mod sampler;
 mod schemas;
+mod scraper;
 mod sessions;
 mod user;
 

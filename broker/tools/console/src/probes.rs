@@ -9,7 +9,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use broker_http::{Connection, ConnectionAddrs};
+use broker_http::Connection;
 use broker_server::broker::Broker;
 use bytes::Bytes;
 use node_common::blocking;
@@ -17,7 +17,8 @@ use node_common::fair_semaphore::FairSemaphore;
 use node_common::prometheus::exposition;
 use parking_lot::Mutex;
 
-use crate::HttpState;
+use crate::caller::Caller;
+use crate::{HttpState, scraper};
 
 /// The limit for the responses with metrics that are still being sent.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
@@ -25,7 +26,7 @@ const UNSENT_BYTES_MAX: usize = 64 << 20;
 /// The number of such responses that are kept regardless of their size, for a pair of Prometheus servers.
 const UNSENT_MIN: usize = 2;
 
-/// Limits the CPU time and the memory of `/metrics`, which needs no authentication.
+/// Limits the CPU time and the memory of `/metrics`, which may be public.
 #[derive(Debug)]
 pub(super) struct Scrapes {
     /// One response is built at a time, and the addresses of the clients take turns.
@@ -73,15 +74,19 @@ impl Scrapes {
 }
 
 pub(super) async fn metrics(
-    State(HttpState { broker, scrapes, .. }): State<HttpState>,
+    State(HttpState { broker, scrapes, users, .. }): State<HttpState>,
     Extension(connection): Extension<Connection>,
-    addrs: ConnectionAddrs,
+    caller: Caller,
 ) -> Response {
     if !broker.config().http.serves_metrics {
         let message = "metrics are disabled; set barnabas.http.metrics.enable=true to serve them\n";
         return (StatusCode::NOT_FOUND, message).into_response();
     }
-    let _turn = scrapes.turns.acquire(addrs.peer.ip()).await;
+    let _request = match scraper::admit(&broker, &users, &caller, &connection).await {
+        Ok(request) => request,
+        Err(rejection) => return rejection.into_response(),
+    };
+    let _turn = scrapes.turns.acquire(caller.addrs.peer.ip()).await;
     let text = blocking::allow(|| broker.metrics().scrape(Instant::now()));
     let body = scrapes.track(Scrape { text, connection });
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], body).into_response()
@@ -96,7 +101,7 @@ pub(super) async fn health() -> &'static str {
 pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, String) {
     match broker.check_ready() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
-        Err(reason) if !broker.config().http.serves_metrics => {
+        Err(reason) if !scraper::is_public(&broker.config()) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
         }
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", reason.with_example())),

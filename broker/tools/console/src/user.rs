@@ -148,7 +148,7 @@ impl ConsoleUsers {
         self.broker.config().http.allows_changes
     }
 
-    async fn methods<'a>(&self, caller: &'a Caller) -> &'a Methods {
+    pub(super) async fn methods<'a>(&self, caller: &'a Caller) -> &'a Methods {
         let config = Arc::clone(&self.broker.config());
         let listeners = self
             .listeners

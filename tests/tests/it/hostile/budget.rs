@@ -83,7 +83,8 @@ impl Target {
             .with("socket.request.max.bytes", &QUEUED_BYTES.to_string())
             // Unread responses must stay in the broker instead of the kernel.
             .with("socket.send.buffer.bytes", "65536")
-            .with("barnabas.http.listeners", &format!("http://{http}"));
+            .with("barnabas.http.listeners", &format!("http://{http}"))
+            .with("barnabas.http.metrics.public", "true");
         // The broker's memory depends on its number of threads, which must not depend on the machine.
         // The allocator must return freed memory at once, or the peak would depend on timing.
         let node =

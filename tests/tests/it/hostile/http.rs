@@ -34,6 +34,7 @@ impl Console {
         let node = secured
             .node()
             .with("barnabas.http.listeners", &format!("http://{address}"))
+            .with("barnabas.http.metrics.public", "true")
             .with("barnabas.log.format", log_format);
         let broker = node.start();
         let mut admin = Client::connect_as(&secured.admin(), &broker.bootstrap());
@@ -219,6 +220,7 @@ fn a_rejected_token_is_logged_and_counted_without_its_acknowledgement() {
     let secured = Secured::new("SASL_PLAINTEXT")
         .with("listener.name.sasl_plaintext.sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER")
         .with("listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", jaas)
+        .with("barnabas.http.metrics.public", "true")
         .with("barnabas.http.listeners", &format!("http://{address}"));
     let node = secured.node();
     let mut broker = node.start();

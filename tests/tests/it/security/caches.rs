@@ -27,7 +27,10 @@ impl Setup {
     fn new(settings: &[(&str, &str)]) -> Self {
         let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
         let metrics = format!("127.0.0.1:{}", free_port());
-        let node = secured.node().with("barnabas.http.listeners", &format!("http://{metrics}"));
+        let node = secured
+            .node()
+            .with("barnabas.http.listeners", &format!("http://{metrics}"))
+            .with("barnabas.http.metrics.public", "true");
         let node = settings.iter().fold(node, |node, (key, value)| node.with(key, value));
         Self { secured, node, metrics }
     }

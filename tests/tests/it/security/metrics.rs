@@ -1,17 +1,97 @@
-//! The metrics for authentication results and authorizer decisions.
+//! Access to `/metrics`, and the metrics for authentication results and authorizer decisions.
 
 use protocol_codec::messages::metadata;
+use tests::barnabas::Node;
 use tests::client::{Client, call_once, call_once_as};
-use tests::metrics::{scrape, value};
+use tests::cluster::wait_until;
+use tests::metrics::{scrape, scrape_as, value};
 use tests::ports::free_port;
-use tests::secured::Secured;
+use tests::secured::{AUTHORIZER, Secured};
 use tests::topics::try_create_topic;
+
+use crate::commands::run_cli;
+use crate::web_console::http_request;
+
+fn status(response: &str) -> &str {
+    response.split(' ').nth(1).unwrap()
+}
+
+#[test]
+fn a_secured_node_serves_metrics_only_to_users_who_may_describe_the_cluster() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = secured
+        .node()
+        .with("barnabas.http.listeners", &format!("http://{address}"))
+        .with("barnabas.add.scram", "SCRAM-SHA-512=[name=prometheus,password=secret]");
+    let mut broker = node.start();
+    let scraped = || scrape_as(&address, "prometheus", "secret");
+    assert_eq!(status(&scrape(&address)), "401");
+    assert_eq!(status(&scrape_as(&address, "prometheus", "wrong")), "401");
+    for _ in 0..50 {
+        let denied = scraped();
+        assert!(status(&denied) == "403" && denied.contains("User:prometheus"), "{denied}");
+    }
+    for probe in ["GET /healthz", "GET /readyz"] {
+        let get = || http_request(&address, probe, "Host: localhost");
+        wait_until(probe, || (status(&get()) == "200").then_some(()));
+    }
+
+    let (bootstrap, admin) = (broker.bootstrap(), secured.admin().file());
+    let run =
+        |args: &str| run_cli(&bootstrap, &format!("{args} --command-config {}", admin.display()));
+    let _ = run("acl add --user prometheus --operation Describe --cluster").ok();
+    wait_until("the ACL applies", || scraped().contains("kafka_server_").then_some(()));
+    for _ in 0..50 {
+        assert_eq!(status(&scraped()), "200");
+    }
+    let _ = run("user remove prometheus --yes").ok();
+    wait_until("the password is invalid", || (status(&scraped()) == "401").then_some(()));
+    let log = broker.process().output();
+    assert!((1..20).contains(&log.matches("prometheus").count()), "{log}");
+    broker.stop();
+}
+
+#[test]
+fn a_dedicated_controller_accepts_the_users_of_its_controller_listener() {
+    let [http, quorum] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let node = Secured::new("SASL_PLAINTEXT")
+        .with_authorizer()
+        .node()
+        .with("process.roles", "controller")
+        .with("listeners", &format!("CONTROLLER://{quorum}"))
+        .with("controller.quorum.voters", &format!("1@{quorum}"))
+        .with("barnabas.http.listeners", &format!("http://{http}"));
+    let controller = node.start();
+    assert_eq!(status(&scrape(&http)), "401");
+    assert_eq!(status(&scrape_as(&http, "alice", "alice-secret")), "403");
+    assert_eq!(status(&scrape_as(&http, "admin", "admin-secret")), "200");
+    controller.stop();
+}
+
+#[test]
+fn acls_apply_to_an_anonymous_scraper() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = Node::new()
+        .with("barnabas.http.listeners", &format!("http://{address}"))
+        .with("authorizer.class.name", AUTHORIZER)
+        .with("allow.everyone.if.no.acl.found", "true");
+    let broker = node.start();
+    assert_eq!(status(&scrape(&address)), "200");
+    let acl = "acl add --user other --operation Describe --cluster";
+    let _ = run_cli(&broker.bootstrap(), acl).ok();
+    wait_until("the ACL applies", || (status(&scrape(&address)) == "403").then_some(()));
+    broker.stop();
+}
 
 #[test]
 fn authentications_and_decisions_are_counted() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let address = format!("127.0.0.1:{}", free_port());
-    let node = secured.node().with("barnabas.http.listeners", &format!("http://{address}"));
+    let node = secured
+        .node()
+        .with("barnabas.http.listeners", &format!("http://{address}"))
+        .with("barnabas.http.metrics.public", "true");
     let broker = node.start();
     let (bootstrap, alice) = (broker.bootstrap(), secured.access("alice"));
     let decided = |decision: &str| {

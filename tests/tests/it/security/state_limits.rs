@@ -46,6 +46,7 @@ impl Setup {
         let node = secured
             .node()
             .with("barnabas.http.listeners", &format!("http://{http}"))
+            .with("barnabas.http.metrics.public", "true")
             .with(LIMIT_KEY, &LIMIT_BYTES.to_string())
             .with("offsets.topic.num.partitions", "1")
             .with("transaction.state.log.num.partitions", "1")

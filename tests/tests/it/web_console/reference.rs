@@ -191,7 +191,8 @@ fn api_routes_of_a_secured_node_need_a_session() {
     let broker = node.start();
     run_examples(&address, true);
     for route in documented_routes() {
-        let is_protected = route.contains(" /api/") && !SESSION_ROUTES.contains(&route.as_str());
+        let needs_session = route.contains(" /api/") && !SESSION_ROUTES.contains(&route.as_str());
+        let is_protected = needs_session || route == "GET /metrics";
         let status = status(&address, &request_line(&route), "Host: localhost");
         assert_eq!(status == 401, is_protected, "{route} returned status {status}");
     }

@@ -198,7 +198,6 @@ fn container_hint(http: &HttpConfig) -> &'static str {
         " (only inside the container, because barnabas.http.listeners is a loopback address)"
     } else {
         " (only inside the container, because this node restricts its Kafka clients; to publish \
-         the port, set BARNABAS_HTTP_LISTENERS=http://:9644 or https://:9644, where /metrics \
-         needs no authentication)"
+         the port, set BARNABAS_HTTP_LISTENERS=http://:9644 or https://:9644)"
     }
 }

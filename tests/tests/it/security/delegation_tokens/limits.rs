@@ -28,7 +28,9 @@ fn tokens_are_limited_in_size_and_per_requester() {
     let http = format!("127.0.0.1:{}", free_port());
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer().with(KEY, "t-hush");
     let node = secured.node().with(LIMIT_KEY, "100000");
-    let node = node.with("barnabas.http.listeners", &format!("http://{http}"));
+    let node = node
+        .with("barnabas.http.listeners", &format!("http://{http}"))
+        .with("barnabas.http.metrics.public", "true");
     let connect = |user| Client::connect_as(&secured.access(user), &node.bootstrap());
     let rejected = ErrorCode::PolicyViolation.code();
     let mut broker = node.start();

@@ -11,6 +11,7 @@ fn a_broker_without_keys_is_not_ready_and_rejects_no_token() {
     let provider = Provider::start(&secured);
     provider.is_down.store(true, SeqCst);
     let node = node(&secured, &provider)
+        .with("barnabas.http.metrics.public", "true")
         .with("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "200");
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();

@@ -250,7 +250,7 @@ fn a_failed_login_states_the_reason() {
     }
     issuer.lock().unwrap().signer = Provider::start(&secured);
     assert_fails(&callback, &login, "signature");
-    assert!(get(&address, "/metrics", "").contains("\"OIDC\""));
+    assert!(tests::metrics::scrape_as(&address, "admin", "admin-secret").contains("\"OIDC\""));
     let log = broker.process().output();
     assert!(!log.contains("eyJh") && !log.contains("hunter2"), "{log}");
 }

@@ -61,7 +61,9 @@ fn start_keycloak(directory: &Path, console: &str) -> (Process, String) {
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn a_keycloak_session_with_200_groups_outlives_its_first_token() {
-    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let secured = Secured::new("SASL_PLAINTEXT")
+        .with_authorizer()
+        .with("barnabas.http.metrics.public", "true");
     let consoles = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
     let (upstreams, count) = (consoles.clone(), AtomicUsize::new(0));
     let forward = move |request: &str| {
