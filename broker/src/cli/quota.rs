@@ -31,23 +31,24 @@ const SET_EXAMPLES: &str = "Examples:\n  barnabas quota set --user alice --produ
 
 /// The quota entity.
 #[derive(Debug, Args)]
+#[allow(rustdoc::invalid_html_tags, reason = "the comments are the text of --help")]
 struct EntityArgs {
     /// The quota of this user.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// The default quota for each user.
+    /// The default quota for each user, like --user '<default>'.
     #[arg(long, conflicts_with = "user")]
     user_defaults: bool,
     /// The quota of this client.id; with a user, only for that user's clients.
     #[arg(long, value_name = "ID")]
     client: Option<String>,
-    /// The default quota for each client.id.
+    /// The default quota for each client.id, like --client '<default>'.
     #[arg(long, conflicts_with = "client")]
     client_defaults: bool,
     /// The quota of this IP address.
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "user_defaults", "client", "client_defaults"])]
     ip: Option<String>,
-    /// The default quota for each IP address.
+    /// The default quota for each IP address, like --ip '<default>'.
     #[arg(long, conflicts_with_all = ["ip", "user", "user_defaults", "client", "client_defaults"])]
     ip_defaults: bool,
 }
@@ -127,7 +128,8 @@ impl EntityArgs {
             name: &'a Option<String>,
             is_default: bool,
         ) -> Option<(&'static str, Option<&'a str>)> {
-            (name.is_some() || is_default).then_some((kind, name.as_deref()))
+            (name.is_some() || is_default)
+                .then_some((kind, name.as_deref().and_then(quotas::parse_name)))
         }
         let parts = [
             part("user", &self.user, self.user_defaults),
@@ -223,8 +225,7 @@ impl Printable for Vec<Quota> {
         for quota in self {
             let name = |kind: &str| match quota.entity.get(kind) {
                 None => "-".to_owned(),
-                Some(None) => "(default)".to_owned(),
-                Some(Some(name)) => name.clone(),
+                Some(name) => quotas::display_name(name.as_deref()),
             };
             let names = ["user", "client-id", "ip"].map(name);
             rows.extend(quota.values.iter().map(|(key, value)| {

@@ -12,7 +12,6 @@ use broker_client::cluster::{Cluster, ClusterError};
 use controller::acl::AclBinding;
 use node_common::scram::ScramMechanism;
 
-use super::file::DEFAULT_ENTITY;
 use crate::cli::style::counted;
 
 pub(super) enum Change {
@@ -115,7 +114,7 @@ impl Change {
             }
             Self::AlterQuota { entity, limits } => {
                 let parts = entity.iter().map(|(kind, name)| {
-                    format!("{kind} {}", name.as_deref().unwrap_or(DEFAULT_ENTITY))
+                    format!("{kind} {}", quotas::display_name(name.as_deref()))
                 });
                 let entity = parts.collect::<Vec<_>>().join(", ");
                 let line = |(key, value): &(String, Option<f64>)| match value {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
 use broker_admin::acls::{self, Acl};
+use broker_admin::quotas::display_name;
 use broker_admin::users::{self, User};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::{Args, ValueEnum};
@@ -12,7 +13,7 @@ use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::ErrorCode;
 use serde_saphyr::{Location, Spanned};
 
-use super::file::{AclEntry, DEFAULT_ENTITY, QuotaEntry, ResourceFile, TopicEntry, UserEntry};
+use super::file::{AclEntry, QuotaEntry, ResourceFile, TopicEntry, UserEntry};
 use super::plan::current_quotas;
 use super::topics;
 use crate::cli::failure::Failure;
@@ -75,11 +76,7 @@ impl ExportArgs {
         }
         if includes(Section::Quotas) {
             for (entity, values) in current_quotas(cluster).await? {
-                let name = |kind: &str| {
-                    entity
-                        .get(kind)
-                        .map(|name| name.as_deref().unwrap_or(DEFAULT_ENTITY).to_owned())
-                };
+                let name = |kind: &str| entity.get(kind).map(|name| display_name(name.as_deref()));
                 let limits =
                     values.into_iter().map(|(key, value)| (key, value.to_string())).collect_btree();
                 file.quotas.push(spanned(QuotaEntry {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use broker_admin::acls::Acl;
 use broker_admin::configs::units;
-use broker_admin::quotas::{Entity, Quota};
+use broker_admin::quotas::{DEFAULT_NAME, Entity, Quota, parse_name};
 use broker_admin::topics::protect_internal;
 use broker_security::CLUSTER_NAME;
 use controller::acl::{AclBinding, HostPattern, WILDCARD};
@@ -17,9 +17,6 @@ use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
 use crate::cli::quota::amount;
-
-/// The name of the default quota entity, as in Kafka's tools.
-pub(super) const DEFAULT_ENTITY: &str = "<default>";
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -266,7 +263,7 @@ impl QuotaEntry {
         let mut entity = Entity::new();
         for (kind, name) in [("user", &self.user), ("client-id", &self.client), ("ip", &self.ip)] {
             if let Some(name) = name {
-                entity.insert(kind.to_owned(), (name != DEFAULT_ENTITY).then(|| name.clone()));
+                entity.insert(kind.to_owned(), parse_name(name).map(str::to_owned));
             }
         }
         entity
@@ -276,7 +273,7 @@ impl QuotaEntry {
         let mut quota = Quota { entity: self.entity(), values: BTreeMap::new() };
         if quota.entity.is_empty() {
             return Err(format!(
-                "the quota needs a user, client or ip; {DEFAULT_ENTITY} selects the default"
+                "the quota needs a user, client or ip; {DEFAULT_NAME} selects the default"
             ));
         }
         for (key, text) in &self.limits {

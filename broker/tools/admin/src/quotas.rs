@@ -12,6 +12,26 @@ use serde::Serialize;
 /// A quota entity: a name for each of `user`, `client-id` and `ip` that applies. `None` is the default entity.
 pub type Entity = BTreeMap<String, Option<String>>;
 
+/// The name of the default entity in commands, files and the web console.
+pub const DEFAULT_NAME: &str = "<default>";
+
+/// Returns the name that `text` stands for, or `None` for the default entity. It is the inverse of [`display_name`].
+pub fn parse_name(text: &str) -> Option<&str> {
+    if resembles_default(text) { text.strip_prefix('\\') } else { Some(text) }
+}
+
+/// Returns [`DEFAULT_NAME`] for the default entity. A name that could be mistaken for it gets a leading backslash.
+pub fn display_name(name: Option<&str>) -> String {
+    match name {
+        Some(name) if resembles_default(name) => format!("\\{name}"),
+        _ => name.unwrap_or(DEFAULT_NAME).to_owned(),
+    }
+}
+
+fn resembles_default(name: &str) -> bool {
+    name.trim_start_matches('\\') == DEFAULT_NAME
+}
+
 /// The quotas of one entity.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Quota {

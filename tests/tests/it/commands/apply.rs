@@ -158,3 +158,19 @@ fn prune_neither_opens_a_resource_nor_locks_out_the_caller() {
     assert!(error(all).contains("Alter permission on the cluster; nothing was changed"));
     broker.stop();
 }
+
+#[test]
+fn the_default_entity_and_an_entity_with_its_name_round_trip() {
+    let node = Node::new();
+    let broker = node.start();
+    let address = broker.bootstrap();
+    let _ = run_cli(&address, "quota set --client <default> --produce 1000").ok();
+    let _ = run_cli(&address, r"quota set --client \<default> --produce 2000").ok();
+    let exported = run_cli_until(&address, "export --only quotas", "2000");
+    assert_eq!(apply(&address, "--check", &exported, "").ok(), MATCHES);
+    let default = run_cli(&address, "quota list --client-defaults").ok();
+    assert!(default.contains(" <default> ") && default.contains("1000"), "{default}");
+    let stored = run_cli(&address, r"quota list --client \<default> --json").ok().replace(' ', "");
+    assert!(stored.contains(r#""client-id":"<default>""#) && stored.contains("2000"), "{stored}");
+    broker.stop();
+}

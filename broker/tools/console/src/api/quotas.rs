@@ -40,7 +40,7 @@ pub(super) async fn list(
     let mut all = all.map_err(on_cluster(&user, Operation::DescribeConfigs))?;
     all.order_by(|a, b| a.entity.cmp(&b.entity));
     let (quotas, counts) = query.page(all, QUOTAS_MAX, |quota| {
-        let names = quota.entity.values().map(|name| name.as_deref().unwrap_or("default"));
+        let names = quota.entity.values().map(|name| quotas::display_name(name.as_deref()));
         names.collect::<Vec<_>>().join(" ")
     });
     Ok(Json(QuotaList { quotas, counts }))

@@ -66,11 +66,20 @@ const SCOPES = [
   ["ip", "An IP address"],
 ];
 
+// As in the CLI, `<default>` is the default entity, and a leading backslash marks a name that only looks like it.
+const RESEMBLES_DEFAULT = /^\\*<default>$/;
+
+/** @param {string} text */
+const parseName = (text) => (RESEMBLES_DEFAULT.test(text) ? text.startsWith("\\") && text.slice(1) : text) || null;
+
+/** @param {string | null} name */
+const escapeName = (name) => (name !== null && RESEMBLES_DEFAULT.test(name) ? `\\${name}` : name);
+
 /** @param {Api.Entity} entity */
 const entityParts = (entity) =>
   Object.entries(ENTITY_TYPES)
     .filter(([type]) => type in entity)
-    .map(([type, [label, option]]) => ({ label, option, name: entity[type] }));
+    .map(([type, [label, option]]) => ({ label, option, name: escapeName(entity[type]) }));
 
 /** @param {Api.Entity} entity */
 const describeEntity = (entity) =>
@@ -106,12 +115,12 @@ function enteredLimits(values) {
 function openSetDialog(quota, onChange) {
   /** @param {FormValues} values */
   const entityOf = (values) =>
-    quota?.entity ?? Object.fromEntries(values.scope.split(",").map((type) => [type, values[type].trim() || null]));
+    quota?.entity ?? Object.fromEntries(values.scope.split(",").map((type) => [type, parseName(values[type].trim())]));
   /** @type {(entry: [string, string[]]) => Field} */
   const entityField = ([type, [label]]) => ({
     name: type,
     label: label[0].toUpperCase() + label.slice(1),
-    placeholder: "Leave empty to set the default",
+    placeholder: "Empty or <default> sets the default",
     when: ({ scope }) => scope.split(",").includes(type),
   });
   /** @type {(limit: Limit) => Field} */
