@@ -24,7 +24,7 @@ use protocol_codec::messages::describe_cluster;
 
 use self::change::Change;
 pub(super) use self::export::ExportArgs;
-use self::file::{Problem, ResourceFile};
+use self::file::{Passwords, Problem, ResourceFile};
 use self::plan::Plan;
 use super::confirm::ConfirmArgs;
 use super::failure::{Failure, FailureKind};
@@ -76,13 +76,19 @@ impl ApplyArgs {
         let file = ResourceFile::parse(&text)
             .map_err(|error| Failure::new(format!("{name}: {error}; nothing was changed")))?;
         let mut problems = Vec::new();
-        let desired = file.resolve(self.file.parent().unwrap_or(Path::new("")), &mut problems);
+        let passwords = match (self.keep_passwords, self.check) {
+            (false, _) => Passwords::All,
+            (true, false) => Passwords::OfNewUsers,
+            (true, true) => Passwords::Unneeded,
+        };
+        let directory = self.file.parent().unwrap_or(Path::new(""));
+        let desired = file.resolve(directory, passwords, &mut problems);
         self.report(&mut problems)?;
         self.cluster.run_threaded(async |cluster| {
             let mut plan = Plan::default();
             topics::plan(&cluster, &desired.topics, &mut plan).await?;
             plan.add_quotas(&cluster, &desired.quotas).await?;
-            users::plan(&cluster, &desired.users, self.keep_passwords, &mut plan).await?;
+            users::plan(&cluster, &desired.users, passwords, &mut plan).await?;
             acls::plan(&cluster, &desired, self.prune, &mut plan).await?;
             self.report(&mut plan.problems)?;
             self.finish(&cluster, &plan).await

@@ -53,7 +53,9 @@ pub(super) async fn plan(
     // A new user must not log in before its deny ACLs exist, but a caller who is locked out cannot create users.
     plan.changes.extend(diff.changes());
     if plan.lockout.is_none() {
-        plan.changes.order_by_key(|change| matches!(change, Change::SetPassword(_)));
+        plan.changes.order_by_key(|change| {
+            matches!(change, Change::SetPassword(_) | Change::MissingUser(_))
+        });
     }
     Ok(())
 }

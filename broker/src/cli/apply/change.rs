@@ -20,6 +20,7 @@ pub(super) enum Change {
     AlterConfigs { topic: String, old: BTreeMap<String, String>, operations: Vec<AlterConfigOp> },
     AlterQuota { entity: Entity, limits: Vec<(String, Option<f64>)> },
     SetPassword(PasswordChange),
+    MissingUser(String),
     AddAcls(Vec<AclBinding>),
     RemoveAcls(Vec<AclBinding>),
 }
@@ -63,6 +64,8 @@ impl Change {
             Self::AlterQuota { entity, limits } => {
                 quotas::alter(cluster, entity, limits, is_dry_run).await
             }
+            // Only `--check` plans this step, so it is never executed.
+            Self::MissingUser(_) => Ok(()),
             _ if is_dry_run => Ok(()),
             Self::SetPassword(PasswordChange { user, password, credentials, .. }) => {
                 for &(mechanism, iterations) in credentials {
@@ -132,6 +135,7 @@ impl Change {
                     )
                 }
             }],
+            Self::MissingUser(user) => vec![format!("+ user {user}")],
             Self::AddAcls(added) => added.iter().map(|acl| acl_line('+', acl)).collect(),
             Self::RemoveAcls(removed) => removed.iter().map(|acl| acl_line('-', acl)).collect(),
         }

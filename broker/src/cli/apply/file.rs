@@ -95,9 +95,19 @@ pub(super) struct Desired {
 
 pub(super) struct DesiredUser {
     pub(super) name: String,
-    pub(super) password: Option<String>,
+    /// The error is the reason why the password cannot be read.
+    pub(super) password: Result<Option<String>, String>,
     pub(super) mechanisms: Vec<ScramMechanism>,
     pub(super) iterations: Option<NonZeroU32>,
+}
+
+/// The users whose passwords a run needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Passwords {
+    All,
+    OfNewUsers,
+    /// The run only reports the missing users.
+    Unneeded,
 }
 
 impl ResourceFile {
@@ -114,7 +124,12 @@ impl ResourceFile {
     }
 
     /// Checks every entry, and adds the invalid ones to `problems`. Password files are relative to `directory`.
-    pub(super) fn resolve(self, directory: &Path, problems: &mut Vec<Problem>) -> Desired {
+    pub(super) fn resolve(
+        self,
+        directory: &Path,
+        passwords: Passwords,
+        problems: &mut Vec<Problem>,
+    ) -> Desired {
         let mut desired = Desired::default();
         let mut lines = HashMap::new();
         let mut note = |line: u64, key: Option<String>, result: Result<(), String>| {
@@ -135,7 +150,7 @@ impl ResourceFile {
             note(
                 line,
                 Some(key),
-                value.resolve(directory).map(|user| desired.users.push((line, user))),
+                value.resolve(directory, passwords).map(|user| desired.users.push((line, user))),
             );
         }
         for Spanned { value, referenced, .. } in self.acls {
@@ -187,12 +202,9 @@ fn read_password_file(path: &Path) -> io::Result<String> {
 }
 
 impl UserEntry {
-    fn resolve(self, directory: &Path) -> Result<DesiredUser, String> {
+    fn read_password(&self, directory: &Path) -> Result<Option<String>, String> {
         let password = match (&self.password_file, &self.password_env) {
-            (Some(_), Some(_)) => {
-                return Err("set only one of password_file and password_env".to_owned());
-            }
-            (Some(file), None) => {
+            (Some(file), _) => {
                 let file = directory.join(file);
                 let text = read_password_file(&file)
                     .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
@@ -204,9 +216,23 @@ impl UserEntry {
             ),
             (None, None) => None,
         };
-        if self.name.is_empty() || password.as_deref() == Some("") {
-            return Err("the name and the password of a user must not be empty".to_owned());
+        if password.as_deref() == Some("") {
+            return Err("the password of a user must not be empty".to_owned());
         }
+        Ok(password)
+    }
+
+    fn resolve(self, directory: &Path, passwords: Passwords) -> Result<DesiredUser, String> {
+        if self.password_file.is_some() && self.password_env.is_some() {
+            return Err("set only one of password_file and password_env".to_owned());
+        }
+        if self.name.is_empty() {
+            return Err("the name of a user must not be empty".to_owned());
+        }
+        let password = match self.read_password(directory) {
+            Err(message) if passwords == Passwords::All => return Err(message),
+            result => result,
+        };
         let (min, max) = (ScramMechanism::ITERATIONS_MIN, ScramMechanism::ITERATIONS_MAX);
         if let Some(count) = self.iterations.filter(|count| !(min..=max).contains(count)) {
             return Err(format!("iterations is {count}, but must be between {min} and {max}"));

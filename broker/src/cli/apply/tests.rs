@@ -4,12 +4,13 @@ use std::path::Path;
 
 use super::acls::AclDiff;
 use super::change::Change;
-use super::file::{Desired, ResourceFile};
+use super::file::{Desired, Passwords, ResourceFile};
 use super::topics::{self, CurrentTopic};
 
 fn desired(text: &str) -> Desired {
     let mut problems = Vec::new();
-    let desired = ResourceFile::parse(text).unwrap().resolve(Path::new(""), &mut problems);
+    let desired =
+        ResourceFile::parse(text).unwrap().resolve(Path::new(""), Passwords::All, &mut problems);
     assert_eq!(problems.pop().map(|problem| problem.message), None);
     desired
 }
@@ -29,7 +30,7 @@ fn compare(fields: &str, configs: &[(&str, &str)]) -> Result<Vec<String>, String
 fn rejects_an_endless_password_file() {
     let mut problems = Vec::new();
     let file = ResourceFile::parse("users: [{name: a, password_file: /dev/zero}]").unwrap();
-    file.resolve(Path::new(""), &mut problems);
+    file.resolve(Path::new(""), Passwords::All, &mut problems);
     assert!(problems[0].message.contains("must be smaller than"));
 }
 
@@ -52,7 +53,7 @@ quotas:
 - limits: {}
 - {user: a, limits: {producer_byte_rate: fast}}";
     let mut problems = Vec::new();
-    ResourceFile::parse(text).unwrap().resolve(Path::new(""), &mut problems);
+    ResourceFile::parse(text).unwrap().resolve(Path::new(""), Passwords::All, &mut problems);
     let lines: Vec<u64> = problems.iter().map(|problem| problem.line).collect();
     assert_eq!(lines, [3, 4, 5, 7, 8, 9, 11, 12, 13, 15, 16]);
 }

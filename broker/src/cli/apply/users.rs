@@ -12,7 +12,7 @@ use node_common::sort::OrderBy as _;
 use protocol_codec::messages::{api_versions, sasl_handshake};
 
 use super::change::{Change, PasswordChange, PasswordReason};
-use super::file::{DesiredUser, Problem};
+use super::file::{DesiredUser, Passwords, Problem};
 use super::plan::Plan;
 
 type Credentials = Vec<(ScramMechanism, NonZeroU32)>;
@@ -20,7 +20,7 @@ type Credentials = Vec<(ScramMechanism, NonZeroU32)>;
 pub(super) async fn plan(
     cluster: &Cluster,
     desired: &[(u64, DesiredUser)],
-    keeps_passwords: bool,
+    passwords: Passwords,
     plan: &mut Plan,
 ) -> Result<(), ClusterError> {
     if desired.is_empty() {
@@ -37,20 +37,27 @@ pub(super) async fn plan(
     for (line, user) in desired {
         let old =
             current.iter().find(|known| known.name == user.name).map(stored).unwrap_or_default();
-        if keeps_passwords && !old.is_empty() {
+        if passwords != Passwords::All && !old.is_empty() {
             continue;
         }
         let mut credentials = credentials(user, &old);
         let has_same_parameters = credentials.iter().all(|credential| old.contains(credential));
-        let Some(password) = &user.password else {
-            if !has_same_parameters {
-                let message = format!(
-                    "user {} needs new credentials; set password_file or password_env",
-                    user.name
-                );
-                plan.problems.push(Problem { line: *line, message });
+        let password = match &user.password {
+            _ if passwords == Passwords::Unneeded => {
+                plan.changes.push(Change::MissingUser(user.name.clone()));
+                continue;
             }
-            continue;
+            Ok(Some(password)) => password,
+            Ok(None) if has_same_parameters => continue,
+            missing => {
+                let reason = missing
+                    .as_ref()
+                    .err()
+                    .map_or("set password_file or password_env", String::as_str);
+                let message = format!("user {} needs new credentials; {reason}", user.name);
+                plan.problems.push(Problem { line: *line, message });
+                continue;
+            }
         };
         let logins: Vec<SaslMechanism> =
             old.iter().filter_map(|(scram, _)| for_login(*scram)).collect();

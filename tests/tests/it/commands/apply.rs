@@ -54,6 +54,14 @@ fn export_round_trips_and_check_detects_manual_changes() {
     assert_eq!(apply(&source, "--prune", &exported, "").ok(), MATCHES);
     assert!(apply(&source, "--yes", &file, "secret").ok().starts_with("? user billing"));
     assert_eq!(apply(&source, "--keep-passwords", &file, "other").ok(), MATCHES);
+    let unset = "users: [{name: billing, password_env: UNSET_PASSWORD}]";
+    for flags in ["--keep-passwords --check", "--keep-passwords --yes"] {
+        assert_eq!(apply(&source, flags, unset, "").ok(), MATCHES);
+    }
+    assert!(
+        apply(&copy, "--keep-passwords --check", unset, "").failed().contains("needs 1 change")
+    );
+    assert!(apply(&copy, "--keep-passwords --yes", unset, "").failed().contains("UNSET_PASSWORD"));
 
     assert!(
         apply(&copy, "--yes", &exported, "").failed().contains("set password_file or password_env")
