@@ -194,12 +194,12 @@ enum Command {
     /// Show, upgrade and downgrade the feature levels of a cluster.
     #[command(subcommand)]
     Feature(FeatureCommand),
-    /// Create and update topics, users, ACLs and quotas from a YAML file.
+    /// Create and update topics, users, ACLs, quotas and topic policies from a YAML file.
     ///
     /// The command validates the whole file and shows a plan before it changes anything. It never deletes a topic or a
     /// user.
     Apply(Box<ApplyArgs>),
-    /// Print the topics, users, ACLs and quotas of a cluster as a file for barnabas apply.
+    /// Print the topics, users, ACLs, quotas and topic policies of a cluster as a file for barnabas apply.
     Export(Box<ExportArgs>),
     /// Manage ACLs and explain authorization decisions.
     #[command(subcommand)]

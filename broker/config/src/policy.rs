@@ -241,6 +241,16 @@ pub fn is_violation(error: &ApiError) -> bool {
         && error.message.as_ref().is_some_and(|message| message.contains(VIOLATES))
 }
 
+/// Returns a value of a topic config as [`Policies::violations`] expects it, or `None` if it is invalid.
+pub fn canonical(key: &ConfigKey, text: &str) -> Option<String> {
+    value::parse(key, key.name, text).ok().map(|value| value.to_string())
+}
+
+/// Returns whether the message of a rejection names `policy` as a cause.
+pub fn is_rejection_by(policy: &str, message: &str) -> bool {
+    message.contains(&format!("{VIOLATES} {policy}: "))
+}
+
 /// Applies the policies to requested changes, and counts the violations.
 #[derive(Debug, Default)]
 pub struct PolicyEnforcer {

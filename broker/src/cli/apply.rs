@@ -1,4 +1,4 @@
-//! `barnabas apply` and `barnabas export`: topics, users, ACLs and quotas as a YAML file.
+//! `barnabas apply` and `barnabas export`: topics, users, ACLs, quotas and topic policies as a YAML file.
 //!
 //! `apply` parses the file, compares it with the cluster, and lets the cluster validate the resulting plan before the
 //! first change. It keeps no state and uses only Kafka's admin APIs, so a failed run can be repeated.
@@ -8,6 +8,8 @@ mod change;
 mod export;
 mod file;
 mod plan;
+mod policies;
+mod rules;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -26,6 +28,7 @@ use self::change::Change;
 pub(super) use self::export::ExportArgs;
 use self::file::{Passwords, Problem, ResourceFile};
 use self::plan::Plan;
+use self::policies::PolicyStep;
 use super::confirm::ConfirmArgs;
 use super::failure::{Failure, FailureKind};
 use super::output::print_stderr;
@@ -44,7 +47,8 @@ pub(super) struct ApplyArgs {
     /// Change nothing, and exit with code 3 if the plan has changes.
     #[arg(long, conflicts_with_all = ["yes", "dry_run"])]
     check: bool,
-    /// Remove the ACLs that the file does not list, but only those of its users and principals.
+    /// Remove the unlisted ACLs of the file's users and principals. If the file has a policies section, also remove the
+    /// unlisted policies.
     #[arg(long)]
     prune: bool,
     /// Create missing users, but neither check nor change the credentials of existing ones.
@@ -86,7 +90,10 @@ impl ApplyArgs {
         self.report(&mut problems)?;
         self.cluster.run_threaded(async |cluster| {
             let mut plan = Plan::default();
-            topics::plan(&cluster, &desired.topics, &mut plan).await?;
+            let policies = desired.policies.as_deref();
+            let mut policies = PolicyStep::new(&cluster, policies, self.prune, &mut plan).await?;
+            topics::plan(&cluster, &desired.topics, &mut policies, &mut plan).await?;
+            policies.add_to(&mut plan);
             plan.add_quotas(&cluster, &desired.quotas).await?;
             users::plan(&cluster, &desired.users, passwords, &mut plan).await?;
             acls::plan(&cluster, &desired, self.prune, &mut plan).await?;

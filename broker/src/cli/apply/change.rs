@@ -12,12 +12,14 @@ use broker_client::cluster::{Cluster, ClusterError};
 use controller::acl::AclBinding;
 use node_common::scram::ScramMechanism;
 
+use super::rules::RuleDiff;
 use crate::cli::style::counted;
 
 pub(super) enum Change {
     CreateTopic(NewTopic),
     AddPartitions { topic: String, old: i32, new: i32 },
     AlterConfigs { topic: String, old: BTreeMap<String, String>, operations: Vec<AlterConfigOp> },
+    AlterPolicies(RuleDiff),
     AlterQuota { entity: Entity, limits: Vec<(String, Option<f64>)> },
     SetPassword(PasswordChange),
     MissingUser(String),
@@ -59,6 +61,10 @@ impl Change {
             }
             Self::AlterConfigs { topic, operations, .. } => {
                 configs::alter(cluster, &ConfigTarget::Topic(topic.clone()), operations, is_dry_run)
+                    .await
+            }
+            Self::AlterPolicies(diff) => {
+                configs::alter(cluster, &ConfigTarget::AllBrokers, &diff.operations(), is_dry_run)
                     .await
             }
             Self::AlterQuota { entity, limits } => {
@@ -115,6 +121,7 @@ impl Change {
                 };
                 operations.iter().map(line).collect()
             }
+            Self::AlterPolicies(diff) => diff.lines(),
             Self::AlterQuota { entity, limits } => {
                 let parts = entity.iter().map(|(kind, name)| {
                     format!("{kind} {}", quotas::display_name(name.as_deref()))

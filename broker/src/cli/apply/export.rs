@@ -13,11 +13,23 @@ use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::ErrorCode;
 use serde_saphyr::{Location, Spanned};
 
-use super::file::{AclEntry, QuotaEntry, ResourceFile, TopicEntry, UserEntry};
+use super::file::{AclEntry, PolicyEntry, QuotaEntry, ResourceFile, TopicEntry, UserEntry};
 use super::plan::current_quotas;
+use super::rules::{self, Rules};
 use super::topics;
 use crate::cli::failure::Failure;
+use crate::cli::output::print_stderr;
 use crate::cli::session::ClusterArgs;
+
+/// The settings of a cluster that the file format cannot express.
+const OMITTED: &str = "\
+# This file is not a complete backup. It omits:
+# - the dynamic configs of brokers, including all cluster-wide defaults other than topic policies
+# - the configs of groups and of internal topics, and client metrics subscriptions
+# - mirrors, whose topics appear as ordinary topics
+# - the schemas, compatibility levels and modes of the schema registry
+# - delegation tokens, feature levels, replica placement, throttles, and the state of the balancer
+";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  barnabas export > cluster.yaml")]
@@ -35,6 +47,7 @@ enum Section {
     Users,
     Acls,
     Quotas,
+    Policies,
 }
 
 impl ExportArgs {
@@ -44,7 +57,14 @@ impl ExportArgs {
             serde_saphyr::to_string(&file).map_err(|error| Failure::new(error.to_string()))?;
         let note = "# Passwords cannot be exported. To create a user in another cluster, add password_file or password_env.\n";
         let note = if file.users.is_empty() { "" } else { note };
-        Ok(write!(io::stdout(), "{note}{text}")?)
+        let omitted = if self.only.is_empty() { OMITTED } else { "" };
+        write!(io::stdout(), "{omitted}{note}{text}")?;
+        if !omitted.is_empty() {
+            print_stderr(
+                "the export omits broker and group configs, mirrors and other settings; its first lines list them",
+            );
+        }
+        Ok(())
     }
 
     async fn read(&self, cluster: &Cluster) -> Result<ResourceFile, ClusterError> {
@@ -87,8 +107,19 @@ impl ExportArgs {
                 }));
             }
         }
+        if includes(Section::Policies) {
+            file.policies = Some(policy_entries(rules::current(cluster).await?));
+        }
         Ok(file)
     }
+}
+
+fn policy_entries(rules: Rules) -> Vec<Spanned<PolicyEntry>> {
+    let mut policies: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
+    for ((name, rule), value) in rules {
+        policies.entry(name).or_default().insert(rule, value);
+    }
+    policies.into_iter().map(|(name, rules)| spanned(PolicyEntry { name, rules })).collect()
 }
 
 fn spanned<T>(value: T) -> Spanned<T> {

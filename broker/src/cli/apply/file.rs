@@ -13,9 +13,11 @@ use broker_security::CLUSTER_NAME;
 use controller::acl::{AclBinding, HostPattern, WILDCARD};
 use node_common::principal::Principal;
 use node_common::scram::ScramMechanism;
+use node_common::sort::CollectBTree as _;
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 
+use super::rules::{self, Rules};
 use crate::cli::quota::amount;
 
 #[derive(Default, Deserialize, Serialize)]
@@ -25,6 +27,9 @@ pub(super) struct ResourceFile {
     pub(super) users: Vec<Spanned<UserEntry>>,
     pub(super) acls: Vec<Spanned<AclEntry>>,
     pub(super) quotas: Vec<Spanned<QuotaEntry>>,
+    /// `--prune` removes no policy if this is `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) policies: Option<Vec<Spanned<PolicyEntry>>>,
 }
 
 /// A topic. The file does not manage a field that is `None`.
@@ -78,6 +83,13 @@ pub(super) struct QuotaEntry {
     pub(super) limits: BTreeMap<String, String>,
 }
 
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PolicyEntry {
+    pub(super) name: String,
+    pub(super) rules: BTreeMap<String, String>,
+}
+
 /// A reason why the file cannot be applied.
 pub(super) struct Problem {
     pub(super) line: u64,
@@ -91,6 +103,7 @@ pub(super) struct Desired {
     pub(super) users: Vec<(u64, DesiredUser)>,
     pub(super) acls: BTreeSet<AclBinding>,
     pub(super) quotas: Vec<(u64, Quota)>,
+    pub(super) policies: Option<Vec<(u64, PolicyEntry)>>,
 }
 
 pub(super) struct DesiredUser {
@@ -160,7 +173,33 @@ impl ResourceFile {
             let (line, key) = (referenced.line(), format!("quota {:?}", value.entity()));
             note(line, Some(key), value.resolve().map(|quota| desired.quotas.push((line, quota))));
         }
+        if let Some(entries) = self.policies {
+            let policies = desired.policies.insert(Vec::new());
+            for Spanned { value, referenced, .. } in entries {
+                let (line, key) = (referenced.line(), format!("policy {}", value.name));
+                note(line, Some(key), value.check().map(|()| policies.push((line, value))));
+            }
+        }
         desired
+    }
+}
+
+impl PolicyEntry {
+    /// Returns the rules as the cluster stores them, without units.
+    pub(super) fn qualified_rules(&self) -> Rules {
+        let qualified = self.rules.iter().map(|(rule, text)| {
+            let rule = (self.name.clone(), rule.clone());
+            let value = units::to_plain(&rules::key(&rule), text.trim());
+            (rule, value)
+        });
+        qualified.collect_btree()
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.name.is_empty() || self.name.contains('.') {
+            return Err("the name of a policy must not be empty or contain a dot".to_owned());
+        }
+        rules::parse(&self.qualified_rules()).errors.pop().map_or(Ok(()), Err)
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     /// The ways in which the changes can lose records.
     pub(super) warnings: Vec<String>,
+    /// The topics that will violate a policy of the file.
+    pub(super) notes: Vec<String>,
     /// The ACL change after which the caller may be unable to manage ACLs.
     pub(super) lockout: Option<String>,
     #[serde(skip)]
@@ -91,6 +93,7 @@ impl Printable for Plan {
         let warnings = self
             .warnings
             .iter()
+            .chain(&self.notes)
             .chain(&self.lockout)
             .map(|text| Style::Warning.paint(format!("! {text}")));
         self.changes

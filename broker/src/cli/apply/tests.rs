@@ -51,11 +51,16 @@ acls:
 - {principal: a, resource: cluster, operations: [All], host: example.com}
 quotas:
 - limits: {}
-- {user: a, limits: {producer_byte_rate: fast}}";
+- {user: a, limits: {producer_byte_rate: fast}}
+policies:
+- {name: a.config, rules: {retention.ms: 1}}
+- {name: b, rules: {partitions: many}}
+- {name: c, rules: {}}
+- {name: c, rules: {}}";
     let mut problems = Vec::new();
     ResourceFile::parse(text).unwrap().resolve(Path::new(""), Passwords::All, &mut problems);
     let lines: Vec<u64> = problems.iter().map(|problem| problem.line).collect();
-    assert_eq!(lines, [3, 4, 5, 7, 8, 9, 11, 12, 13, 15, 16]);
+    assert_eq!(lines, [3, 4, 5, 7, 8, 9, 11, 12, 13, 15, 16, 18, 19, 21]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use super::change::Change;
 use super::file::{Problem, TopicEntry};
 use super::plan::Plan;
+use super::policies::PolicyStep;
 
 /// A topic in the cluster.
 pub(super) struct CurrentTopic {
@@ -63,6 +64,7 @@ fn is_throttle(key: &str) -> bool {
 pub(super) async fn plan(
     cluster: &Cluster,
     desired: &[(u64, TopicEntry)],
+    policies: &mut PolicyStep,
     plan: &mut Plan,
 ) -> Result<(), ClusterError> {
     if desired.is_empty() {
@@ -87,11 +89,18 @@ pub(super) async fn plan(
             Vec::new()
         });
         for change in changes {
-            if let Err(error) = validate(cluster, &change, pending_target).await {
+            let mut result = validate(cluster, &change, pending_target).await;
+            if result.as_ref().is_err_and(|error| policies.affects(error)) {
+                policies.add_to(plan);
+                result = Ok(());
+            }
+            if let Err(error) = result {
                 plan.reject(config_line(topic, &error.to_string()).unwrap_or(*line), error)?;
+            } else if let Err(message) = policies.check(&change, plan) {
+                plan.problems.push(Problem { line: *line, message });
             } else if let Change::AlterConfigs { operations, .. } = &change {
                 let resource = ConfigTarget::Topic(topic.name.clone());
-                let warnings = risks::warnings(cluster, &resource, operations).await?;
+                let warnings = risks::unvalidated_warnings(cluster, &resource, operations).await?;
                 plan.warnings
                     .extend(warnings.iter().map(|warning| format!("{resource}: {warning}")));
             }

@@ -51,6 +51,10 @@ fn export_round_trips_and_check_detects_manual_changes() {
     for part in ["later", "2592000000", "SCRAM-SHA-512", "User:billing", "10485760", "<default>"] {
         assert!(exported.contains(part), "{part}: {exported}");
     }
+    assert!(
+        exported.contains("3600000..7776000000") && exported.contains("# - mirrors"),
+        "{exported}"
+    );
     assert_eq!(apply(&source, "--prune", &exported, "").ok(), MATCHES);
     assert!(apply(&source, "--yes", &file, "secret").ok().starts_with("? user billing"));
     assert_eq!(apply(&source, "--keep-passwords", &file, "other").ok(), MATCHES);
@@ -180,5 +184,44 @@ fn the_default_entity_and_an_entity_with_its_name_round_trip() {
     assert!(default.contains(" <default> ") && default.contains("1000"), "{default}");
     let stored = run_cli(&address, r"quota list --client \<default> --json").ok().replace(' ', "");
     assert!(stored.contains(r#""client-id":"<default>""#) && stored.contains("2000"), "{stored}");
+    broker.stop();
+}
+
+#[test]
+fn policies_change_after_the_topics_unless_a_topic_needs_them() {
+    let node = Node::new();
+    let broker = node.start();
+    let address = broker.bootstrap();
+    let file = |partitions: u32, retention: &str, limits: (&str, &str)| {
+        format!(
+            "topics: [{{name: t, partitions: {partitions}, configs: {{retention.ms: {retention}}}}}]\n\
+             policies: [{{name: p, rules: {{partitions: {}, config.retention.ms: {}}}}}]",
+            limits.0, limits.1
+        )
+    };
+    // An exported topic can be older than the policy that it violates.
+    let plan = converge(&address, "", &file(3, "2d", ("1..2", "1d..")), "");
+    assert!(
+        plan.starts_with("+ topic t") && plan.contains("! topic t violates policy p"),
+        "{plan}"
+    );
+    assert!(run_cli(&address, "topic create u --partitions 3").failed().contains("policy p"));
+
+    for limit in ["1..2", "1..4"] {
+        let error = apply(&address, "--yes", &file(5, "2d", (limit, "1d..")), "").failed();
+        assert!(error.contains(limit) && error.contains("nothing was changed"), "{error}");
+    }
+    let shorter = file(3, "1h", ("1..2", "1h.."));
+    assert!(apply(&address, "--yes", &shorter, "").failed().contains("--allow-data-loss"));
+    let plan = converge(&address, "", &file(5, "2d", ("1..5", "1d..")), "");
+    assert!(plan.starts_with("~ policy p: partitions 1..2 -> 1..5\n~ topic t"), "{plan}");
+
+    let other = "policies: [{name: q, rules: {mode: warn}}]";
+    assert_eq!(converge(&address, "", other, ""), "+ policy q: mode=warn\n");
+    let only_topics = run_cli(&address, "export --only topics").ok();
+    assert_eq!(apply(&address, "--prune --check", &only_topics, "").ok(), MATCHES);
+    assert!(apply(&address, "--prune --check", other, "").failed().contains("needs 2 changes"));
+    converge(&address, "--prune", other, "");
+    let _ = run_cli(&address, "topic create u --partitions 9").ok();
     broker.stop();
 }

@@ -15,6 +15,20 @@ pub fn warnings<'a>(
 ) -> ClusterFuture<'a, Vec<String>> {
     Box::pin(async move {
         alter(cluster, resource, changes, true).await?;
+        unvalidated_warnings(cluster, resource, changes).await
+    })
+}
+
+/// Returns a warning for each of `changes` that can lose records, even if the cluster would reject them now.
+///
+/// # Errors
+/// The DescribeConfigs request fails.
+pub fn unvalidated_warnings<'a>(
+    cluster: &'a Cluster,
+    resource: &'a ConfigTarget,
+    changes: &'a [AlterConfigOp],
+) -> ClusterFuture<'a, Vec<String>> {
+    Box::pin(async move {
         let configs = describe(cluster, resource).await?;
         let current = |key: &str| configs.iter().find(|config| config.name == key);
         let of_change = |change: &AlterConfigOp| match change {
