@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use crate::emit::{Json, Result, module};
-use crate::model::Schema;
+use crate::model::{Kind, Schema, Struct};
 
 /// Generates the modules of all APIs, `AnyRequest` and `AnyResponse`.
 pub fn messages(apis: &[Schema]) -> Result<String> {
@@ -17,9 +17,11 @@ pub fn messages(apis: &[Schema]) -> Result<String> {
             }}
             impl crate::messages::Response for Response {{
                 fn throttle_time_ms(&mut self) -> Option<&mut i32> {{ {} }}
+                fn first_error_code(&self) -> i16 {{ {} 0 }}
             }}",
             api.name,
             throttle_time(api),
+            response(api).map(|root| error_checks(api, root, "self")).unwrap_or_default(),
         );
         out += &module(api, &request, Json::Absent)?;
     }
@@ -30,10 +32,35 @@ pub fn messages(apis: &[Schema]) -> Result<String> {
 
 /// Returns the body of a response's `throttle_time_ms` accessor.
 fn throttle_time(api: &Schema) -> &'static str {
-    let response = api.messages.iter().find(|message| message.name == "Response");
-    let has_field = response
+    let has_field = response(api)
         .is_some_and(|response| response.fields.iter().any(|f| f.name == "throttle_time_ms"));
     if has_field { "Some(&mut self.throttle_time_ms)" } else { "None" }
+}
+
+fn response(api: &Schema) -> Option<&Struct> {
+    api.messages.iter().find(|message| message.name == "Response")
+}
+
+/// Returns statements that return the first nonzero error code in the struct `value` and its arrays.
+fn error_checks(api: &Schema, parent: &Struct, value: &str) -> String {
+    let mut out = String::new();
+    for field in &parent.fields {
+        let name = &field.name;
+        if ["error_code", "partition_error_code", "acknowledge_error_code"].contains(&name.as_str())
+        {
+            out += &format!("if {value}.{name} != 0 {{ return {value}.{name}; }}\n");
+        } else if let Kind::Array(element) = &field.kind
+            && let Kind::Struct(element) = &**element
+            && let Some(element) = api.structs.iter().find(|inner| inner.name == *element)
+        {
+            let checks = error_checks(api, element, "item");
+            let flatten = if field.is_option() { ".flatten()" } else { "" };
+            if !checks.is_empty() {
+                out += &format!("for item in {value}.{name}.iter(){flatten} {{\n{checks}}}\n");
+            }
+        }
+    }
+    out
 }
 
 fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> {

@@ -45,6 +45,10 @@ pub trait Response: Message {
     /// Returns the `throttle_time_ms` field, or `None` if this API has none. Versions without the field do not encode
     /// it.
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
+
+    /// Returns the first error code of the response or of one of its topics, partitions or other items, or 0 if there is
+    /// no error.
+    fn first_error_code(&self) -> i16;
 }
 
 include!(concat!(env!("OUT_DIR"), "/messages.rs"));
