@@ -14,6 +14,7 @@ mod apply;
 mod bench;
 mod bootstrap;
 mod certificate;
+mod client;
 mod client_metrics;
 mod cluster;
 mod config;
@@ -67,6 +68,7 @@ use self::acl::AclCommand;
 use self::apply::{ApplyArgs, ExportArgs};
 use self::bench::BenchCommand;
 use self::certificate::CertificateArgs;
+use self::client::ClientCommand;
 use self::client_metrics::ClientMetricsCommand;
 use self::cluster::ClusterCommand;
 use self::config::ConfigCommand;
@@ -210,6 +212,9 @@ enum Command {
     /// Manage delegation tokens, with which an application acts as a user for a limited time.
     #[command(subcommand)]
     Token(TokenCommand),
+    /// List clients with their traffic, errors and throttling.
+    #[command(subcommand)]
+    Client(ClientCommand),
     /// Manage quotas for users, client IDs and IP addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),

@@ -15,11 +15,13 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use broker_coordinator::runtime::owned::owned_str;
+use broker_metrics::RequestOutcome;
 use broker_quota::Usage;
-use broker_security::context::{ConnectionInfo, RequestContext};
+use broker_security::context::{ConnectionInfo, ListenerKind, RequestContext};
 use broker_security::sasl::FrameKind;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
+use controller::image::client_quotas::QuotaKey;
 use protocol_codec::ApiKey;
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{self, Request};
@@ -31,7 +33,7 @@ use crate::broker::{Broker, is_own_tool};
 use crate::handlers;
 use crate::response::CompletedRequest;
 use crate::response::Fault;
-use crate::response::IntoReply;
+use crate::response::{IntoReply, Reply};
 
 pub(crate) mod backlog;
 mod cost;
@@ -226,7 +228,41 @@ fn complete(
 ) -> Result<CompletedRequest, Fault> {
     let throttle = record_usage(broker, context, request_bytes, &mut response, origin);
     let is_for_node = origin == Origin::Broker;
-    Ok(CompletedRequest { reply: response.encode(context)?, throttle, charge: None, is_for_node })
+    let error_code = response.error_code();
+    let reply = response.encode(context);
+    if !is_for_node {
+        let outcome = RequestOutcome { request_bytes, error_code, throttle, ..Default::default() };
+        record_client(broker, context, outcome, reply.as_ref().ok());
+    }
+    Ok(CompletedRequest { reply: reply?, throttle, charge: None, is_for_node })
+}
+
+/// Adds a request to the statistics of its client, unless a node sent it.
+fn record_client(
+    broker: &Broker,
+    context: &RequestContext,
+    mut outcome: RequestOutcome,
+    reply: Option<&Reply>,
+) {
+    // Without an authorizer, any client can pass for a broker. That must not hide the records that it moves.
+    let moves_records = || {
+        matches!(context.api_key, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+            && outcome.error_code == 0
+            && !broker.is_own_request(context)
+    };
+    if context.connection.kind == ListenerKind::Controller
+        || cost::is_from_node(broker, context) && !moves_records()
+    {
+        return;
+    }
+    if let Some(Reply::Response(response)) = reply {
+        outcome.response_bytes = response.len();
+    }
+    if !outcome.throttle.is_zero() {
+        let exceeded = broker.client_quotas().take_exceeded(&context.connection);
+        outcome.quota = exceeded.unwrap_or(QuotaKey::ControllerMutationRate).name();
+    }
+    broker.metrics().clients.record(context, &outcome, broker.clock());
 }
 
 /// Records the request's quota usage, sets the throttle time, and returns how long to mute the connection.

@@ -57,6 +57,9 @@ pub(crate) trait IntoReply {
     /// Returns the response's throttle time field, if it has one. The handler may already have set it.
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
+    /// Returns the first error code in the response, or 0.
+    fn error_code(&self) -> i16;
+
     /// See [`broker_quota::Usage::acquired_bytes`].
     fn acquired_bytes(&self) -> usize {
         0
@@ -87,6 +90,10 @@ impl<R: messages::Response> IntoReply for InterBrokerResponse<R> {
         self.response.throttle_time_ms()
     }
 
+    fn error_code(&self) -> i16 {
+        self.response.first_error_code()
+    }
+
     fn is_for_broker(&self) -> bool {
         self.is_allowed
     }
@@ -110,6 +117,15 @@ impl<R: messages::Response> IntoReply for MaybeLast<R> {
         }
     }
 
+    fn error_code(&self) -> i16 {
+        match &self.0 {
+            SaslReply::KeepOpen(response) | SaslReply::Close(response) => {
+                response.first_error_code()
+            }
+            SaslReply::Disconnect => 0,
+        }
+    }
+
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
         match self.0 {
             SaslReply::KeepOpen(response) => response.encode(context),
@@ -125,6 +141,10 @@ impl<R: messages::Response> IntoReply for MaybeLast<R> {
 impl<R: messages::Response> IntoReply for R {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         messages::Response::throttle_time_ms(self)
+    }
+
+    fn error_code(&self) -> i16 {
+        self.first_error_code()
     }
 
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {

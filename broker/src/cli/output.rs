@@ -219,6 +219,18 @@ pub(super) fn json_line(fields: &Fields<'_>) -> String {
     w.finish()
 }
 
+/// Formats a rate as `0/s`, `0.05/s`, `2.5/s` or `120/s`.
+pub(super) fn rate(per_second: f64) -> String {
+    let decimals =
+        [0.1, 10.0].iter().filter(|limit| per_second > 0.0 && per_second < **limit).count();
+    format!("{per_second:.decimals$}/s")
+}
+
+/// Formats a rate as `1.5 KiB/s`.
+pub(super) fn byte_rate(bytes_per_second: f64) -> String {
+    format!("{}/s", size(bytes_per_second.ceil() as u64))
+}
+
 /// Standard output, buffered.
 pub(super) fn stdout() -> BufWriter<StdoutLock<'static>> {
     BufWriter::with_capacity(64 << 10, io::stdout().lock())

@@ -49,6 +49,7 @@ impl CliCommand {
             Command::User(command) => failure::exit(command.run()),
             Command::Feature(command) => failure::exit(command.run()),
             Command::Token(command) => failure::exit(command.run()),
+            Command::Client(command) => failure::exit(command.run()),
             Command::ClientMetrics(command) => failure::exit(command.run()),
             Command::Quota(command) => failure::exit(command.run()),
             Command::Txn(command) => failure::exit(command.run()),

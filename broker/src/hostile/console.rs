@@ -78,6 +78,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "GET /api/acls?search=a",
         "GET /api/acls/check?user=a&operation=Read&resource=topic&name=orders&host=::1",
         "POST /api/acls\n\n{\"user\":\"a\",\"resources\":[{\"resource\":\"topic\",\"name\":\"o\"}],\"consume\":true,\"dry_run\":true}",
+        "GET /api/clients?by_principal=true",
         "GET /api/quotas",
         "POST /api/quotas\n\n{\"entity\":{\"client-id\":\"c\"},\"values\":{\"request_percentage\":null}}",
         "GET /api/transactions",

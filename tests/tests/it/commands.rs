@@ -2,6 +2,7 @@
 
 mod access;
 mod apply;
+mod client;
 mod cluster;
 mod config;
 mod connecting;

@@ -10,8 +10,10 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod cleaner;
+mod clients;
 pub mod controller;
 pub mod kafka;
+mod partitions;
 mod process;
 mod requests;
 pub mod runtime;
@@ -27,6 +29,8 @@ use node_common::load_history::LoadHistory;
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::{Mutex, RwLock};
 
+pub use clients::{ClientMetrics, RequestOutcome, Throttling};
+pub use partitions::{PartitionRates, PartitionTraffic, RATE_INTERVAL};
 pub use requests::RequestMetrics;
 pub use topics::{TopicCounters, TopicMetrics};
 pub use transactions::TransactionMetrics;
@@ -41,6 +45,7 @@ pub trait Gauges: Send + Sync {
 #[derive(Default)]
 pub struct Metrics {
     pub requests: RequestMetrics,
+    pub clients: ClientMetrics,
     pub topics: TopicMetrics,
     pub transactions: TransactionMetrics,
     /// Shared with the authentication code, which runs before the broker exists.
@@ -73,6 +78,7 @@ impl Metrics {
     pub fn scrape(&self, now: Instant) -> String {
         let mut out = Exposition::default();
         self.requests.collect(now, &mut out);
+        self.clients.collect(now, &mut out);
         self.topics.collect(&mut out);
         self.transactions.collect(&mut out);
         self.logins.collect(now, &mut out);

@@ -132,7 +132,7 @@ pub fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client>
 /// Returns whether `client_id` belongs to the [`Link::Produce`] connection of a registered broker.
 ///
 /// Without an authorizer, no ACL distinguishes a broker from a client. The ID therefore ends with the sender's incarnation
-/// ID, which is random and which no client API returns. The quota metrics recognize this form and hide the ID.
+/// ID, which is random and which no client API returns. `broker_security::context::without_secret` hides it in metrics.
 pub fn is_writer_client_id(node: &NodeContext, client_id: &str) -> bool {
     let matches = || {
         let (id, incarnation_id) = client_id.strip_prefix("broker-")?.split_once("-writer-")?;

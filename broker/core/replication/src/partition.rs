@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicI8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use broker_config::Durability;
-use broker_metrics::TopicCounters;
+use broker_metrics::{PartitionRates, PartitionTraffic, TopicCounters};
 use controller::features::mirror::image::CutoverPoint;
 use controller::features::tier::image::is_same_generation;
 use controller::image::topics::PartitionRegistration;
@@ -115,6 +115,7 @@ pub struct Partition {
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
+    traffic: PartitionTraffic,
 }
 
 /// The records and offsets that a fetch reads from a partition.
@@ -165,6 +166,7 @@ impl Partition {
     ) -> Arc<Self> {
         let leadership = Leadership::from_registration(registration);
         let is_in_sync = registration.isr.contains(&shared.node_id);
+        let traffic = PartitionTraffic::new(shared.clock.monotonic_ms());
         let partition = Arc::new_cyclic(|this| Self {
             topic_partition,
             topic_id,
@@ -180,6 +182,7 @@ impl Partition {
             this: this.clone(),
             waiters: Purgatory::default(),
             counters,
+            traffic,
         });
         if let Some(log) = &partition.log {
             let weak = Arc::downgrade(&partition);
@@ -489,6 +492,17 @@ impl Partition {
     #[inline]
     pub fn counters(&self) -> &TopicCounters {
         &self.counters
+    }
+
+    /// Returns the counters behind [`Partition::rates`].
+    #[inline]
+    pub fn traffic(&self) -> &PartitionTraffic {
+        &self.traffic
+    }
+
+    /// Returns the traffic of producers and consumers on this replica during the last 20 to 40 seconds.
+    pub fn rates(&self) -> PartitionRates {
+        self.traffic.rates(self.shared.clock.monotonic_ms())
     }
 
     /// Registers `waiter` to be woken when there is more to read or the leader changes.

@@ -7,6 +7,7 @@
 //! are not tracked.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +16,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest;
 use broker_config::quota::Windows;
-use broker_security::context::ConnectionInfo;
+use broker_security::context::{ConnectionInfo, without_secret};
 use controller::image::client_quotas::{ClientQuotasImage, QuotaKey, QuotaLimit, QuotaScope};
 use node_common::clock::Clock;
 use parking_lot::Mutex;
@@ -71,6 +72,8 @@ struct CachedClient {
     /// Shortened by [`shorten`].
     client_id: Box<str>,
     charges: [Option<Charge>; KEYS.len()],
+    /// See [`Quota::take_exceeded`].
+    exceeded: Cell<Option<QuotaKey>>,
 }
 
 #[derive(Debug)]
@@ -133,9 +136,11 @@ impl ClientQuotas {
                     _ => excess_ms,
                 };
                 charge.meter.record_throttle(throttle_ms, now_ms);
-                Some(throttle_ms)
+                Some((throttle_ms, key))
             });
-            times.max().unwrap_or(0)
+            let Some((throttle_ms, key)) = times.max_by_key(|(ms, _)| *ms) else { return 0 };
+            client.exceeded.set(Some(key));
+            throttle_ms
         });
         Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
     }
@@ -174,11 +179,13 @@ impl ClientQuotas {
                 Some(cap_to_sample(excess_ms, request.windows()))
             });
             if let Some(excess_ms) = excess_ms {
+                client.exceeded.set(Some(QuotaKey::RequestPercentage));
                 return excess_ms;
             }
             let Some(Charge { meter, limit }) = fetch_charge else { return 0 };
             let Err(excess_ms) = meter.admit(bytes as f64, *limit, now_ms) else { return 0 };
             meter.record_throttle(excess_ms, now_ms);
+            client.exceeded.set(Some(QuotaKey::ConsumerByteRate));
             excess_ms
         });
         Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
@@ -236,6 +243,7 @@ impl ClientQuotas {
             user: user.clone(),
             client_id: (&*short_id).into(),
             charges: [(KEYS[0], produce), (KEYS[1], fetch), (KEYS[2], request)].map(charge),
+            exceeded: Cell::new(None),
         }
     }
 }
@@ -277,6 +285,10 @@ impl Quota for ClientQuotas {
         self.cpu_backlog_at(connection, client_id, self.clock.monotonic_ms())
     }
 
+    fn take_exceeded(&self, connection: &ConnectionInfo) -> Option<QuotaKey> {
+        connection.extensions.get::<ConnectionQuotaState>().client.lock().as_ref()?.exceeded.take()
+    }
+
     fn wants_cpu_time(&self) -> bool {
         self.generation.load(Ordering::Acquire) != 0 && self.rules.load().limits_cpu_time
     }
@@ -287,19 +299,15 @@ fn cap_to_sample(excess_ms: i64, windows: Windows) -> i64 {
     excess_ms.min(windows.sample_ms)
 }
 
-/// Returns the client ID, or its prefix and SHA-256 digest if it is too long or contains a secret.
-///
-/// The result appears in metrics. The ID of a broker's writer ends with its incarnation ID, which authenticates brokers.
+/// Returns the client ID, or its prefix and SHA-256 digest if it is too long or contains a secret. The result appears
+/// in metrics.
 fn shorten(client_id: &str) -> Cow<'_, str> {
-    let secret_at = client_id.starts_with("broker-").then(|| client_id.find("-writer-")).flatten();
-    if client_id.len() <= CLIENT_ID_BYTES_MAX && secret_at.is_none() {
+    let public = without_secret(client_id);
+    if client_id.len() <= CLIENT_ID_BYTES_MAX && public.len() == client_id.len() {
         return Cow::Borrowed(client_id);
     }
-    let mut end = secret_at.unwrap_or(usize::MAX).min(CLIENT_ID_PREFIX_BYTES);
-    while !client_id.is_char_boundary(end) {
-        end -= 1;
-    }
-    let mut short = client_id.get(..end).unwrap_or_default().to_owned();
+    let end = public.floor_char_boundary(CLIENT_ID_PREFIX_BYTES);
+    let mut short = public.get(..end).unwrap_or_default().to_owned();
     short.push('~');
     for byte in digest::digest(&digest::SHA256, client_id.as_bytes()).as_ref() {
         let _ = write!(short, "{byte:02x}");

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use broker_config::BrokerConfig;
 use broker_security::context::ConnectionInfo;
-use controller::image::client_quotas::ClientQuotasImage;
+use controller::image::client_quotas::{ClientQuotasImage, QuotaKey};
 use node_common::clock::Clock;
 use protocol_codec::ApiKey;
 
@@ -102,6 +102,11 @@ pub trait Quota: Debug + Send + Sync {
     /// apart from one burst. Muting each connection for this long enforces the quota for any number of connections.
     fn cpu_backlog(&self, _connection: &ConnectionInfo, _client_id: &str) -> Duration {
         Duration::ZERO
+    }
+
+    /// Returns the quota that has throttled the connection since the previous call, if any.
+    fn take_exceeded(&self, _connection: &ConnectionInfo) -> Option<QuotaKey> {
+        None
     }
 
     /// Returns whether any request quota is set. CPU time is measured only then.

@@ -97,6 +97,14 @@ pub struct ListenerInfo {
     pub protocol: SecurityProtocol,
 }
 
+/// Returns the part of a client ID that may be shown. The ID of a broker's writer ends with its incarnation ID, which
+/// authenticates brokers.
+#[inline]
+pub fn without_secret(client_id: &str) -> &str {
+    let parts = client_id.starts_with("broker-").then(|| client_id.split_once("-writer-"));
+    parts.flatten().map_or(client_id, |(public, _)| public)
+}
+
 impl RequestContext {
     /// Returns the context for a request that the broker creates and handles itself, without a network connection.
     pub fn internal(api_key: ApiKey, api_version: i16) -> Self {

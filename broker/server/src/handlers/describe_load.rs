@@ -1,8 +1,16 @@
-//! DescribeLoad: returns this broker's load history and limits, and the topics and groups that the client may describe.
+//! DescribeLoad: returns this broker's load history, limits and clients, and the load of the topics, partitions and groups
+//! that the client may describe.
 
+use std::collections::BTreeSet;
+
+use broker_metrics::PartitionRates;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use protocol_codec::messages::describe_load::{LimitUsage, LoadSample, Request, Response};
+use node_common::sort::CollectBTree as _;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::describe_load::{
+    LimitUsage, LoadSample, PartitionLoad, Request, Response,
+};
 
 use crate::broker::Broker;
 use crate::limits::{self, Limit};
@@ -17,6 +25,12 @@ pub(crate) async fn handle(
     let limit = |max: i32| usize::try_from(max).unwrap_or(0);
     let has_limits = request.include_limits && may_describe(Resource::Cluster);
     let limits = has_limits.then(|| limits::of(broker).iter().map(usage).collect());
+    let has_clients = request.include_clients && may_describe(Resource::Cluster);
+    let clients = has_clients
+        .then(|| broker.metrics().clients.rates(context.received).rows().cloned().collect());
+    let named: BTreeSet<&str> = request.partitions_of.iter().map(|name| &**name).collect_btree();
+    let visible = named.into_iter().filter(|name| may_describe(Resource::Topic(name)));
+    let partitions = visible.flat_map(|name| partition_loads(broker, name)).collect();
     let history = broker.metrics().load.read();
     let (mut groups, is_all_lag_visible) = history.visible_lag(
         |group| may_describe(Resource::Group(group)),
@@ -36,8 +50,28 @@ pub(crate) async fn handle(
         topics: topics.take(limit(request.max_topics)).cloned().collect(),
         groups,
         limits,
+        clients,
+        partitions,
         ..Default::default()
     }
+}
+
+/// Returns the rates of the topic's local replicas that have recent traffic.
+fn partition_loads(broker: &Broker, topic: &str) -> Vec<PartitionLoad> {
+    let count = broker.image().topics.by_name(topic).map_or(0, |it| it.partitions().count());
+    let name: StrBytes = topic.into();
+    let load = |partition| {
+        let rates = broker.replicas().partition(topic, partition)?.rates();
+        let PartitionRates { records_in, bytes_in, bytes_out } = rates;
+        (rates != PartitionRates::default()).then(|| PartitionLoad {
+            topic: name.clone(),
+            partition,
+            records_in,
+            bytes_in,
+            bytes_out,
+        })
+    };
+    (0..).take(count).filter_map(load).collect()
 }
 
 fn usage(limit: &Limit) -> LimitUsage {

@@ -59,6 +59,10 @@ impl IntoReply for FetchReply {
         Some(&mut self.response.throttle_time_ms)
     }
 
+    fn error_code(&self) -> i16 {
+        protocol_codec::messages::Response::first_error_code(&self.response)
+    }
+
     fn is_for_broker(&self) -> bool {
         self.is_for_broker
     }
@@ -263,6 +267,7 @@ fn record_metrics(
                 metrics.topics.replicated(partition.counters(), bytes);
             } else {
                 metrics.topics.fetched(partition.counters(), bytes);
+                partition.traffic().fetched(bytes);
             }
         }
     }

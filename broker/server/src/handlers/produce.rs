@@ -84,6 +84,10 @@ impl IntoReply for ProduceReply {
         Some(&mut self.response.throttle_time_ms)
     }
 
+    fn error_code(&self) -> i16 {
+        protocol_codec::messages::Response::first_error_code(&self.response)
+    }
+
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
         match self.gave_way {
             Some(GaveWay::SlowValidation) => return Err(Fault::SlowValidation),
@@ -524,6 +528,7 @@ impl<'a> ProduceContext<'a> {
             let metrics = self.broker.metrics();
             let records = u64::try_from(batch.header().records_count).unwrap_or(0);
             metrics.topics.produced(partition.counters(), records, batch.size() as u64);
+            partition.traffic().produced(records, batch.size() as u64);
         }
         let end = appended.last_offset + 1;
         if self.acks.is_all() && partition.has_followers() {

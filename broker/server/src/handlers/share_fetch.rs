@@ -51,6 +51,10 @@ impl IntoReply for ShareFetchReply {
         Some(&mut self.0.throttle_time_ms)
     }
 
+    fn error_code(&self) -> i16 {
+        protocol_codec::messages::Response::first_error_code(&self.0)
+    }
+
     fn acquired_bytes(&self) -> usize {
         self.1
     }
@@ -345,6 +349,7 @@ fn acquire_records(
                     .metrics()
                     .topics
                     .fetched(leader.partition.counters(), records.len() as u64);
+                leader.partition.traffic().fetched(records.len() as u64);
             }
             found
         });

@@ -413,6 +413,7 @@ impl Node {
         self.broker.readiness().track(self.broker.node(), self.broker.replicas());
         spawn(connectivity_monitor::run(self.broker.node().clone()));
         spawn(isolation::run(self.broker.clone()));
+        spawn(background::rotate_rates(self.broker.clone()));
         spawn(background::expire_delegation_tokens(self.broker.clone()));
         self.accepting
             .extend(opened.into_iter().flat_map(|item| spawn_acceptors(item, &self.broker)));

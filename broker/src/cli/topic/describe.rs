@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::{counted, format_sizes, sum_of_sizes};
 use crate::cli::failure::Failure;
-use crate::cli::output::size;
+use crate::cli::output::{byte_rate, rate, size};
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::style::Style;
 use crate::cli::table::{Row, heading, table};
@@ -61,7 +61,28 @@ fn describe(topic: &TopicDescription, out: &mut String) {
     let names = ["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END", "SIZE"];
     let mut rows = vec![heading(&names)];
     rows.extend(topic.partitions.iter().map(row));
+    let rates = || topic.partitions.iter().filter_map(|partition| partition.rate);
+    if rates().any(|rate| rate.bytes_in + rate.bytes_out > 0.0) {
+        let total = rates().map(|rate| rate.bytes_in).sum();
+        let cells = topic.partitions.iter().map(|partition| traffic(partition, total));
+        let names = heading(&["RECORDS IN", "IN", "OUT", "SHARE OF IN"]);
+        for (row, cells) in rows.iter_mut().zip([names].into_iter().chain(cells)) {
+            row.extend(cells);
+        }
+    }
     table(out, &rows);
+}
+
+/// Returns the cells with the rates of a partition. `total` is the topic's bytes in per second.
+fn traffic(partition: &PartitionDescription, total: f64) -> Row {
+    let Some(known) = partition.rate else { return vec!["-".to_owned(); 4] };
+    let share = format!("{:.0} %", if total > 0.0 { known.bytes_in / total * 100.0 } else { 0.0 });
+    vec![
+        rate(known.records_in),
+        byte_rate(known.bytes_in),
+        byte_rate(known.bytes_out),
+        if partition.is_hot { Style::Warning.paint(format!("{share} (hot)")) } else { share },
+    ]
 }
 
 fn row(partition: &PartitionDescription) -> Row {

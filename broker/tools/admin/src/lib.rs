@@ -11,6 +11,7 @@ pub mod balancer;
 pub mod brokers;
 pub mod browse;
 pub mod client_metrics;
+pub mod clients;
 pub mod configs;
 pub mod consumer;
 pub mod dead_letters;

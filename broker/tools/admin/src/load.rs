@@ -20,9 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of topics, and of groups, that each broker contributes to the rankings.
 const RANKED_PER_BROKER: i32 = 1_000;
 
-/// The traffic of a topic per second, during the last sample interval.
+/// The recent traffic of a topic or a partition, per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-pub struct TopicRate {
+pub struct TrafficRate {
     pub records_in: f64,
     pub bytes_in: f64,
     /// Excludes replication.
@@ -68,7 +68,7 @@ pub struct History {
 pub struct BusyTopic {
     pub topic: String,
     #[serde(flatten)]
-    pub rate: TopicRate,
+    pub rate: TrafficRate,
 }
 
 /// A group with its lag in records.
@@ -85,7 +85,7 @@ pub struct LaggingGroup {
 pub async fn topic_rates(
     cluster: &Cluster,
     metadata: &metadata::Response,
-) -> BTreeMap<String, TopicRate> {
+) -> BTreeMap<String, TrafficRate> {
     let request = Request { max_topics: i32::MAX, ..Default::default() };
     sum_topics(&collect(cluster, metadata, request).await.0)
 }
@@ -98,7 +98,7 @@ pub async fn describe(cluster: &Cluster, metadata: &metadata::Response, ranked: 
         include_samples: true,
         max_topics: per_broker,
         max_groups: per_broker,
-        include_limits: false,
+        ..Default::default()
     };
     let (responses, mut load) = collect(cluster, metadata, request).await;
 
@@ -138,8 +138,8 @@ async fn collect(
     (responses, load)
 }
 
-fn sum_topics(responses: &[Response]) -> BTreeMap<String, TopicRate> {
-    let mut rates: BTreeMap<String, TopicRate> = BTreeMap::new();
+fn sum_topics(responses: &[Response]) -> BTreeMap<String, TrafficRate> {
+    let mut rates: BTreeMap<String, TrafficRate> = BTreeMap::new();
     for topic in responses.iter().flat_map(|response| &response.topics) {
         let rate = rates.entry(topic.name.to_string()).or_default();
         rate.records_in += topic.records_in;

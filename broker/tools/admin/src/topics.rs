@@ -2,6 +2,7 @@
 
 mod changes;
 mod internal;
+mod rates;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -21,6 +22,7 @@ pub use self::summary::{
 };
 use super::configs::{self, ConfigTarget};
 use super::grouping::{by_leader, by_topic};
+use super::load::TrafficRate;
 use super::offsets::{self, OffsetSpec};
 use super::tier::{REMOTE_STORAGE_ENABLE, is_true, status};
 
@@ -36,7 +38,7 @@ pub struct TopicListing {
 }
 
 /// A topic's configs and partitions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TopicDescription {
     pub name: String,
     /// `None` for brokers before Kafka 2.8.
@@ -52,8 +54,8 @@ pub struct TopicDescription {
     pub remote_size_bytes: Option<u64>,
 }
 
-/// A partition's replicas, offsets and size.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+/// A partition's replicas, offsets, size and traffic.
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PartitionDescription {
     pub partition: i32,
     /// `None` if the partition is offline.
@@ -65,6 +67,11 @@ pub struct PartitionDescription {
     pub end_offset: Option<i64>,
     /// The size on the leader. `None` if the partition is offline or the user is not authorized.
     pub size_bytes: Option<i64>,
+    /// The traffic during the last 20 to 40 seconds. `None` if the leader does not respond or is a Kafka broker.
+    pub rate: Option<TrafficRate>,
+    /// Whether the partition receives at least 1 KiB/s, and three times the average bytes of the topic's other partitions.
+    #[serde(rename = "hot")]
+    pub is_hot: bool,
 }
 
 /// Lists all topics that the user may describe, sorted by name.
@@ -116,10 +123,13 @@ pub async fn describe(
                 start_offset: starts.get(&partition).copied(),
                 end_offset: ends.get(&partition).copied(),
                 size_bytes: sizes.get(&partition).copied(),
+                rate: None,
+                is_hot: false,
             }
         };
         let mut partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
         partitions.order_by_key(|item| item.partition);
+        rates::add_rates(cluster, name, &mut partitions).await;
         described.push(TopicDescription {
             name: name.to_owned(),
             id: Some(topic.topic_id).filter(|id| !id.is_zero()).map(|id| id.to_string()),

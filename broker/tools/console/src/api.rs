@@ -4,6 +4,7 @@
 //! A request body must reject unknown fields, because a misspelt one could widen a change or skip a dry run.
 
 mod acls;
+mod clients;
 mod cluster;
 mod configs;
 mod coordinators;
@@ -102,6 +103,7 @@ fn admin_routes() -> Router<HttpState> {
         .route("/acls", get(acls::list).merge(post(acls::create)))
         .route("/acls/delete", post(acls::delete))
         .route("/acls/check", get(acls::check))
+        .route("/clients", get(clients::list))
         .route("/quotas", get(quotas::list).merge(post(quotas::alter)))
         .route("/transactions", get(transactions::list))
         .route("/transactions/abort", post(transactions::abort))

@@ -41,6 +41,7 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "format.js",
     SCRIPT "polling.js",
     SCRIPT "overview.js",
+    SCRIPT "clients.js",
     SCRIPT "cluster.js",
     SCRIPT "configs.js",
     SCRIPT "search.js",

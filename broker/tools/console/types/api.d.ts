@@ -11,6 +11,7 @@ declare namespace Api {
     overview: Overview;
     cluster: Cluster;
     load: Load;
+    clients: { clients: Client[]; missing_brokers: { broker: number; error: string }[] };
     doctor: Report;
     mirrors: { mirrors: Mirror[] };
     subjects: Counts & { subjects: Subject[]; enabled: boolean };
@@ -342,6 +343,25 @@ declare namespace Api {
     start_offset: number | null;
     end_offset: number | null;
     size_bytes: number | null;
+    rate: { records_in: number; bytes_in: number; bytes_out: number } | null;
+    hot: boolean;
+  }
+
+  interface Client {
+    principal: string | null;
+    client_id: string | null;
+    address: string | null;
+    software: string | null;
+    connections: number;
+    new_connections: number;
+    bytes_in: number;
+    bytes_out: number;
+    requests: number;
+    errors: number;
+    throttle_ms: number;
+    exceeded_quota: string | null;
+    last_error: { error: string; api: string; time_ms: number } | null;
+    quota_entity: { type: "user" | "client-id"; name: string } | null;
   }
 
   interface Config {

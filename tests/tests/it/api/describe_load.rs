@@ -11,8 +11,14 @@ use tests::topics::create_topic;
 
 use crate::web_console::{commit, produce};
 
-const REQUEST: Request =
-    Request { include_samples: true, max_topics: 10, max_groups: 10, include_limits: true };
+const REQUEST: Request = Request {
+    include_samples: true,
+    max_topics: 10,
+    max_groups: 10,
+    include_limits: true,
+    include_clients: true,
+    partitions_of: Vec::new(),
+};
 
 /// Kafka's codes for resource types.
 const TOPIC: i8 = 2;
@@ -82,6 +88,10 @@ fn omits_figures_that_acls_hide() {
     assert_eq!(of_alice.samples, None);
     assert_eq!(of_alice.limits, None);
     assert!(of_bob.limits.is_some());
+    assert!(of_alice.clients.is_none() && of_bob.clients.is_some());
+    let partitions_of = ["public", "secret", "public"].map(Into::into).to_vec();
+    let partitions = alice.call(0, &Request { partitions_of, ..Default::default() }).partitions;
+    assert_eq!(partitions.iter().map(|load| &*load.topic).collect::<Vec<_>>(), ["public"]);
 
     // The lag of a visible group on a hidden topic is hidden too.
     assert!(of_bob.topics.is_empty() && of_bob.groups.is_empty(), "{of_bob:?}");

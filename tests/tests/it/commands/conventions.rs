@@ -76,6 +76,7 @@ fn commands_share_output_conventions() {
         "cluster quorum",
         "feature list",
         "acl list",
+        "client list",
         "quota list",
         "user list",
         "doctor",

@@ -19,6 +19,7 @@ const VIEWS: &[(&str, &str)] = &[
     ("topics/payments/configs", "retention.ms"),
     ("groups", "billing"),
     ("groups/billing", "orders"),
+    ("clients", "barnabas-console"),
     ("cluster", "rack-3"),
     ("cluster/reassignments", "Reassignments"),
     ("cluster/transactions", "transactions"),

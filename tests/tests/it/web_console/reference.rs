@@ -20,7 +20,8 @@ const SESSION_ROUTES: [&str; 3] = ["GET /api/session", "POST /api/login", "POST 
 const VARIABLE_FIELDS: &str = "clock_ms cluster_id delivery_ms directory documentation \
     explanation high_watermark host id lag last_contact_ms leader_epoch next_delivery_ms now_ms port \
     replicas_after replicas_before timestamp total_bytes usable_bytes used_bytes_after \
-    used_bytes_before version";
+    used_bytes_before version \
+    bytes_in bytes_out connections errors new_connections requests time_ms";
 
 /// A curl command of the page and its output.
 struct Example {

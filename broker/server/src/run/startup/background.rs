@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::thread;
+use std::time::Instant;
 
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::{GroupConfig, GroupCoordinator};
@@ -10,6 +11,7 @@ use broker_coordinator::runtime::budget::StateBudget;
 use broker_coordinator::runtime::{CoordinatorClock, Now};
 use broker_coordinator::share::coordinator::{ShareCoordinator, ShareCoordinatorConfig};
 use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
+use broker_metrics::RATE_INTERVAL;
 use broker_replication::ReplicaManager;
 use broker_replication::partition::isr_changes::IsrChangeQueue;
 use broker_replication::partition::isr_checks::IsrChecks;
@@ -18,6 +20,7 @@ use broker_replication::partition::{IsrCounters, ReplicaContext};
 use broker_replication::repair::{RepairKind, Repairs};
 use broker_security::tls::NodeTls;
 use controller::command::{RemoveExpiredTokens, ReplicaDirectory};
+use node_common::blocking;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
 use node_common::internal_topics::OFFSETS_TOPIC;
@@ -142,6 +145,18 @@ pub(super) fn watch_certificates(broker: &Arc<Broker>) {
         }
     }));
     spawn(NodeTls::watch(Arc::downgrade(tls), Arc::downgrade(config), broker.clock()));
+}
+
+/// Periodically starts a new interval for the rates of clients and partitions.
+pub(super) async fn rotate_rates(broker: Arc<Broker>) {
+    loop {
+        tokio::time::sleep(RATE_INTERVAL).await;
+        blocking::allow(|| {
+            broker.metrics().clients.rotate(Instant::now());
+            let now_ms = broker.clock().monotonic_ms();
+            broker.replicas().topics().partitions().for_each(|it| it.traffic().rotate(now_ms));
+        });
+    }
 }
 
 /// Periodically removes expired delegation tokens.

@@ -16,7 +16,7 @@ use protocol_codec::messages::metadata::{self, MetadataResponsePartition, Metada
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::{PartitionDescription, TopicListing, existing, listing};
+use super::{PartitionDescription, TopicListing, existing, listing, rates};
 use crate::grouping::by_topic;
 use crate::{configs, placement, replicas};
 
@@ -194,7 +194,10 @@ pub async fn partition_states(
     name: &str,
 ) -> Result<Vec<PartitionDescription>, ClusterError> {
     let topics = existing(cluster, &[name]).await?;
-    Ok(describe_partitions(cluster, &topics).await.into_values().collect())
+    let mut partitions: Vec<_> =
+        describe_partitions(cluster, &topics).await.into_values().collect();
+    rates::add_rates(cluster, name, &mut partitions).await;
+    Ok(partitions)
 }
 
 async fn describe_partitions(
@@ -219,6 +222,8 @@ async fn describe_partitions(
                 start_offset: None,
                 end_offset: None,
                 size_bytes: None,
+                rate: None,
+                is_hot: false,
             };
             described.insert(partition, description);
         }

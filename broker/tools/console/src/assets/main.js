@@ -37,6 +37,13 @@ const ROUTES = [
     load: async () => (await import("./groups.js")).groupListView,
   },
   {
+    name: "Clients",
+    icon: "clients",
+    path: /^clients$/,
+    link: "#/clients",
+    load: async () => (await import("./clients.js")).clientListView,
+  },
+  {
     name: "Schemas",
     icon: "schemas",
     path: /^schemas$/,

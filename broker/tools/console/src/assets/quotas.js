@@ -108,11 +108,11 @@ function enteredLimits(values) {
 }
 
 /**
- * Opens the dialog that sets limits. `quota` is the quota to edit, or null for a new one.
+ * Opens the dialog that sets limits. `quota` is the quota to edit, or null to also enter the entity.
  * @param {Api.Quota | null} quota
  * @param {() => void} onChange
  */
-function openSetDialog(quota, onChange) {
+export function openQuotaDialog(quota, onChange) {
   /** @param {FormValues} values */
   const entityOf = (values) =>
     quota?.entity ?? Object.fromEntries(values.scope.split(",").map((type) => [type, parseName(values[type].trim())]));
@@ -131,7 +131,7 @@ function openSetDialog(quota, onChange) {
     min: 0,
     step: "any",
     half: !isForIp,
-    placeholder: quota ? "No limit" : null,
+    placeholder: Object.keys(quota?.values ?? {}).length > 0 ? "No limit" : null,
     value: quota && key in quota.values ? quota.values[key] / factor : null,
     when: (values) => isForIp === "ip" in entityOf(values),
   });
@@ -217,7 +217,7 @@ export async function quotasTab(context) {
     h(
       "span",
       { class: "row-actions" },
-      h("button", { class: "link", onclick: () => openSetDialog(quota, reload) }, "Edit…"),
+      h("button", { class: "link", onclick: () => openQuotaDialog(quota, reload) }, "Edit…"),
       h("button", { class: "link critical", onclick: () => openDeleteDialog(quota, reload) }, "Delete…"),
     );
   /** @type {Column<Api.Quota>[]} */
@@ -237,7 +237,7 @@ export async function quotasTab(context) {
     command: "barnabas quota list",
     actions:
       may("AlterConfigs") &&
-      h("button", { class: "primary", onclick: () => openSetDialog(null, reload) }, "Set quota…"),
+      h("button", { class: "primary", onclick: () => openQuotaDialog(null, reload) }, "Set quota…"),
   });
   render(body, list.element);
   await list.load();

@@ -161,6 +161,18 @@ function replicasCell({ replicas, in_sync }) {
 }
 
 /**
+ * @param {"records_in" | "bytes_in" | "bytes_out"} key
+ * @param {string} label
+ * @param {(perSecond: number | null) => string} format
+ * @returns {Column<Api.Partition>}
+ */
+function rateColumn(key, label, format) {
+  /** @param {Api.Partition} partition */
+  const value = ({ rate }) => rate?.[key] ?? null;
+  return { key, label, number: true, value, cell: (row) => format(value(row)) };
+}
+
+/**
  * @param {TopicContext} context
  * @param {string} name
  */
@@ -171,7 +183,10 @@ async function partitionsTab({ container, signal, query, onError }, name) {
       {
         key: "partition",
         label: "Partition",
-        cell: ({ partition }) => h("a", { href: `${topicUrl(name, "records")}?partition=${partition}` }, partition),
+        cell: ({ partition, hot }) => [
+          h("a", { href: `${topicUrl(name, "records")}?partition=${partition}` }, partition),
+          hot && [" ", badge("hot", "warning", "It receives at least three times the average bytes of the others.")],
+        ],
       },
       { key: "leader", label: "Leader", cell: leaderCell },
       {
@@ -190,6 +205,9 @@ async function partitionsTab({ container, signal, query, onError }, name) {
           row.start_offset === null || row.end_offset === null ? null : row.end_offset - row.start_offset,
       },
       { key: "size_bytes", label: "Size", number: true, optional: true, cell: (row) => formatSize(row.size_bytes) },
+      rateColumn("records_in", "Records in", formatRate),
+      rateColumn("bytes_in", "In", formatByteRate),
+      rateColumn("bytes_out", "Out", formatByteRate),
     ],
     sort: "partition",
     noun: "partition",

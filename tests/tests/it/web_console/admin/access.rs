@@ -34,6 +34,7 @@ fn requests() -> Vec<(&'static str, Value, &'static str)> {
         (CHECK, Value::Null, DESCRIBE),
         ("POST /api/acls", grant, ALTER),
         ("POST /api/acls/delete", acl, ALTER),
+        ("GET /api/clients", Value::Null, "Describe permission on the cluster"),
         ("GET /api/quotas", Value::Null, "DescribeConfigs permission on the cluster"),
         ("POST /api/quotas", quota, "AlterConfigs permission on the cluster"),
         ("POST /api/transactions/abort", abort, "Describe permission on transactional ID writer"),

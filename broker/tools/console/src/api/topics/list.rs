@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::{Path, Query};
-use broker_admin::load::{self, TopicRate};
+use broker_admin::load::{self, TrafficRate};
 use broker_admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
 use broker_client::cluster::Cluster;
 use node_common::sort::OrderBy as _;
@@ -65,7 +65,7 @@ pub(super) struct TopicRow {
     summary: TopicSummary,
     #[serde(flatten)]
     usage: TopicUsage,
-    rate: Option<TopicRate>,
+    rate: Option<TrafficRate>,
 }
 
 impl TopicRow {
