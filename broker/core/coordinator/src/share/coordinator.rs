@@ -13,6 +13,7 @@
 
 pub(crate) mod api;
 pub mod event;
+mod packed;
 pub(crate) mod record;
 pub mod stamp;
 #[cfg(test)]

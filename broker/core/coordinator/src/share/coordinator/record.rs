@@ -7,6 +7,7 @@ use protocol_codec::coordinator_records::share_group_state::{
 };
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 
+use super::packed::{pack, unpack};
 use super::stamp::Stamp;
 use crate::runtime::machine::MachineRecord;
 use crate::share::key::ShareKey;
@@ -16,6 +17,9 @@ use crate::share::state::{PersistedRanges, PersistedState, batches_of, persisted
 /// The known record types: `ShareSnapshot` and `ShareUpdate`.
 const RECORD_TYPES: std::ops::RangeInclusive<i16> = 0..=1;
 const VALUE_VERSION: i16 = 0;
+
+/// A state with more batches is written in the packed encoding. Kafka would deliver its completed records again.
+const PLAIN_BATCHES_MAX: usize = 256;
 
 /// A record of `__share_group_state`.
 #[derive(Debug, Clone, PartialEq)]
@@ -127,7 +131,7 @@ impl MachineRecord for ShareStateRecord {
         let value = value.map(|value| Value::decode(record_type, value)).transpose()?;
         let change = match value {
             None => StateChange::Tombstone,
-            Some(Value::ShareSnapshot(value)) => StateChange::Snapshot(snapshot_of(&value)),
+            Some(Value::ShareSnapshot(value)) => StateChange::Snapshot(snapshot_of(&value)?),
             Some(Value::ShareUpdate(value)) => StateChange::Update(ShareUpdate {
                 leader_epoch: value.leader_epoch,
                 state: PersistedState {
@@ -143,6 +147,8 @@ impl MachineRecord for ShareStateRecord {
 
 fn value_of(snapshot: &ShareSnapshot) -> Value {
     let state = persisted_state(snapshot.start_offset, snapshot.complete_count, &snapshot.records);
+    let packed = (state.batches.len() > PLAIN_BATCHES_MAX).then(|| pack(&state.batches)).flatten();
+    let plain = if packed.is_some() { Vec::new() } else { state.batches };
     let (barnabas_group_index, barnabas_group_sequence) = Stamp::encode(snapshot.group_stamp);
     let (barnabas_leader_index, barnabas_leader_sequence) = Stamp::encode(snapshot.leader_stamp);
     Value::ShareSnapshot(ShareSnapshotValue {
@@ -153,17 +159,19 @@ fn value_of(snapshot: &ShareSnapshot) -> Value {
         delivery_complete_count: snapshot.complete_count,
         create_timestamp: snapshot.created_ms,
         write_timestamp: snapshot.written_ms,
-        state_batches: batches_of!(StateBatch, state.batches),
+        state_batches: batches_of!(StateBatch, plain),
         barnabas_group_index,
         barnabas_group_sequence,
         barnabas_leader_index,
         barnabas_leader_sequence,
         barnabas_written_epoch: snapshot.written_epoch,
         barnabas_last_copy: snapshot.last_copy,
+        barnabas_packed_batches: packed.unwrap_or_default().into(),
     })
 }
 
-fn snapshot_of(value: &ShareSnapshotValue) -> ShareSnapshot {
+fn snapshot_of(value: &ShareSnapshotValue) -> Result<ShareSnapshot, DecodeError> {
+    let packed = unpack(&value.barnabas_packed_batches).ok_or(DecodeError::VarintTooLong)?;
     let mut snapshot =
         ShareSnapshot::new(value.create_timestamp, value.state_epoch, value.start_offset);
     snapshot.snapshot_epoch = value.snapshot_epoch;
@@ -177,7 +185,7 @@ fn snapshot_of(value: &ShareSnapshotValue) -> ShareSnapshot {
     snapshot.merge(&PersistedState {
         start_offset: value.start_offset,
         complete_count: value.delivery_complete_count,
-        batches: batches_of!(value.state_batches),
+        batches: [batches_of!(value.state_batches), packed].concat(),
     });
-    snapshot
+    Ok(snapshot)
 }

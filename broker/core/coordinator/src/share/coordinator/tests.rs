@@ -253,3 +253,32 @@ async fn a_write_times_out_as_configured() {
         assert_eq!(tokio::join!(write, commit).0.map_err(|error| error.code), expected);
     }
 }
+
+#[test]
+fn a_state_with_many_ranges_is_packed() {
+    let mut fixture = Fixture::new();
+    fixture.done(StateRequest::Initialize { state_epoch: 1, start_offset: 0 }).unwrap();
+    fixture.read(0).unwrap();
+    let batch = |index: i64| {
+        let (state, deliveries) = if index % 100 == 7 {
+            (RecordState::Archiving, 5)
+        } else {
+            (RecordState::Acknowledged, 1)
+        };
+        StateBatch {
+            first: (1 << 40) + index * 10,
+            last: (1 << 40) + index * 10 + 8,
+            state,
+            deliveries,
+        }
+    };
+    let batches = (0..16_000).map(batch).collect();
+    let state = PersistedState { start_offset: 5, complete_count: 9, batches };
+    fixture
+        .done(StateRequest::Write { state_epoch: 1, leader_epoch: 0, state: state.clone() })
+        .unwrap();
+    let (_, value) = fixture.log.last().unwrap().encode().unwrap();
+    assert!(value.unwrap().len() < 33_000);
+    assert_eq!(fixture.reloaded().read(1), Ok((1, state)));
+    assert_eq!(super::packed::unpack(&[2, 0]), None, "an empty batch is malformed");
+}
