@@ -76,6 +76,7 @@ impl BrokerConfig {
                 backoff_ms: number("barnabas.share.retry.backoff.ms"),
                 backoff_max_ms: number("barnabas.share.retry.backoff.max.ms"),
                 has_dead_letters: dead_letter_topic.is_some(),
+                is_key_ordered: flag("barnabas.share.key.order.enable"),
             },
             dead_letter_topic,
             copies_dead_letters: flag("errors.deadletterqueue.copy.record.enable"),
@@ -108,6 +109,8 @@ pub struct SharePartitionConfig {
     pub backoff_max_ms: i64,
     /// Whether archived records are written to the group's DLQ topic.
     pub has_dead_letters: bool,
+    /// `barnabas.share.key.order.enable`: whether the records of each key are delivered in order and one at a time.
+    pub is_key_ordered: bool,
 }
 
 impl SharePartitionConfig {

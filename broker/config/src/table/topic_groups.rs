@@ -5,6 +5,10 @@ use super::row::{ConfigKey, Validator, boolean, int, list, long, string};
 
 #[rustfmt::skip]
 pub(super) const GROUP_KEYS: &[ConfigKey] = &[
+    boolean("barnabas.share.key.order.enable").default("false").implemented(
+        "Whether the share group receives the records of each key in order and one at a time. A \
+         record is delivered only when all earlier records with its key in its partition are \
+         accepted or archived."),
     long("barnabas.share.retry.backoff.max.ms").default("60000").min(0).implemented(
         "The maximum backoff before a released record is redelivered. It is at least \
          barnabas.share.retry.backoff.ms."),

@@ -1,7 +1,7 @@
 //! ShareFetch: a share group member acquires records and acknowledges earlier ones (KIP-932).
 //!
-//! Acknowledgements are applied first and take effect once they are persisted. The fetch does not wait for that. A
-//! fetch that finds nothing tries again whenever a partition has new or released records.
+//! Acknowledgements are applied first and take effect once they are persisted. The fetch waits for that only in
+//! key order. A fetch that finds nothing tries again whenever a partition has new or released records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -162,12 +162,20 @@ async fn serve(
         broker.shares().follow_up(&leader);
         true
     });
-    let pending = apply_acks(&mut lookup, request, member);
+    let mut pending = apply_acks(&mut lookup, request, member);
+    let mut acknowledged = Vec::new();
+    if lookup.is_key_ordered {
+        // The member can then take the next records of the keys that it frees. The response waits for the write anyway.
+        for (key, pending) in std::mem::take(&mut pending) {
+            acknowledged.push((key, await_acks(pending).await));
+        }
+    }
     let mut results: BTreeMap<TopicIdPartition, PartitionResult> = BTreeMap::new();
     let mut error = ErrorCode::None;
     // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
     if !partitions.all.is_empty() && request.max_records > 0 && request.max_bytes != 0 {
-        match fetch(&mut lookup, request, member, &partitions.all).await {
+        let has_waited = !acknowledged.is_empty();
+        match fetch(&mut lookup, request, member, &partitions.all, has_waited).await {
             Ok(fetched) => {
                 results = fetched;
                 // As in Kafka, a partition that is new in the session is listed even without records.
@@ -179,7 +187,10 @@ async fn serve(
         }
     }
     for (key, pending) in pending {
-        results.entry(key).or_default().acknowledged = Some(await_acks(pending).await);
+        acknowledged.push((key, await_acks(pending).await));
+    }
+    for (key, result) in acknowledged {
+        results.entry(key).or_default().acknowledged = Some(result);
     }
     if request.share_session_epoch == FINAL_EPOCH {
         broker.shares().sessions().end(context.connection.principal(), member);
@@ -220,7 +231,11 @@ async fn fetch(
     request: &Request,
     member: &SessionMember,
     partitions: &[TopicIdPartition],
+    has_waited: bool,
 ) -> Result<BTreeMap<TopicIdPartition, PartitionResult>, ErrorCode> {
+    if has_waited {
+        lookup.reauthorize(&member.group)?;
+    }
     let session_time = lookup.context.session_time();
     let max_wait = max_wait(request).min(session_time);
     let deadline = Instant::now() + max_wait;

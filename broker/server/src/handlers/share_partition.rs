@@ -96,13 +96,23 @@ pub(crate) struct ShareLookup<'a> {
     may_read_group: bool,
     /// The group's acquisition lock duration, once one of its partitions has been looked up.
     lock_ms: Option<i64>,
+    /// Whether the group delivers in key order. It is `false` until one of its partitions has been looked up.
+    pub is_key_ordered: bool,
 }
 
 impl<'a> ShareLookup<'a> {
     /// Creates a lookup on the current metadata image.
     pub(crate) fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
         let (image, may_read) = (broker.image(), HashMap::new());
-        Self { broker, context, image, may_read, may_read_group: false, lock_ms: None }
+        Self {
+            broker,
+            context,
+            image,
+            may_read,
+            may_read_group: false,
+            lock_ms: None,
+            is_key_ordered: false,
+        }
     }
 
     /// Loads the current metadata after a wait, and discards the authorization results if it has changed.
@@ -142,7 +152,7 @@ impl<'a> ShareLookup<'a> {
         partition_key: TopicIdPartition,
     ) -> Result<Arc<ShareLeader>, ErrorCode> {
         let (topic_id, index) = partition_key;
-        let Self { broker, context, image, may_read, lock_ms, .. } = self;
+        let Self { broker, context, image, may_read, lock_ms, is_key_ordered, .. } = self;
         let topic = image.topics.by_id(&topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let resource = Resource::Topic(&topic.name);
         let cached = may_read.entry(topic_id);
@@ -158,7 +168,8 @@ impl<'a> ShareLookup<'a> {
         let key = ShareKey::new(group, topic_id, index);
         let leader =
             broker.shares().leader(context.connection.principal(), image, key, partition)?;
-        *lock_ms = Some(leader.group.load().partition.lock_ms);
+        let config = leader.group.load().partition;
+        (*lock_ms, *is_key_ordered) = (Some(config.lock_ms), config.is_key_ordered);
         Ok(leader)
     }
 

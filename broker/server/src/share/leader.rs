@@ -4,6 +4,7 @@
 //! The lock is held only briefly. The log is read without it, and only the records that are still available afterwards
 //! are acquired, so some member always makes progress.
 
+mod key_order;
 mod read;
 
 use std::sync::Arc;
@@ -251,7 +252,7 @@ impl ShareLeader {
         let config = group.partition;
         self.group.store(group);
         let _not_serving = self.serving(|serving| {
-            serving.partition.config = config;
+            serving.partition.set_config(config);
             Ok(())
         });
         self.waiters.wake_all();
@@ -299,7 +300,7 @@ impl ShareLeader {
             }
             LeaderStage::Serving(serving) => {
                 let bytes = partition_bytes(&self.key, serving.partition.range_count());
-                self.charge.lock().set_amount(bytes);
+                self.charge.lock().set_amount(bytes + serving.partition.key_bytes());
                 let has_work = !serving.is_writing && serving.partition.is_dirty();
                 serving.is_writing |= has_work;
                 let deadline_ms = serving.partition.next_deadline();
@@ -318,10 +319,16 @@ impl ShareLeader {
             while matches!(loaded, Err(ErrorCode::CoordinatorNotAvailable)) && self.leads() {
                 loaded = self.load(context).await;
             }
-            *self.stage.lock() = match loaded {
-                Ok(serving) => LeaderStage::Serving(Box::new(serving)),
+            let mut stage = self.stage.lock();
+            *stage = match loaded {
+                Ok(mut serving) => {
+                    // A config change does not reach a partition that is loading.
+                    serving.partition.set_config(self.group.load().partition);
+                    LeaderStage::Serving(Box::new(serving))
+                }
                 Err(error) => LeaderStage::Ended { error, is_reported: false },
             };
+            drop(stage);
             self.waiters.wake_all();
             return;
         }
@@ -438,7 +445,9 @@ impl ShareLeader {
         // The timer wakes the fetches for records that are in a retry backoff.
         let before = serving.partition.next_offset(now_ms);
         let number = serving.partition.written(written.is_ok());
-        let has_changed = serving.partition.next_offset(now_ms) != before;
+        // In key order, a write can free a key after the first available offset.
+        let has_changed = serving.partition.next_offset(now_ms) != before
+            || serving.partition.window_usage().is_some();
         let result = written.as_ref().map_err(|error| client_error(error.code)).copied();
         let is_due = |(write, _): &mut (u64, _)| *write <= number;
         for (_, client) in serving.pending_acks.extract_if(.., is_due) {

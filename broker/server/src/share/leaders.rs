@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use broker_config::LiveConfig;
 use broker_coordinator::runtime::timer::Timers;
 use broker_coordinator::share::archive_metrics::ArchiveMetrics;
@@ -36,6 +37,8 @@ pub struct ShareManager {
     sessions: ShareSessions,
     config: Arc<LiveConfig>,
     clock: Clock,
+    /// The last image that was applied to the loaded share partitions. A request may have an older one.
+    followed: ArcSwapOption<MetadataImage>,
     leaders: Mutex<HashMap<ShareKey, Arc<ShareLeader>>>,
     memory: LeaderMemory,
     timers: Mutex<Timers<ShareKey>>,
@@ -86,6 +89,7 @@ impl ShareManager {
             sessions,
             config,
             clock,
+            followed: ArcSwapOption::empty(),
             leaders,
             memory,
             timers,
@@ -120,6 +124,13 @@ impl ShareManager {
         self.archive_metrics.collect(out);
         self.metrics.collect(out);
         metrics::sessions(out, self.sessions.len());
+        let is_ordered = |leader: &&Arc<ShareLeader>| leader.group.load().partition.is_key_ordered;
+        let ordered: Vec<_> = self.leaders.lock().values().filter(is_ordered).cloned().collect();
+        for leader in ordered {
+            let Some(usage) = leader.window_usage() else { continue };
+            let topic = &leader.partition.topic_partition().topic;
+            metrics::window(out, (&leader.key.group, topic, leader.key.partition), usage);
+        }
     }
 
     /// Returns the counters of acknowledged records.
@@ -157,6 +168,8 @@ impl ShareManager {
         if let Some(leader) = leaders.get(&key).filter(|leader| !leader.has_ended()) {
             return Ok(Arc::clone(leader));
         }
+        let followed = self.followed.load_full();
+        let image = followed.as_deref().unwrap_or(image);
         let group = Arc::new(self.config.load().share_group(image, &key.group));
         let epoch = partition.leadership().epoch;
         let before = leaders.get(&key).map(Arc::as_ref);
@@ -297,6 +310,7 @@ impl ShareManager {
 
     /// Applies a metadata delta, without blocking.
     pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: BrokerId) {
+        self.followed.store(Some(Arc::clone(image)));
         self.coordinator.on_metadata_update(delta, image, node_id);
         if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
             let exists = |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();

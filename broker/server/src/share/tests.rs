@@ -1,6 +1,7 @@
 //! Wire-level tests of share group members on one node: sessions, lock release on disconnect, and persisted state.
 
 mod edge_cases;
+mod key_order;
 
 use std::time::{Duration, Instant};
 

@@ -234,6 +234,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.share.retry.backoff.max.ms barnabas.share.retry.backoff.ms",
      "broker/core/coordinator/src/share/partition/tests.rs",
      "retry_backoff_doubles"),
+    ("barnabas.share.key.order.enable",
+     "broker/server/src/share/tests/key_order.rs", "key_order_is_enabled_and_disabled_with_records_in_flight"),
     ("share.partition.max.record.locks",
      "broker/core/coordinator/src/share/partition/tests.rs", "in_flight_records_are_limited"),
     ("share.record.lock.duration.ms share.renew.acknowledge.enable",

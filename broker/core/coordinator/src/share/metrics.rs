@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use node_common::prometheus::exposition::Exposition;
 
 use crate::share::partition::acknowledge::{Ack, AckType};
+use crate::share::partition::key_order::WindowUsage;
 
 /// Acknowledged records by acknowledgement type. Gaps are not counted.
 #[derive(Debug, Default)]
@@ -50,6 +51,25 @@ impl ShareMetrics {
 pub fn sessions(out: &mut Exposition, sessions: usize) {
     let help = "Share sessions on this node.";
     out.gauge("kafka_server_sharesessioncache_sharesessionscount", help, &[], sessions as f64);
+}
+
+/// Writes the use of the window of a share partition that delivers in key order.
+pub fn window(
+    out: &mut Exposition,
+    (group, topic, partition): (&str, &str, i32),
+    usage: WindowUsage,
+) {
+    let partition = partition.to_string();
+    let labels = [("group", group), ("topic", topic), ("partition", &*partition)];
+    let help = "Records in the window of a share partition that wait for an earlier record with their key.";
+    out.gauge("barnabas_share_key_order_blocked_records", help, &labels, usage.blocked as f64);
+    let help = "1 if the window of a share partition is full, so that later records wait even if their keys are free.";
+    out.gauge(
+        "barnabas_share_key_order_window_full",
+        help,
+        &labels,
+        u8::from(usage.is_full).into(),
+    );
 }
 
 #[cfg(test)]

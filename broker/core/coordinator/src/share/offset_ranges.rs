@@ -43,6 +43,12 @@ impl<T: Clone + PartialEq> OffsetRanges<T> {
         self.ranges.len()
     }
 
+    /// Returns the value of one offset, if it has one.
+    pub fn get(&self, offset: i64) -> Option<&T> {
+        let (_, (last, value)) = self.ranges.range(..=offset).next_back()?;
+        (*last >= offset).then_some(value)
+    }
+
     /// Returns all ranges in offset order.
     pub fn iter(&self) -> impl Iterator<Item = OffsetRange<&T>> {
         self.ranges.iter().map(|(first, (last, value))| OffsetRange {

@@ -3,6 +3,7 @@
 //!
 //! - [`acquire`]: acquiring records; [`acknowledge`]: acknowledging them
 //! - [`expire`]: expired locks and ended sessions
+//! - [`key_order`]: acquiring records in the order of their keys
 //! - [`persist`]: state writes to the share coordinator
 //!
 //! Invariants: at most one member holds an offset. A record whose acceptance is persisted is never delivered again.
@@ -12,6 +13,8 @@
 pub mod acknowledge;
 pub mod acquire;
 pub(crate) mod expire;
+pub mod key_order;
+mod key_queues;
 pub(crate) mod persist;
 #[cfg(test)]
 mod tests;
@@ -20,6 +23,7 @@ use std::sync::Arc;
 
 use broker_config::share_group::SharePartitionConfig;
 
+use self::key_order::KeyOrder;
 use self::persist::PendingWrites;
 use super::offset_ranges::{OffsetRange, OffsetRanges};
 use super::state::{PersistedState, RecordState, StateBatch};
@@ -104,12 +108,12 @@ pub enum ArchiveReason {
 /// The delivery state of one partition for one share group.
 #[derive(Debug)]
 pub struct SharePartition {
-    pub config: SharePartitionConfig,
+    config: SharePartitionConfig,
     /// Whether the state may not grow. Only the record at the start offset can then be acquired.
     pub is_memory_short: bool,
     /// The share partition start offset (SPSO). All earlier records are completed.
     start: i64,
-    /// The first offset that has never been delivered.
+    /// The first offset that has never been delivered, or queued for delivery in key order.
     end: i64,
     /// The state of the offsets in `start..end`.
     records: OffsetRanges<InFlightState>,
@@ -117,6 +121,8 @@ pub struct SharePartition {
     deadline_ms: i64,
     writes: PendingWrites,
     archived: Vec<ArchivedRange>,
+    /// `None` unless the group delivers in key order.
+    order: Option<Box<KeyOrder>>,
 }
 
 /// No deadline.
@@ -180,10 +186,12 @@ impl SharePartition {
             deadline_ms: NEVER,
             writes: PendingWrites::new(start),
             archived: Vec::new(),
+            order: None,
         };
         for batch in &persisted.batches {
             partition.restore_batch(batch);
         }
+        partition.set_config(config);
         partition.advance_start();
         partition
     }
@@ -243,9 +251,13 @@ impl SharePartition {
         std::mem::take(&mut self.archived)
     }
 
-    /// Applies a new log start offset, dropping all earlier records even if they are acquired.
+    /// Applies a new log start offset, dropping all earlier records even if they are acquired. In key order, an
+    /// acquired record is kept until its lock ends, because it blocks its key.
     pub fn log_starts_at(&mut self, offset: i64) {
-        if offset > self.start {
+        if offset > self.start && self.order.is_some() {
+            self.skip(self.start, offset - 1);
+            self.advance_start();
+        } else if offset > self.start {
             self.records.remove_before(offset);
             self.start = offset;
             self.end = self.end.max(offset);

@@ -113,6 +113,9 @@ impl ShareLeader {
             if leadership.epoch != self.epoch {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
+            if self.group.load().partition.is_key_ordered {
+                return self.fetch_in_key_order(now_ms, fetch, log);
+            }
             let Some(from) = self.next_offset(now_ms, log)? else {
                 return Ok(FetchedRecords::default());
             };
@@ -178,7 +181,7 @@ impl ShareLeader {
     }
 
     /// Reads at least one batch with the group's isolation level, unless it must first be downloaded.
-    fn read(
+    pub(super) fn read(
         &self,
         log: &Log,
         tier: Option<&Arc<Tier>>,
@@ -193,7 +196,7 @@ impl ShareLeader {
 
     /// Returns the first acquirable offset, or `None` if there is none, only a follower has its record, or the state is
     /// still loading.
-    fn next_offset(&self, now_ms: i64, log: &Log) -> Result<Option<Offset>, ErrorCode> {
+    pub(super) fn next_offset(&self, now_ms: i64, log: &Log) -> Result<Option<Offset>, ErrorCode> {
         if matches!(*self.stage.lock(), super::LeaderStage::New | super::LeaderStage::Loading) {
             return Ok(None);
         }
@@ -207,7 +210,7 @@ impl ShareLeader {
 }
 
 /// Returns the batches in `bytes` and their byte ranges, ignoring a partial batch at the end.
-fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, usize)>) {
+pub(super) fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, usize)>) {
     let (mut batches, mut positions, mut at) = (Vec::new(), Vec::new(), 0);
     for batch in split_batches(bytes.clone()) {
         let Ok(batch) = batch else { break };

@@ -7,7 +7,7 @@ use super::*;
 const REJECT: i8 = 3;
 
 /// Starts a node with a topic and a group that has these configs.
-async fn start(configs: &[(&str, &str)]) -> (TestNode, Client, Uuid) {
+pub(super) async fn start(configs: &[(&str, &str)]) -> (TestNode, Client, Uuid) {
     let node = TestNode::start(&["share.coordinator.state.topic.num.partitions=1"]).await;
     let client = connect(&node);
     configure(&client, GROUP, configs).await;

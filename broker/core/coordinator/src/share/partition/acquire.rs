@@ -14,7 +14,7 @@ use super::{AcquisitionLock, DeliveryState, InFlightBatch, InFlightState, ShareP
 use crate::share::offset_ranges::OffsetRange;
 
 /// The maximum number of ranges after an incomplete record. This many fit into one record of the share coordinator.
-const RANGES_MAX: usize = 40_000;
+pub(super) const RANGES_MAX: usize = 40_000;
 
 /// The parameters of a member's acquisition.
 #[derive(Debug, Clone)]
@@ -96,6 +96,10 @@ impl SharePartition {
         if self.writes.confirming.is_some() {
             return None;
         }
+        if let Some(order) = &self.order {
+            let ready = self.acquirable(order, now_ms).next();
+            return ready.or_else(|| Some(self.next_scan()?.0));
+        }
         let mut in_flight = 0;
         for range in self.records.iter() {
             if range.value.state.is_free(now_ms) {
@@ -113,7 +117,8 @@ impl SharePartition {
         has_capacity.then_some(self.end)
     }
 
-    /// Acquires the available records among the batches that were `read` from offset `from`.
+    /// Acquires the available records among the batches that were `read` from offset `from`. Acquires none in key
+    /// order.
     pub fn acquire(
         &mut self,
         now_ms: i64,
@@ -121,6 +126,9 @@ impl SharePartition {
         from: i64,
         read: &[LogBatch],
     ) -> Vec<Acquired> {
+        if self.order.is_some() {
+            return Vec::new();
+        }
         let until_ms = now_ms.saturating_add(self.config.lock_ms);
         let mut acquisition = Acquisition {
             request,
@@ -170,7 +178,7 @@ impl SharePartition {
     }
 
     /// Completes offsets that have no deliverable record.
-    fn skip(&mut self, first: i64, last: i64) {
+    pub(super) fn skip(&mut self, first: i64, last: i64) {
         let first = first.max(self.start);
         for range in self.ranges(first, last) {
             if let DeliveryState::Available { .. } = range.value.state {
@@ -276,7 +284,12 @@ fn throttled_size(
     batch: InFlightBatch,
     deliveries: i16,
 ) -> Option<i64> {
-    let threshold = (settings.deliveries_max - settings.deliveries_max / 2).max(2);
+    let threshold = throttle_threshold(settings);
     let halvings = u32::try_from(i32::from(deliveries) - i32::from(threshold)).ok()? + 1;
     Some((batch.last - batch.first + 1).checked_shr(halvings).unwrap_or(0).max(1))
+}
+
+/// Returns the number of failed deliveries from which a record is throttled.
+pub(super) fn throttle_threshold(settings: &SharePartitionConfig) -> i16 {
+    (settings.deliveries_max - settings.deliveries_max / 2).max(2)
 }

@@ -13,6 +13,9 @@ impl SharePartition {
         for range in self.ranges_where(is_expired) {
             self.unlock(&range);
         }
+        if let Some(order) = &mut self.order {
+            order.offer(&self.records, (i64::MIN, i64::MAX), now_ms);
+        }
         self.deadline_ms = self.earliest_deadline(now_ms);
         self.advance_start();
         true
@@ -20,6 +23,9 @@ impl SharePartition {
 
     /// Releases all records of a member. Returns whether it had any.
     pub fn release(&mut self, member: &str) -> bool {
+        if let Some(order) = &mut self.order {
+            order.members.remove(member);
+        }
         let held = self.ranges_where(|state| state.is_held_by(member));
         for range in &held {
             self.unlock(range);

@@ -52,6 +52,11 @@ impl SharePartition {
         !self.writes.waiting.is_empty() || self.pending_start() != self.writes.start
     }
 
+    /// Returns whether the coordinator has confirmed all changes.
+    pub(super) fn is_written(&self) -> bool {
+        self.writes.in_flight.is_none() && !self.is_dirty()
+    }
+
     /// Returns the next write, unless there are no changes or one is in flight. Report its result with
     /// [`SharePartition::written`].
     pub fn take_write(&mut self) -> Option<PersistedState> {
@@ -87,7 +92,11 @@ impl SharePartition {
         self.writes.next += 1;
         self.writes.start = start_offset;
         let complete_count = i32::try_from(complete).unwrap_or(i32::MAX);
-        Some(PersistedState { start_offset, complete_count, batches })
+        let write = PersistedState { start_offset, complete_count, batches };
+        if let Some(order) = &mut self.order {
+            order.writing = Some(write.clone());
+        }
+        Some(write)
     }
 
     /// Applies the result of the in-flight write and returns its number.
@@ -109,6 +118,7 @@ impl SharePartition {
             self.writes.start = NO_OFFSET;
         }
         self.advance_start();
+        self.free_keys(is_written);
         write
     }
 

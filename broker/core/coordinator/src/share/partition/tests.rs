@@ -1,6 +1,7 @@
 //! Unit tests of the share partition state machine. `histories` has the randomized tests.
 
 mod histories;
+mod key_order;
 mod throttling;
 
 use broker_config::share_group::SharePartitionConfig;
@@ -19,6 +20,7 @@ pub(super) const CONFIG: SharePartitionConfig = SharePartitionConfig {
     backoff_ms: 0,
     backoff_max_ms: 0,
     has_dead_letters: false,
+    is_key_ordered: false,
 };
 
 pub(super) fn request_of(member: &str, records_max: i64) -> AcquireRequest {
