@@ -86,7 +86,9 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
             (replicas > 1, &[Transactions, NetworkPartition])
         }
         "AssignsBeforeRevocation" => (true, &[ConsumerGroup]),
-        "SkipsReleasedRecord" => (true, &[ShareGroup]),
+        "SkipsReleasedRecord" | "ReleaseFreesKey" => (true, &[ShareGroup]),
+        "NewLeaderForgetsKeys" => (true, &[ShareGroup, Kill]),
+        "FreesKeyBeforeWrite" => (is_cluster, &[ShareGroup, Kill, NetworkPartition]),
         "DeletesBeforeCommit" => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
         "AcceptsStaleCommits" => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
         "CollectsUploadsInProgress" | "LeaksObjects" => (true, &[Tiering]),

@@ -10,6 +10,7 @@ use protocol_codec::records::{BatchBuilder, Header, RecordIter, RecordView, spli
 
 use crate::kernel::{self, MachineId};
 use crate::run::ledger::{Entry, Ledger, Record, RecordId, TransactionId};
+use crate::run::plan::Feature;
 use crate::run::random::{one_in, pick};
 use crate::run::report::count;
 use crate::run::topics::{PartitionId, Topic};
@@ -81,6 +82,7 @@ impl Write {
                 producer_id: producer.id,
                 transaction,
             });
+            let key = key.or_else(|| share_key(world, partition.topic, id));
             let (id_text, key) = (id.to_string(), key.map(|key| key_text(key).into_bytes()));
             let mut headers = vec![Header { key: ID_HEADER, value: Some(id_text.as_bytes()) }];
             headers.extend(
@@ -131,6 +133,13 @@ impl Write {
         }
         error_code
     }
+}
+
+/// Returns the key of a record for a share group in key order. Some records have none, and one key is hot.
+fn share_key(world: &World, topic: Topic, id: RecordId) -> Option<u32> {
+    let has_group = world.plan.has(Feature::ShareGroup) && !world.plan.has(Feature::Mirroring);
+    let key = if id % 8 == 1 { 0 } else { id as u32 % 7 };
+    (has_group && topic == Topic::Plain && !id.is_multiple_of(8)).then_some(key)
 }
 
 fn key_text(key: u32) -> String {

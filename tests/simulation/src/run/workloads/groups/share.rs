@@ -1,6 +1,8 @@
-//! A share group (KIP-932) whose members accept, release, reject, renew and abandon records.
+//! A share group (KIP-932) whose members accept, release, reject, renew and abandon records. Half of the groups deliver
+//! in key order.
 
 mod deliveries;
+mod key_order;
 mod session;
 
 use std::cell::RefCell;
@@ -33,7 +35,9 @@ const PROPAGATION_TIME: Duration = Duration::from_secs(2);
 pub(super) async fn start(group: &'static Group) {
     let (world, is_read_committed) = (group.world, one_in(2));
     let isolation = if is_read_committed { "read_committed" } else { "read_uncommitted" };
+    let is_key_ordered = one_in(2);
     let mut configs = vec![
+        ("barnabas.share.key.order.enable", if is_key_ordered { "true" } else { "false" }),
         ("share.auto.offset.reset", "earliest"),
         ("share.isolation.level", isolation),
         ("barnabas.share.retry.backoff.ms", pick(&["0", "500"])),
@@ -46,7 +50,8 @@ pub(super) async fn start(group: &'static Group) {
     eventually(async || operator.alter_configs(GROUP_RESOURCE, group.id, &configs).await).await;
     sleep(PROPAGATION_TIME).await;
 
-    let deliveries = &*Box::leak(Box::new(RefCell::new(Deliveries::new(is_read_committed))));
+    let deliveries = Deliveries::new(is_read_committed, is_key_ordered);
+    let deliveries = &*Box::leak(Box::new(RefCell::new(deliveries)));
     // With more members than partitions, some of them compete for the same records.
     for slot in 0..3 {
         world.spawn(Role::Reader, format!("instance {slot} of the share group"), async move {
@@ -99,7 +104,9 @@ async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveri
                 sessions.remove(&broker);
             }
         }
-        world.think(if world.is_before(Phase::LastWrites) { 3_000 } else { 500 }).await;
+        // In key order, each fetch gets only a few records.
+        let speedup = if deliveries.borrow().is_key_ordered { 10 } else { 1 };
+        world.think(if world.is_before(Phase::LastWrites) { 3_000 } else { 500 } / speedup).await;
     }
     if !misbehaves(3) {
         for session in sessions.into_values() {
@@ -148,6 +155,7 @@ async fn supervise(group: &'static Group, deliveries: &RefCell<Deliveries>) {
                 return Err(format!("the share group stays at {start:?} of {end} in {id}"));
             }
             group.verify(deliveries.borrow().check_complete(&ledger, id));
+            group.verify(deliveries.borrow().check_none_overtakes(id.index));
         }
         Ok(())
     })

@@ -28,9 +28,11 @@ pub(super) struct Delivery {
 
 #[derive(Debug, Default)]
 pub(super) struct RecordHistory {
-    deliveries: Vec<Delivery>,
-    /// Whether a member has tried to accept or reject the record.
-    pub(super) may_be_complete: bool,
+    pub(super) deliveries: Vec<Delivery>,
+    /// The record's key, if it has one and the group delivers in key order.
+    pub(super) key: Option<Vec<u8>>,
+    /// When a member has first tried to accept or reject the record.
+    pub(super) completing: Option<Duration>,
     /// When and where that has first succeeded.
     pub(super) completed: Option<(Duration, MachineId)>,
 }
@@ -38,14 +40,15 @@ pub(super) struct RecordHistory {
 #[derive(Default)]
 pub(super) struct Deliveries {
     pub(super) is_read_committed: bool,
-    records: BTreeMap<(i32, i64), RecordHistory>,
+    pub(super) is_key_ordered: bool,
+    pub(super) records: BTreeMap<(i32, i64), RecordHistory>,
     /// The partitions and times of the fetches without a response. Each may have used up a delivery of any record.
     lost_fetches: Vec<(i32, Duration)>,
 }
 
 impl Deliveries {
-    pub(super) fn new(is_read_committed: bool) -> Self {
-        Self { is_read_committed, ..Self::default() }
+    pub(super) fn new(is_read_committed: bool, is_key_ordered: bool) -> Self {
+        Self { is_read_committed, is_key_ordered, ..Self::default() }
     }
 
     pub(super) fn history(&mut self, delivery: &Delivery) -> &mut RecordHistory {
@@ -64,11 +67,14 @@ impl Deliveries {
     }
 
     /// Notes and checks a delivery, which may come from a former leader.
-    pub(super) fn deliver(&mut self, delivery: Delivery) -> Result<(), String> {
+    pub(super) fn deliver(&mut self, delivery: Delivery, key: Option<&[u8]>) -> Result<(), String> {
         count(if delivery.count > 1 { "share redeliveries" } else { "share deliveries" });
         if !(1..=DELIVERY_LIMIT).contains(&delivery.count) {
             return Err(format!("the count of {delivery:?} is not from 1 to {DELIVERY_LIMIT}"));
         }
+        let key = key.filter(|_| self.is_key_ordered).map(<[u8]>::to_vec);
+        self.history(&delivery).key = key;
+        self.check_not_overtaken(&delivery, |later| later.broker == delivery.broker)?;
         let history = self.history(&delivery);
         history.deliveries.push(delivery);
         let knows = history.completed.is_some_and(|(_, broker)| broker == delivery.broker);
@@ -97,6 +103,20 @@ impl Deliveries {
         other.map_or(Ok(()), |other| Err(format!("{held:?} is still locked at {other:?}")))
     }
 
+    /// Returns whether a record may have been accepted, rejected or delivered up to the limit by the time `at`.
+    pub(super) fn may_be_finished(
+        &self,
+        partition: i32,
+        history: &RecordHistory,
+        at: Duration,
+    ) -> bool {
+        let seen = history.deliveries.iter().map(|it| (it.count, it.requested));
+        let may_be_exhausted = seen.chain([(0, Duration::ZERO)]).any(|(count, time)| {
+            time <= at && count + self.lost_since(partition, time) >= DELIVERY_LIMIT
+        });
+        may_be_exhausted || history.completing.is_some_and(|sent| sent <= at)
+    }
+
     /// Checks that each record of a consumed partition was accepted, rejected or delivered up to the limit.
     pub(super) fn check_complete(&self, ledger: &Ledger, id: PartitionId) -> Result<(), String> {
         let undelivered = RecordHistory::default();
@@ -106,11 +126,7 @@ impl Deliveries {
                 continue;
             }
             let history = self.records.get(&(id.index, *offset)).unwrap_or(&undelivered);
-            let seen = history.deliveries.iter().map(|it| (it.count, it.requested));
-            let may_be_exhausted = seen
-                .chain([(0, Duration::ZERO)])
-                .any(|(count, time)| count + self.lost_since(id.index, time) >= DELIVERY_LIMIT);
-            if !history.may_be_complete && !may_be_exhausted {
+            if !self.may_be_finished(id.index, history, Duration::MAX) {
                 return Err(format!("offset {offset} of {id} is skipped after {history:?}"));
             }
         }

@@ -160,10 +160,11 @@ impl Session {
                 let offset = batch.header().base_offset + i64::from(record.offset_delta);
                 let range =
                     acquired.iter().find(|it| (it.first_offset..=it.last_offset).contains(&offset));
+                let key = record.key;
                 let (Some(range), Some(record)) = (range, identify(&record)) else { continue };
                 let (count, received) = (range.delivery_count, kernel::now());
                 let delivery = Delivery { partition, offset, count, broker, requested, received };
-                group.verify(deliveries.deliver(delivery));
+                group.verify(deliveries.deliver(delivery, key));
                 locks.push(Lock { delivery, until: requested + LOCK_TIME, ack: Ack::Accept });
 
                 let mut ledger = group.world.ledger.borrow_mut();
@@ -202,7 +203,11 @@ impl Session {
             topics: vec![share_acknowledge::AcknowledgeTopic { topic_id, partitions }],
         };
         for lock in locks.iter().filter(|lock| matches!(lock.ack, Ack::Accept | Ack::Reject)) {
-            self.deliveries.borrow_mut().history(&lock.delivery).may_be_complete = true;
+            self.deliveries
+                .borrow_mut()
+                .history(&lock.delivery)
+                .completing
+                .get_or_insert(kernel::now());
         }
         let sent = kernel::now();
         let response = self.client.call(self.broker, VERSION, &request).await;
@@ -236,6 +241,7 @@ impl Session {
         // The share coordinator has accepted the broker's write, so the delivery did not come from a former leader.
         if now < delivery.requested + REELECTION_TIME {
             deliveries.check_incomplete(&delivery)?;
+            deliveries.check_not_overtaken(&delivery, |_| true)?;
         }
         Ok(())
     }
