@@ -274,6 +274,8 @@ pub struct GroupConfig {
 /// The configuration of committed offsets and `__consumer_offsets`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetsConfig {
+    /// `barnabas.offsets.commit.new.partitions`
+    pub commits_new_partitions: bool,
     pub offset_metadata_max_bytes: usize,
     pub offsets_commit_timeout_ms: u64,
     pub offsets_retention_ms: i64,

@@ -30,6 +30,7 @@ mod hostile;
 mod idempotence;
 mod import;
 mod mirror;
+mod new_partitions;
 mod portable;
 mod publishing;
 mod records;

@@ -122,6 +122,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.oauth.groups.claim").implemented(
         "The claim of OAuth and OIDC tokens that lists the groups of a user, as a name or a path like \
          $.realm_access.roles. The ACLs of Group:NAME apply to all members."),
+    boolean("barnabas.offsets.commit.new.partitions").default("true").cluster_wide().implemented(
+        "Whether a group starts at the first record of a partition that is added to a topic that it consumes. If \
+         false, auto.offset.reset applies as in Kafka, and latest skips the records that were written before the \
+         consumer noticed the partition."),
     long("barnabas.producer.id.min.idle.ms").default("900000").min(1000).implemented(
         "How long after its last batch a producer may still retry that batch. Only a producer that has been idle \
          for longer is evicted when barnabas.state.max.bytes is nearly reached. Keep it above the \

@@ -78,6 +78,8 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub retention_check_interval_ms: i64,
+    /// `barnabas.offsets.commit.new.partitions`
+    pub commits_new_partitions: bool,
     /// `offsets.topic.num.partitions`; used only to create the topic.
     pub offsets_topic_partitions: i32,
     /// The `max.message.bytes` of the internal topic.
@@ -107,6 +109,7 @@ impl GroupConfig {
             offsets_commit_timeout: Duration::from_millis(offsets.offsets_commit_timeout_ms),
             offsets_retention_ms: offsets.offsets_retention_ms,
             retention_check_interval_ms: offsets.offsets_retention_check_interval_ms,
+            commits_new_partitions: offsets.commits_new_partitions,
             offsets_topic_partitions: offsets.offsets_topic_num_partitions,
             record_bytes_max: usize::try_from(broker.log.max_message_bytes).unwrap_or(0),
             compression: broker.coordinators.offsets_log.compression,
@@ -130,6 +133,7 @@ impl Default for GroupConfig {
             offsets_commit_timeout: Duration::from_secs(5),
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
             retention_check_interval_ms: 600_000,
+            commits_new_partitions: false,
             offsets_topic_partitions: 50,
             record_bytes_max: 1_048_588,
             compression: Compression::None,

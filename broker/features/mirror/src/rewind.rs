@@ -149,7 +149,7 @@ async fn plan(
     topics: &Topics,
 ) -> Result<Vec<Request>, ApiError> {
     let fetch = OffsetFetch { group_id: group.clone(), member_epoch: -1, ..Default::default() };
-    let fetched = context.groups.offset_fetch(vec![fetch]).await.pop().unwrap_or_default();
+    let (fetched, _) = context.groups.offset_fetch(vec![fetch]).await.pop().unwrap_or_default();
     check(fetched.error_code)?;
     let (image, mut commits) = (context.node.image(), Vec::new());
     for topic in fetched.topics {

@@ -334,6 +334,7 @@ impl Snapshot {
 
 fn copy_offsets(view: &GroupView<'_>) -> Option<GroupOffsets> {
     let mut topics: Vec<TopicOffsets> = Vec::new();
+    let first_new = view.first_new_partitions();
     for (topic, topic_id, partition, offset, metadata) in view.commits() {
         let commit = (partition, offset, metadata.to_owned());
         match topics.last_mut() {
@@ -344,6 +345,7 @@ fn copy_offsets(view: &GroupView<'_>) -> Option<GroupOffsets> {
                 topic: topic.into(),
                 topic_id,
                 partitions: vec![commit],
+                first_new_partition: first_new.get(topic).copied(),
             }),
         }
     }

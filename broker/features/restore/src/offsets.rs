@@ -89,10 +89,11 @@ pub(crate) async fn restore(
 
 fn split(group: &GroupOffsets) -> Vec<GroupOffsets> {
     let mut commits = Vec::new();
-    for TopicOffsets { topic, topic_id, partitions } in &group.topics {
+    for TopicOffsets { topic, topic_id, partitions, .. } in &group.topics {
         for chunk in partitions.chunks(OFFSETS_PER_COMMIT) {
             let (topic, topic_id, partitions) = (topic.clone(), *topic_id, chunk.to_vec());
-            let topics = vec![TopicOffsets { topic, topic_id, partitions }];
+            let topics =
+                vec![TopicOffsets { topic, topic_id, partitions, first_new_partition: None }];
             commits.push(GroupOffsets {
                 group: group.group.clone(),
                 is_share: group.is_share,

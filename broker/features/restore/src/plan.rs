@@ -186,7 +186,8 @@ impl Inputs<'_> {
         let (mut groups, mut clamped) = (Vec::new(), BTreeSet::new());
         for GroupOffsets { group, is_share, topics: committed } in &self.backup.groups {
             let mut topics = Vec::new();
-            for TopicOffsets { topic: name, topic_id, partitions } in committed {
+            for TopicOffsets { topic: name, topic_id, partitions, first_new_partition } in committed
+            {
                 // The offsets may be newer than the metadata, and belong to a recreated topic.
                 let topic = restored.get(name.as_str());
                 let Some(topic) = topic.filter(|it| topic_id.is_zero() || it.id == *topic_id)
@@ -195,6 +196,12 @@ impl Inputs<'_> {
                 };
                 let mut partitions = partitions.clone();
                 partitions.retain(|(index, ..)| topic.partition(*index).is_some());
+                let indexes: BTreeSet<i32> = partitions.iter().map(|it| it.0).collect();
+                let added = first_new_partition.unwrap_or(i32::MAX)..topic.partition_count();
+                for index in added.filter(|index| !indexes.contains(index)) {
+                    let start = self.pointer((topic.id, index)).unwrap_or_default().start_offset;
+                    partitions.push((index, start.0, String::new()));
+                }
                 for (index, offset, _) in &mut partitions {
                     let known = known_ends.entry((topic.id, *index)).or_default();
                     *known = (*known).max(*offset);
@@ -216,6 +223,7 @@ impl Inputs<'_> {
                         topic: name.clone(),
                         topic_id: topic.id,
                         partitions,
+                        first_new_partition: first_new_partition.map(|_| topic.partition_count()),
                     });
                 }
             }

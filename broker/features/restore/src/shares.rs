@@ -29,7 +29,12 @@ pub(crate) fn copy_offsets(
         let groups = starts.into_iter().filter_map(|(key, start_offset)| {
             let topic = image.topics.by_id(&key.topic_id)?.name.to_string();
             let partitions = vec![(key.partition, start_offset, String::new())];
-            let topics = vec![TopicOffsets { topic, topic_id: key.topic_id, partitions }];
+            let topics = vec![TopicOffsets {
+                topic,
+                topic_id: key.topic_id,
+                partitions,
+                first_new_partition: None,
+            }];
             Some(GroupOffsets { group: key.group.to_string(), is_share: true, topics })
         });
         shards.push((Series::Shares(shard), u64::try_from(epoch).unwrap_or(0), groups.collect()));
@@ -46,7 +51,7 @@ pub(crate) fn coordinator_id(offsets: &GroupOffsets) -> Option<String> {
 /// Sets start offsets in the way of AlterShareGroupOffsets. This broker must be the coordinator of the group.
 pub(crate) async fn commit(node: &Node<'_>, offsets: &GroupOffsets) -> Result<(), ErrorCode> {
     let group = StrBytes::from(offsets.group.as_str());
-    for &TopicOffsets { ref topic, topic_id, ref partitions } in &offsets.topics {
+    for &TopicOffsets { ref topic, topic_id, ref partitions, .. } in &offsets.topics {
         let changed: BTreeSet<_> = partitions.iter().map(|it| (topic_id, it.0)).collect();
         let state_epoch = node.groups.bump_share_epoch(&group, changed).await?;
         let (mut writes, mut initialized) = (Vec::new(), Vec::new());

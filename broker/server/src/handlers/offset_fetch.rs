@@ -3,6 +3,8 @@
 //! Up to version 7 a request has one group, at the top level. From version 8 it has several. From version 10 topics are
 //! identified by id. The ids are resolved here: in the request, and in the response if all topics were requested.
 
+mod start_offsets;
+
 use std::collections::{HashMap, HashSet};
 
 use broker_coordinator::group::event::OffsetFetch;
@@ -102,7 +104,9 @@ async fn fetch_authorized(
 /// Fetches the offsets of groups, and reports groups that are blocked by a pending transactional commit.
 async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResponseGroup> {
     let unstable = ErrorCode::UnstableOffsetCommit.code();
-    let responses = broker.groups().offset_fetch(groups).await;
+    let mut fetched = broker.groups().offset_fetch(groups).await;
+    start_offsets::resolve(broker, &mut fetched).await;
+    let responses: Vec<_> = fetched.into_iter().map(|(response, _)| response).collect();
     for group in &responses {
         let blocked = group.topics.iter().find_map(|topic| {
             let blocked = topic.partitions.iter().find(|entry| entry.error_code == unstable)?;

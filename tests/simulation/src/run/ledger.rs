@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::time::Duration;
 
 use protocol_codec::Uuid;
 
@@ -74,6 +75,8 @@ pub(super) struct Deletions {
 
 #[derive(Default)]
 pub(super) struct Ledger {
+    /// When the operator first requested each additional partition of the plain topic.
+    pub(super) added_partitions: BTreeMap<i32, Duration>,
     pub(super) records: Vec<Record>,
     pub(super) transactions: Vec<Outcome>,
     pub(super) partitions: BTreeMap<PartitionId, Partition>,

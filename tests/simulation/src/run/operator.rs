@@ -176,6 +176,14 @@ impl Operator {
 
     pub(super) async fn add_partition(&mut self, topic: Topic) -> Result<(), String> {
         let count = PARTITIONS_MAX.min(self.world.partitions(topic).len() as i32 + 1);
+        if topic == Topic::Plain && count > topic.initial_partitions() {
+            self.world
+                .ledger
+                .borrow_mut()
+                .added_partitions
+                .entry(count - 1)
+                .or_insert(kernel::now());
+        }
         let topic = create_partitions::CreatePartitionsTopic {
             name: topic.name().into(),
             count,

@@ -89,6 +89,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         "SkipsReleasedRecord" | "ReleaseFreesKey" => (true, &[ShareGroup]),
         "NewLeaderForgetsKeys" => (true, &[ShareGroup, Kill]),
         "FreesKeyBeforeWrite" => (is_cluster, &[ShareGroup, Kill, NetworkPartition]),
+        "SkipsNewPartitions" => (true, &[ConsumerGroup, AddPartitions]),
         "DeletesBeforeCommit" => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
         "AcceptsStaleCommits" => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
         "CollectsUploadsInProgress" | "LeaksObjects" => (true, &[Tiering]),

@@ -135,7 +135,8 @@ fn commits_continue_in_smaller_batches_after_the_limit_is_lowered() {
     configs::set(client, (TOPIC, OFFSETS), &[("max.message.bytes", "1000")]);
     assert_eq!(commit(client), 0);
     let batches = offset_batches(client);
-    assert_eq!(batches.iter().map(|batch| batch.records_count).sum::<i32>(), PARTITIONS);
+    // The first commit also stores the topic's partition count.
+    assert_eq!(batches.iter().map(|batch| batch.records_count).sum::<i32>(), PARTITIONS + 1);
     assert!(batches.iter().all(|batch| batch.size() <= 1000), "{batches:?}");
 }
 

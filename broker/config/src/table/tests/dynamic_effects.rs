@@ -19,6 +19,8 @@ const NOT_DYNAMIC: [&str; 4] = [
 const DYNAMIC_EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.tier.max.lag.ms", "tests/tests/it/effects.rs", "topic_defaults_apply_dynamically"),
     ("barnabas.state.max.bytes", "tests/tests/it/security/state_limits.rs", "offsets_and_transactional_ids_are_limited_per_principal"),
+    ("barnabas.offsets.commit.new.partitions",
+     "tests/tests/it/new_partitions.rs", "config_restores_kafkas_behaviour"),
     ("producer.id.expiration.ms", "tests/tests/it/effects.rs", "idle_producers_expire_as_configured"),
     ("max.connection.creation.rate max.connections max.connections.per.ip max.connections.per.ip.overrides",
      "tests/tests/it/effects.rs", "connection_limits_apply_dynamically"),

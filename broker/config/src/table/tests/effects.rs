@@ -73,6 +73,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("controller.quorum.request.timeout.ms controller.socket.timeout.ms",
      "broker/network/quorum/src/peers.rs",
      "commands_and_raft_messages_time_out_as_configured"),
+    ("barnabas.offsets.commit.new.partitions",
+     "tests/tests/it/new_partitions.rs", "config_restores_kafkas_behaviour"),
     ("barnabas.mirror.config.dir",
      "tests/tests/it/mirror/security.rs", "a_read_only_user_suffices_and_its_password_rotates_without_leaking"),
     ("request.timeout.ms",

@@ -1,5 +1,7 @@
 //! The protocol-independent interface of a group, for offsets, listing, describing and deletion.
 
+use std::collections::BTreeSet;
+
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup};
@@ -164,6 +166,21 @@ impl Group {
             Group::Streams(group) => group.is_subscribed_to(topic),
             Group::Share(group) => group.is_subscribed_to(topic),
         }
+    }
+
+    /// Returns the topics that the members are known to consume with committed offsets.
+    pub(crate) fn subscribed_topics(&self) -> BTreeSet<&StrBytes> {
+        match self {
+            Group::Classic(group) => group.subscribed_topics.iter().flatten().collect(),
+            Group::Consumer(group) if !group.members.is_empty() => group.topics(),
+            Group::Streams(group) => group.source_topics().collect(),
+            Group::Consumer(_) | Group::Share(_) => BTreeSet::new(),
+        }
+    }
+
+    /// Returns whether this is a classic group in a rebalance.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.classic().is_some() && self.is_rebalancing()
     }
 
     /// Returns `NON_EMPTY_GROUP` if the group cannot be deleted yet.

@@ -22,6 +22,7 @@ mod committing;
 mod consumers;
 mod members;
 mod modern;
+mod partition_counts;
 mod shares;
 mod streams;
 #[cfg(test)]
@@ -102,6 +103,7 @@ impl StateMachine for GroupMachine {
     fn reconfigure(&mut self, broker: &BrokerConfig, record_bytes_max: usize) {
         let config = Arc::make_mut(&mut self.config);
         config.record_bytes_max = record_bytes_max;
+        config.commits_new_partitions = broker.offsets.commits_new_partitions;
         config.consumer.clone_from(&broker.groups.consumer);
         config.streams.clone_from(&broker.groups.streams);
         config.share.clone_from(&broker.share.members);
@@ -119,6 +121,9 @@ impl StateMachine for GroupMachine {
             }
             GroupRecord::Group { key, value: None } => self.remove_group(&key.group),
             GroupRecord::Modern { key, value } => self.replay_modern(key, value.as_ref()),
+            GroupRecord::PartitionCount { key, value } => {
+                self.offsets.set_partition_count(key, value.as_ref());
+            }
         }
     }
 
@@ -131,7 +136,8 @@ impl StateMachine for GroupMachine {
             // Transactions never write these records, so they take effect immediately.
             GroupRecord::Offset { value: None, .. }
             | GroupRecord::Group { .. }
-            | GroupRecord::Modern { .. } => {
+            | GroupRecord::Modern { .. }
+            | GroupRecord::PartitionCount { .. } => {
                 self.replay(&record);
             }
         }
@@ -154,6 +160,7 @@ impl StateMachine for GroupMachine {
         if self.groups.values().any(|group| group.classic().is_none()) {
             self.timers.set(TimerKey::Refresh, now.ms);
         }
+        self.schedule_counting(now);
     }
 
     /// Starts a full session timeout for every loaded member.
@@ -194,6 +201,7 @@ impl StateMachine for GroupMachine {
         self.charges.requester = requester;
         self.mark_event(&event);
         let out = self.dispatch(now, event);
+        let out = self.count_partitions(now, out);
         self.update_charges(out)
     }
 
@@ -202,14 +210,20 @@ impl StateMachine for GroupMachine {
     }
 
     fn on_time(&mut self, now: Now) -> Outcome {
-        let mut out = Outcome::default();
+        let (mut out, mut counts_all) = (Outcome::default(), false);
         while let Some(timer) = self.timers.pop_due(now.ms) {
+            // The cleanup retries what a pending offset or the memory limit has prevented.
+            counts_all |= matches!(timer, TimerKey::PartitionCounts | TimerKey::Cleanup);
             let before = out.records.len();
             let is_replayed = timer.is_replayed_when_written(&self.groups);
             self.mark_timer(&timer);
             self.on_timer(now, &mut out, timer);
             let replayed = if is_replayed { out.records.len() } else { before };
             out = self.finish(now, out, replayed);
+        }
+        out = self.count_partitions(now, out);
+        if counts_all {
+            out = self.count_all_partitions(now, out);
         }
         self.update_charges(out)
     }
@@ -221,7 +235,10 @@ impl GroupMachine {
         let mut out = Outcome::default();
         let is_replayed = event.is_replayed_when_written(&self.groups);
         match event {
-            Event::Join(token, join) => return self.join(now, token, &join),
+            Event::Join(token, join) => {
+                let out = self.join(now, token, &join);
+                return self.count_for_join(now, out, &join.request);
+            }
             Event::Sync(token, request) => self.sync(now, &mut out, token, &request),
             Event::Heartbeat(token, request) => self.heartbeat(now, &mut out, token, &request),
             Event::Leave(token, request) => self.leave(now, &mut out, token, &request),
@@ -309,7 +326,7 @@ impl GroupMachine {
     }
 
     pub(super) fn views(&self) -> impl Iterator<Item = GroupView<'_>> {
-        self.groups.iter().map(|(id, group)| GroupView::new(group, self.offsets.group(id)))
+        self.groups.values().map(|group| GroupView::new(group, self))
     }
 
     pub(super) fn offsets(&self) -> &Offsets {
@@ -342,6 +359,8 @@ impl GroupMachine {
                 self.assign(now, out, &group);
             }
             TimerKey::Refresh => self.refresh(now, out),
+            // `on_time` handles it after the other timers.
+            TimerKey::PartitionCounts => {}
             TimerKey::Cleanup => self.clean_up(now, out),
         }
     }

@@ -8,13 +8,16 @@ pub mod copy;
 pub(super) mod delete;
 pub(super) mod expire;
 pub(super) mod fetch;
+pub mod new_partitions;
 pub(super) mod pending;
 pub(super) mod producers;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use protocol_codec::coordinator_records::consumer_offsets::{OffsetCommitKey, OffsetCommitValue};
+use protocol_codec::coordinator_records::consumer_offsets::{
+    OffsetCommitKey, OffsetCommitValue, PartitionCountKey, PartitionCountValue,
+};
 use protocol_codec::{StrBytes, Uuid};
 
 pub use self::commit::error_response;
@@ -43,6 +46,8 @@ pub(crate) struct CommittedOffset {
     pub(crate) topic_id: Uuid,
     /// Whether the offset was [copied](copy) from another cluster, and not committed by a client of this one.
     is_copied: bool,
+    /// Whether this is the start offset of a [new partition](new_partitions), and not a client's commit.
+    is_start: bool,
     /// The offset that was last copied for this partition, or [`INVALID_OFFSET`].
     last_copy: i64,
     /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
@@ -60,6 +65,7 @@ impl CommittedOffset {
             expire_timestamp_ms: record.expire_timestamp,
             topic_id: record.topic_id,
             is_copied: record.barnabas_copied,
+            is_start: record.barnabas_start,
             last_copy: if record.barnabas_copied {
                 record.offset
             } else {
@@ -67,6 +73,11 @@ impl CommittedOffset {
             },
             sequence,
         }
+    }
+
+    /// Returns when a client of this cluster committed the offset, or `None` for a copy or a start offset.
+    pub(crate) fn client_commit_ms(&self) -> Option<i64> {
+        (!self.is_copied && !self.is_start).then_some(self.commit_timestamp_ms)
     }
 
     /// Returns whether the offset belongs to this topic ID, or either ID is unknown. An offset of a deleted topic does
@@ -85,7 +96,9 @@ pub(crate) type GroupOffsets = BTreeMap<StrBytes, TopicOffsets>;
 pub(crate) struct Offsets {
     by_group: BTreeMap<StrBytes, GroupOffsets>,
     pending: PendingOffsets,
-    /// The size of each group's committed and pending offsets. Measuring it after every commit would take too long.
+    /// By group and topic. See [`new_partitions`].
+    partition_counts: BTreeMap<StrBytes, BTreeMap<StrBytes, PartitionCountValue>>,
+    /// The size of each group's offsets and partition counts. Measuring it after every commit would take too long.
     sizes: BTreeMap<StrBytes, Size>,
     /// The number of commits replayed.
     commits: u64,
@@ -112,7 +125,40 @@ impl Offsets {
             size::offset_topic(topic)
                 + offsets.values().map(|offset| size::offset(&offset.metadata)).sum()
         });
+        let counts = self.partition_counts.get(group_id).into_iter().flatten();
+        let committed = committed.chain(counts.map(|(topic, _)| size::partition_count(topic)));
         committed.chain(self.pending_of(group_id).map(|key| self.pending_size(key))).sum()
+    }
+
+    pub(crate) fn partition_count(
+        &self,
+        group_id: &str,
+        topic: &str,
+    ) -> Option<&PartitionCountValue> {
+        self.partition_counts.get(group_id)?.get(topic)
+    }
+
+    /// Returns the IDs of the groups that have partition counts.
+    pub(crate) fn counted_groups(&self) -> impl Iterator<Item = &StrBytes> {
+        self.partition_counts.keys()
+    }
+
+    /// Replays a partition count or its tombstone.
+    pub(crate) fn set_partition_count(
+        &mut self,
+        key: &PartitionCountKey,
+        value: Option<&PartitionCountValue>,
+    ) {
+        let counts = self.partition_counts.entry(owned_str(&key.group)).or_default();
+        let before = match value {
+            Some(value) => counts.insert(owned_str(&key.topic), value.clone()),
+            None => counts.remove(&key.topic),
+        };
+        if counts.is_empty() {
+            self.partition_counts.remove(&key.group);
+        }
+        let size = |exists| if exists { size::partition_count(&key.topic) } else { Size::ZERO };
+        self.resize(&key.group, size(before.is_some()), size(value.is_some()));
     }
 
     /// Returns the keys of a group's pending transactional offsets.

@@ -1,14 +1,14 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them.
 //!
 //! A key starts with an `int16` record type: 0 and 1 are offsets, 2 is a classic group, and 3 and above belong to
-//! KIP-848 style groups. A value starts with its `int16` schema version. A record without a value is a tombstone.
+//! KIP-848 style groups, except for our own type 10000. A value starts with its `int16` schema version. A record without a value is a tombstone.
 //! Unknown types from later releases are skipped.
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{
     GroupMetadataKey, GroupMetadataValue, Key, LegacyOffsetCommitKey, LegacyOffsetCommitValue,
-    OffsetCommitKey, OffsetCommitValue, Value,
+    OffsetCommitKey, OffsetCommitValue, PartitionCountKey, PartitionCountValue, Value,
 };
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 
@@ -24,6 +24,7 @@ const GROUP_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_VERSION: i16 = 4;
 /// Version of all values of KIP-848 style groups.
 const MODERN_VALUE_VERSION: i16 = 0;
+const PARTITION_COUNT_VALUE_VERSION: i16 = 0;
 /// The only version of the offset value that holds an expiry of its own.
 const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
@@ -36,6 +37,8 @@ pub enum GroupRecord {
     Group { key: GroupMetadataKey, value: Option<GroupMetadataValue> },
     /// A record or tombstone of a KIP-848 style group. The key and value have the same record type.
     Modern { key: Key, value: Option<Value> },
+    /// The partition count of a topic that a group consumes, or its tombstone.
+    PartitionCount { key: PartitionCountKey, value: Option<PartitionCountValue> },
 }
 
 impl GroupRecord {
@@ -76,6 +79,12 @@ impl MachineRecord for GroupRecord {
                 let value = value.as_ref().map(|value| value.encode(MODERN_VALUE_VERSION));
                 Ok((key.encode()?, value.transpose()?))
             }
+            GroupRecord::PartitionCount { key, value } => {
+                let encode =
+                    |value| Value::PartitionCount(value).encode(PARTITION_COUNT_VALUE_VERSION);
+                let value = value.clone().map(encode).transpose()?;
+                Ok((Key::PartitionCount(key.clone()).encode()?, value))
+            }
         }
     }
 
@@ -101,6 +110,10 @@ impl MachineRecord for GroupRecord {
                 GroupRecord::Group { key, value: Some(value) }
             }
             (Key::GroupMetadata(key), _) => GroupRecord::Group { key, value: None },
+            (Key::PartitionCount(key), Some(Value::PartitionCount(value))) => {
+                GroupRecord::PartitionCount { key, value: Some(value) }
+            }
+            (Key::PartitionCount(key), _) => GroupRecord::PartitionCount { key, value: None },
             (key, value) => GroupRecord::Modern { key, value },
         }))
     }

@@ -47,6 +47,17 @@ pub(super) fn offset(metadata: &str) -> Size {
     Size::retained(128 + metadata.len().max(64))
 }
 
+/// Returns the size of the start offsets for `count` new partitions of a topic.
+pub(super) fn start_offsets(topic: &str, count: usize) -> Size {
+    let offsets: Size = std::iter::repeat_n(offset(""), count).sum();
+    if count == 0 { offsets } else { offset_topic(topic) + offsets }
+}
+
+/// Returns the size of the partition count that a group stores for a topic.
+pub(super) fn partition_count(topic: &str) -> Size {
+    Size::retained(256 + topic.len())
+}
+
 /// Returns the size of an offset in an open transaction. It covers the size after the commit, which cannot be rejected.
 pub(super) fn pending_offset(group_id: &str, topic: &str, metadata: &str) -> Size {
     Size::active(1536 + 2 * (group_id.len() + topic.len()) + metadata.len())

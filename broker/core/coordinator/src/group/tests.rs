@@ -155,9 +155,9 @@ impl Fixture {
         };
         let group =
             OffsetFetch { group_id: GROUP.into(), topics: Some(vec![topic]), ..Default::default() };
-        let groups = self.coordinator.offset_fetch(vec![group]).await;
-        assert_eq!(groups[0].error_code, 0);
-        groups[0].topics[0].partitions[0].committed_offset
+        let (fetched, _) = self.coordinator.offset_fetch(vec![group]).await.remove(0);
+        assert_eq!(fetched.error_code, 0);
+        fetched.topics[0].partitions[0].committed_offset
     }
 }
 

@@ -23,6 +23,8 @@ pub(super) enum TimerKey {
     InitialRebalance { group: StrBytes },
     /// KIP-848 style groups must be re-evaluated after a metadata change.
     Refresh,
+    /// The partition counts of all groups must be compared with the metadata.
+    PartitionCounts,
     /// The periodic expiration of offsets and empty groups.
     Cleanup,
 }
@@ -37,7 +39,8 @@ impl TimerKey {
             TimerKey::Revocation { .. }
             | TimerKey::Assignment { .. }
             | TimerKey::InitialRebalance { .. }
-            | TimerKey::Refresh => true,
+            | TimerKey::Refresh
+            | TimerKey::PartitionCounts => true,
             TimerKey::Join { .. } | TimerKey::Sync { .. } | TimerKey::Cleanup => false,
         }
     }

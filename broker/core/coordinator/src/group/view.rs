@@ -1,10 +1,13 @@
 //! A read-only view of the groups for metrics and backups. It may include uncommitted changes.
 
+use std::collections::BTreeMap;
+
 use protocol_codec::{StrBytes, Uuid};
 
 use super::GroupCoordinator;
 use super::classic::state::GroupState;
 use super::kind::Group;
+use super::machine::GroupMachine;
 use super::modern::state::ModernGroupState;
 use super::offsets::GroupOffsets;
 use crate::group::metrics::ProtocolMetrics;
@@ -54,6 +57,7 @@ pub const PROTOCOLS: [ProtocolMetrics; 4] = [
 pub struct GroupView<'a> {
     group: &'a Group,
     offsets: Option<&'a GroupOffsets>,
+    machine: &'a GroupMachine,
 }
 
 impl GroupCoordinator {
@@ -88,8 +92,8 @@ impl GroupCoordinator {
 }
 
 impl<'a> GroupView<'a> {
-    pub(super) fn new(group: &'a Group, offsets: Option<&'a GroupOffsets>) -> Self {
-        Self { group, offsets }
+    pub(super) fn new(group: &'a Group, machine: &'a GroupMachine) -> Self {
+        Self { group, offsets: machine.offsets().group(group.id()), machine }
     }
 
     /// Returns the group ID.
@@ -124,6 +128,14 @@ impl<'a> GroupView<'a> {
                 (&**topic, commit.topic_id, *index, commit.offset, &*commit.metadata)
             })
         })
+    }
+
+    /// Returns the lowest partition that the group would start at its first record, for each topic that it consumes
+    /// completely. It is normally the topic's partition count.
+    pub fn first_new_partitions(&self) -> BTreeMap<&str, i32> {
+        let consumed = self.machine.consumed_topics(self.group.id());
+        let names = self.offsets.into_iter().flat_map(BTreeMap::keys);
+        names.filter_map(|name| Some((&**name, consumed.first_new_partition(name)?))).collect()
     }
 
     /// Returns each topic with its partitions and committed offsets.

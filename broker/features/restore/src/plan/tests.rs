@@ -31,7 +31,12 @@ fn image(records: &[Vec<MetadataRecord>]) -> MetadataImage {
 
 fn group(name: &str, topic_id: Uuid, partition: i32, offset: i64) -> GroupOffsets {
     let partitions = vec![(partition, offset, "note".to_owned())];
-    let topics = vec![TopicOffsets { topic: "my.orders".into(), topic_id, partitions }];
+    let topics = vec![TopicOffsets {
+        topic: "my.orders".into(),
+        topic_id,
+        partitions,
+        first_new_partition: None,
+    }];
     GroupOffsets { group: name.into(), is_share: false, topics }
 }
 
@@ -70,6 +75,19 @@ fn offsets_are_clamped_and_those_of_unknown_partitions_are_dropped() {
     // An earlier attempt found a different manifest.
     let current = image(&[topic("my.orders", ORDERS), ending_at(120)]);
     assert_eq!(plan(&backup, &current, 2).groups[1], group("ahead", ORDERS, 0, 120));
+}
+
+#[test]
+fn a_partition_that_is_newer_than_the_offsets_starts_at_its_first_record() {
+    let mut whole = group("whole", ORDERS, 0, 7);
+    whole.topics[0].first_new_partition = Some(1);
+    let mut backup = backup(vec![whole, group("partial", ORDERS, 0, 7)]);
+    let registration = PartitionRegistration::default();
+    let added = MetadataRecord::Partition { topic_id: ORDERS, partition_id: 1, registration };
+    backup.image = image(&[topic("my.orders", ORDERS), ending_at(100), vec![added]]);
+    let groups = plan(&backup, &image(&[]), 2).groups;
+    assert_eq!(groups[0].topics[0].partitions, [(0, 7, "note".to_owned()), (1, 0, String::new())]);
+    assert_eq!(groups[1], group("partial", ORDERS, 0, 7));
 }
 
 #[test]

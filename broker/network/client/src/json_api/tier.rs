@@ -117,6 +117,10 @@ pub struct TopicOffsets {
     pub topic_id: Uuid,
     /// The partition index, the offset and the metadata of each commit.
     pub partitions: Vec<(i32, i64, String)>,
+    /// In a backup, the lowest partition that the group starts at its first record. The backup of the metadata can be newer
+    /// and have such partitions. `None` if the group does not consume the whole topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_new_partition: Option<i32>,
 }
 
 /// The result of a restore, or the expected result of a dry run.

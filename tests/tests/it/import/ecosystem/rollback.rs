@@ -17,7 +17,7 @@ use crate::import::{assert_same_lines, import, log_dirs, node_on, populated, ser
 fn resume_after_epoch_reset(kafka: &str, group: &str) {
     let epochs = group.split('/').filter_map(|part| part.parse::<i32>().ok());
     assert!(epochs.max() > Some(2), "Kafka's epoch is 2 after its second startup: {group}");
-    let args = "--group readers --all-topics --reset-offsets --to-current --execute";
+    let args = "--group readers --topic plain --topic money --reset-offsets --to-current --execute";
     let _ = run("kafka-consumer-groups", &format!("--bootstrap-server {kafka} {args}")).ok();
     let read = moving("go-on", kafka);
     assert!(read.contains("written by Kafka"), "{read}");

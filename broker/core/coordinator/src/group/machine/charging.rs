@@ -47,6 +47,9 @@ impl GroupMachine {
         for record in &out.records {
             match record {
                 GroupRecord::Offset { key, .. } => self.charges.mark(&key.group, Change::Offsets),
+                GroupRecord::PartitionCount { key, .. } => {
+                    self.charges.mark(&key.group, Change::Offsets)
+                }
                 GroupRecord::Group { key, .. } => self.charges.mark(&key.group, Change::Group),
                 // The charge for the target assignment covers these. Every member writes one in every rebalance, so
                 // measuring the group would take quadratic time. The next cleanup releases revoked partitions.

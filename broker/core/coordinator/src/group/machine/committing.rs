@@ -11,6 +11,7 @@ use crate::group::event::{GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCo
 use crate::group::kind::Group;
 use crate::group::offsets;
 use crate::group::offsets::copy::{Comparison, CopyMode};
+use crate::group::offsets::new_partitions::ConsumedTopics;
 use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::EntryKind;
@@ -155,10 +156,20 @@ impl GroupMachine {
             Some(Group::Streams(group)) => group.admit_fetch(request),
             _ => Ok(()),
         };
-        GroupResponse::OffsetFetch(match admitted {
+        let mut response = match admitted {
             Ok(()) => offsets::fetch::fetch(&self.offsets, request),
             Err(error) => offsets::fetch::error_response(&request.group_id, error),
-        })
+        };
+        // Only a request that names its partitions can come from a consumer that is about to fetch them.
+        let starts = request
+            .topics
+            .is_some()
+            .then(|| self.consumed_topics(&request.group_id).complete(&mut response));
+        GroupResponse::OffsetFetch(response, starts.unwrap_or_default())
+    }
+
+    pub(crate) fn consumed_topics<'a>(&'a self, group_id: &'a StrBytes) -> ConsumedTopics<'a> {
+        ConsumedTopics::new(&self.image, &self.offsets, group_id, self.groups.get(group_id))
     }
 
     pub(super) fn describe_groups(&self, version: i16, group_ids: &[StrBytes]) -> GroupResponse {

@@ -63,6 +63,7 @@ scripts! {
     restarting
     consumers
     migrating
+    new_partitions
 }
 
 const NOW: Now = Now::exact(0, 0);

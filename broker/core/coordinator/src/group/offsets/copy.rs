@@ -86,8 +86,7 @@ pub(crate) fn compare(
             if local.is_for(topic.topic_id) {
                 let source = source.remove(index).unwrap_or(INVALID_OFFSET);
                 comparison.add(local.offset, local.last_copy, source);
-                let committed_ms = (!local.is_copied).then_some(local.commit_timestamp_ms);
-                comparison.committed_ms = comparison.committed_ms.max(committed_ms);
+                comparison.committed_ms = comparison.committed_ms.max(local.client_commit_ms());
             }
         }
         for source in source.into_values() {

@@ -100,12 +100,16 @@ impl StreamsGroup {
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        let parts = self.specific.topology.iter().flat_map(|topology| &topology.subtopologies);
-        let mut sources = parts.flat_map(|part| {
+        self.source_topics().any(|source| **source == *topic)
+    }
+
+    /// Returns the source and repartition topics of the topology, or nothing if the group is empty.
+    pub(crate) fn source_topics(&self) -> impl Iterator<Item = &StrBytes> {
+        let topology = self.specific.topology.iter().filter(|_| !self.members.is_empty());
+        topology.flat_map(|topology| &topology.subtopologies).flat_map(|part| {
             let internal = part.repartition_source_topics.iter().map(|topic| &topic.name);
             part.source_topics.iter().chain(internal)
-        });
-        !self.members.is_empty() && sources.any(|source| **source == *topic)
+        })
     }
 }
 

@@ -12,6 +12,9 @@ use crate::run::report::count;
 
 const NO_OFFSET: i64 = -1;
 
+/// The offset of the first commit. Lower ones are the start offsets of new partitions.
+const FIRST_OFFSET: i64 = 1 << 40;
+
 /// The partitions that a member has received in one epoch or generation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Assignment {
@@ -30,7 +33,7 @@ struct Commit {
     is_fenced: bool,
 }
 
-/// All commits of a group. Each commits its own index as the offset, so an offset identifies its commit.
+/// All commits of a group. Each commits [`FIRST_OFFSET`] plus its index, so an offset identifies its commit.
 #[derive(Default)]
 pub(super) struct History(Vec<Commit>);
 
@@ -38,19 +41,19 @@ impl History {
     /// Notes a commit for all partitions of `assignment`, and returns its offset.
     pub(super) fn begin(&mut self, assignment: Assignment) -> i64 {
         self.0.push(Commit { assignment, sent: kernel::now(), accepted: None, is_fenced: false });
-        self.0.len() as i64 - 1
+        FIRST_OFFSET + self.0.len() as i64 - 1
     }
 
     pub(super) fn fence(&mut self, offset: i64) {
         count("fenced offset commits");
-        self.0[offset as usize].is_fenced = true;
+        self.0[(offset - FIRST_OFFSET) as usize].is_fenced = true;
     }
 
     /// Notes an acknowledgement, and checks that no other member has owned the partitions at the same time.
     pub(super) fn accept(&mut self, offset: i64) -> Result<(), String> {
         count("accepted offset commits");
-        self.0[offset as usize].accepted = Some(kernel::now());
-        let commit = &self.0[offset as usize];
+        self.0[(offset - FIRST_OFFSET) as usize].accepted = Some(kernel::now());
+        let commit = &self.0[(offset - FIRST_OFFSET) as usize];
         let overlaps = |other: &&Commit| {
             other.assignment.member_id != commit.assignment.member_id
                 && other.assignment.received < commit.sent
@@ -64,17 +67,27 @@ impl History {
         Ok(())
     }
 
-    /// Checks the offset that the current coordinator has returned for a request that was sent at `sent`.
+    /// Checks the offset that the current coordinator has returned for a request that was sent at `sent`. `added`
+    /// is when the partition was requested, unless the topic was created with it.
     pub(super) fn check_fetched(
         &self,
-        index: i32,
+        (index, added): (i32, Option<Duration>),
         offset: Option<i64>,
         sent: Duration,
     ) -> Result<(), String> {
         count("checked committed offsets");
+        let first_accepted = self.0.iter().filter_map(|commit| commit.accepted).min();
+        if first_accepted.is_some() && first_accepted < added {
+            count("checked offsets of new partitions");
+            // A response with all offsets omits the partition until its start offset is written.
+            if offset == Some(NO_OFFSET) {
+                return Err(format!("auto.offset.reset applies to the new partition {index}"));
+            }
+        }
         let offset = offset.unwrap_or(NO_OFFSET);
-        let written = match self.0.get(offset as usize) {
+        let written = match self.0.get((offset - FIRST_OFFSET) as usize) {
             None if offset == NO_OFFSET => Duration::ZERO,
+            None if offset < FIRST_OFFSET && added.is_some() => Duration::ZERO,
             // A commit without a response can take effect after newer ones.
             Some(it) if !it.is_fenced && it.assignment.partitions.contains(&index) => {
                 it.accepted.unwrap_or(Duration::MAX)

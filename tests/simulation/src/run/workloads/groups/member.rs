@@ -151,7 +151,8 @@ impl Member {
         if self.commit(self.assignment.clone()).await && kernel::now() < sent + REELECTION_TIME {
             for index in partitions {
                 let offset = offsets.get(&index).copied();
-                group.verify(group.history.borrow().check_fetched(index, offset, sent));
+                let added = group.world.ledger.borrow().added_partitions.get(&index).copied();
+                group.verify(group.history.borrow().check_fetched((index, added), offset, sent));
             }
         }
     }
@@ -203,7 +204,7 @@ pub(super) fn commit_error(response: &offset_commit::Response) -> i16 {
     first_error(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
 }
 
-/// Returns the committed offsets by partition.
+/// Returns the committed offsets of the plain topic by partition.
 pub(super) async fn fetch_offsets(
     coordinator: &mut Coordinator,
     group: offset_fetch::OffsetFetchRequestGroup,
@@ -215,6 +216,8 @@ pub(super) async fn fetch_offsets(
         first_error(partitions.map(|it| it.error_code).chain([response.groups[0].error_code]))
     };
     let response = coordinator.call(9, &request, code).await?;
-    let partitions = response.groups[0].topics.iter().flat_map(|it| &it.partitions);
+    // A streams group also has start offsets for its repartition topic.
+    let topics = response.groups[0].topics.iter().filter(|it| it.name == topic_name());
+    let partitions = topics.flat_map(|it| &it.partitions);
     Ok(partitions.map(|it| (it.partition_index, it.committed_offset)).collect())
 }

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use controller::features::mirror::image::{MirrorRecord, MirrorState, MirrorTopic};
+use controller::{LogPosition, MetadataRecord};
+use protocol_codec::Uuid;
 use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };
 
+use super::script::topics;
 use crate::group::GroupConfig;
 use crate::group::event::{Event, GroupResponse, Now, Token};
 use crate::group::machine::GroupMachine;
@@ -103,4 +107,53 @@ fn a_failback_replaces_old_offsets_and_keeps_them_from_expiring() {
         assert_eq!(copy(&mut machine, later_ms, 5), Ok(1));
         assert!(machine.on_time(Now::exact(later_ms, later_ms)).records.is_empty());
     }
+}
+
+/// Applies an image in which `t` is a mirror topic, and returns the number of offsets that are written.
+fn mirror(machine: &mut GroupMachine, partitions: i32, state: MirrorState) -> usize {
+    let topic_id = Uuid::from_bytes([b't'; 16]);
+    let topic = MirrorTopic {
+        mirror: "m".into(),
+        source_topic_id: topic_id,
+        since_ms: 0,
+        state,
+        state_epoch: 0,
+        state_since_ms: 0,
+        is_forced: false,
+        complete_at_ms: 0,
+        is_initial_copy: false,
+        delete_retention: None,
+        cutover_ms: 0,
+        promotion: None,
+        source_fence: None,
+        has_transactions: false,
+    };
+    let record = MetadataRecord::Mirror(MirrorRecord::Topic(topic_id, topic));
+    let image = topics(&[format!("t:{partitions}")]);
+    let image = controller::apply(&image, LogPosition::default(), &[record]).unwrap();
+    machine.on_metadata(Now::exact(0, 0), &Arc::new(image));
+    let records = machine.on_time(Now::exact(0, 0)).records;
+    records.iter().filter(|record| matches!(record, GroupRecord::Offset { .. })).count()
+}
+
+#[test]
+fn start_offsets_wait_for_the_promotion_and_are_no_progress() {
+    let config = GroupConfig { commits_new_partitions: true, ..GroupConfig::default() };
+    let mut machine = GroupMachine::new(Arc::new(config));
+    mirror(&mut machine, 1, MirrorState::Mirroring);
+    assert_eq!(copy(&mut machine, 0, 5), Ok(2), "the offset and the partition count");
+    assert_eq!(mirror(&mut machine, 2, MirrorState::Mirroring), 0);
+    assert_eq!(mirror(&mut machine, 2, MirrorState::Stopped), 1);
+    assert_eq!(mirror(&mut machine, 3, MirrorState::Stopped), 1);
+    assert_eq!(copy(&mut machine, 1, 6), Ok(1));
+
+    let mut request = request(6);
+    request.topics[0].partitions.push(OffsetCommitRequestPartition {
+        partition_index: 1,
+        committed_offset: 4,
+        ..Default::default()
+    });
+    let event = Event::CopyOffsets { token: Token(1), mode: CopyMode::Sync, request };
+    assert_eq!(machine.handle(Now::exact(2, 2), event).records.len(), 1);
+    assert_eq!(machine.offsets.group("g").unwrap()["t"][&1].offset, 4);
 }

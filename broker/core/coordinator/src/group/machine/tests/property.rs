@@ -65,6 +65,9 @@ fn command() -> impl Strategy<Value = String> {
         "list",
         "fetch all",
         "restart",
+        "topics t:1 u:1",
+        "topics t:3 u:2",
+        "topics t:2:1",
     ]);
     prop_oneof![
         3 => in_transaction,
@@ -74,7 +77,7 @@ fn command() -> impl Strategy<Value = String> {
         2 => leave,
         3 => commit,
         5 => time.prop_map(|ms| format!("time {ms}")),
-        1 => other.prop_map(str::to_owned),
+        2 => other.prop_map(str::to_owned),
     ]
 }
 
@@ -91,7 +94,7 @@ proptest! {
         commands in vec(command(), 1..60),
     ) {
         let mut world = World::new();
-        world.run(&format!("config retention=1000000 {max_size}"));
+        world.run(&format!("config retention=1000000 new_partitions=true {max_size}"));
         for command in commands {
             world.run(&command);
         }

@@ -165,6 +165,8 @@ impl World {
         config.offset_metadata_bytes_max =
             args.number("metadata_bytes", config.offset_metadata_bytes_max);
         config.offsets_retention_ms = args.number("retention", config.offsets_retention_ms);
+        config.commits_new_partitions =
+            args.number("new_partitions", config.commits_new_partitions);
         self.machine.config = Arc::new(config.clone());
     }
 
@@ -229,12 +231,16 @@ pub(super) fn viewer(connection: u64) -> Subscriber {
     })
 }
 
-/// Builds an image from `name:partitions` words such as `t:4`. A topic's ID repeats its first letter.
+/// Builds an image from `name:partitions` words such as `t:4`. A topic's ID repeats its first letter, or the byte
+/// in a third field.
 pub(super) fn topics(words: &[String]) -> Arc<MetadataImage> {
     let mut records = Vec::new();
     for word in words {
         let (name, count) = word.split_once(':').unwrap();
-        let topic_id = Uuid::from_bytes([name.as_bytes()[0]; 16]);
+        let (count, id) = count
+            .split_once(':')
+            .map_or((count, name.as_bytes()[0]), |(count, id)| (count, id.parse().unwrap()));
+        let topic_id = Uuid::from_bytes([id; 16]);
         records.push(MetadataRecord::Topic { name: name.into(), topic_id });
         let partitions = 0..count.parse().unwrap();
         records.extend(partitions.map(|partition_id| MetadataRecord::Partition {

@@ -41,6 +41,12 @@ fn show_record(record: &GroupRecord) -> String {
             )
         }
         GroupRecord::Modern { key, value } => show_modern(key, value.as_ref()),
+        GroupRecord::PartitionCount { key, value: None } => {
+            format!("tombstone of count {} {}", key.group, key.topic)
+        }
+        GroupRecord::PartitionCount { key, value: Some(value) } => {
+            format!("count {} {}: {}", key.group, key.topic, value.count)
+        }
         GroupRecord::Offset { key, value: None } => {
             format!("tombstone of offset {} {}-{}", key.group, key.topic, key.partition)
         }
@@ -152,7 +158,7 @@ fn show_response(reply: &GroupResponse) -> String {
             format!("leave {}: {}", error(response.error_code), join(members))
         }
         GroupResponse::OffsetCommit(_)
-        | GroupResponse::OffsetFetch(_)
+        | GroupResponse::OffsetFetch(..)
         | GroupResponse::OffsetDelete(_) => show_offsets(reply),
         GroupResponse::Copied(result) => format!("{result:?}"),
         GroupResponse::Unverified(_) => "needs verification".to_owned(),
@@ -201,7 +207,7 @@ fn show_offsets(reply: &GroupResponse) -> String {
             });
             format!("commit {}", join(topics))
         }
-        GroupResponse::OffsetFetch(response) => {
+        GroupResponse::OffsetFetch(response, _) => {
             let topics = response.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(move |partition| fetched(&topic.name, partition))
             });
