@@ -89,8 +89,7 @@ export function render(parent, ...children) {
 
   /** @param {Node | null | undefined} node */
   const find = (node) => (node ? successor(node, parent, previous) : undefined);
-  /** @type {Element | undefined} */ for (const { element, left, top } of scrolled)
-    (find(element))?.scrollTo(left, top);
+  /** @type {Element | undefined} */ for (const { element, left, top } of scrolled) find(element)?.scrollTo(left, top);
   dialogOpener = find(dialogOpener);
   if (focused !== document.activeElement)
     /** @type {HTMLElement | undefined} */ (find(focused))?.focus({ preventScroll: true });

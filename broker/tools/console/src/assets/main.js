@@ -105,10 +105,10 @@ function renderHeader(session, activeName) {
   const button = (iconName, label, title, onclick, shortcut) =>
     h(
       "button",
-      { title, "aria-label": label, onclick },
+      { title, "aria-label": shortcut ? `${label} ${shortcut}` : label, onclick },
       icon(iconName),
       h("span", {}, label),
-      shortcut && h("kbd", {}, shortcut),
+      shortcut && [" ", h("kbd", {}, shortcut)],
     );
   const toggleTimeZone = () => {
     setLocalTime(!isLocalTime());

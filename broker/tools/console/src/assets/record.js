@@ -175,7 +175,7 @@ function payloadDetails(label, payload, pattern, path) {
       pattern,
       path,
     );
-  const content = h("pre", {});
+  const content = h("pre", { tabindex: 0 });
   /** @param {Uint8Array} raw */
   const show = (raw) => {
     content.replaceChildren(formatBytes(raw));

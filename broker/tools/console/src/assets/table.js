@@ -134,7 +134,7 @@ export function tableFrame({ columns, search, toolbar, empty = "No entries.", no
       body,
       h(
         "div",
-        { class: "panel table" },
+        { class: "panel table", tabindex: 0 },
         h(
           "table",
           {},
