@@ -1,5 +1,7 @@
 //! A headless Chromium, driven by the DevTools protocol over a pipe.
 
+mod accessibility;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};

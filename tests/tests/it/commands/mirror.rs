@@ -100,7 +100,7 @@ fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn console_shows_a_mirror_and_the_loss_of_its_source() {
     let (sources, http) = (Sources::default(), format!("127.0.0.1:{}", free_port()));
     let (source, destination) = nodes(&sources);
@@ -110,6 +110,7 @@ fn console_shows_a_mirror_and_the_loss_of_its_source() {
     let _ = run_cli(&new.bootstrap(), "mirror create kafka").ok();
 
     let mut browser = Browser::open(&format!("http://{http}/#/cluster/mirrors"));
+    browser.record_views();
     browser.run("await having('main td', 'orders'); await having('main td', 'mirroring');");
     let _ = run_cli(&new.bootstrap(), "mirror wait kafka").ok();
     let _ = produce(&old.bootstrap(), &[], "1\n").ok();
@@ -121,4 +122,5 @@ fn console_shows_a_mirror_and_the_loss_of_its_source() {
         "await having('main .notice.critical', 'not synced'); await having('main td', 'unknown');",
     );
     browser.assert_no_page_errors();
+    browser.assert_accessible();
 }

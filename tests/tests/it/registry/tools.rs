@@ -197,12 +197,13 @@ fn doctor_reports_a_topic_that_would_lose_schemas() {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn the_console_compares_versions() {
     let (_node, _broker, registry, address) = start_with_console();
     registry.register("a/b", &avro_record("first"));
     registry.register("a/b", &avro_record("second"));
     let mut browser = Browser::open(&format!("http://{address}/"));
+    browser.record_views();
     browser.run(
         "(await having('nav a', 'Schemas')).click(); (await having('td a', 'a/b')).click();
          await having('pre', 'second');
@@ -210,4 +211,5 @@ fn the_console_compares_versions() {
          select.value = '1'; select.dispatchEvent(new Event('change'));
          await having('pre .critical', 'first'); await having('pre .ok', 'second');",
     );
+    browser.assert_accessible();
 }

@@ -124,7 +124,7 @@ fn commands_cover_the_partitions_of_all_brokers() {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn tools_report_blocked_delivery() {
     let http = format!("127.0.0.1:{}", free_port());
     let listeners = format!("http://{http}");
@@ -149,6 +149,7 @@ fn tools_report_blocked_delivery() {
     let findings = run_cli(bootstrap, "doctor").failed();
     assert!(findings.contains("barnabas topic create orders --partitions 1"), "{findings}");
     let mut browser = Browser::open(&format!("{listeners}/#/topics/{SCHEDULE}"));
+    browser.record_views();
     browser.run(
         "await click('.tabs a', 'Schedule'); await having('main td', 'renewal');
          await having('main .notice.critical', 'does not exist'); await having('main td', 'blocked');",
@@ -171,4 +172,5 @@ fn tools_report_blocked_delivery() {
     wait_until("the metrics are gone", || {
         (!scrape(&http).contains("barnabas_schedule_")).then_some(())
     });
+    browser.assert_accessible();
 }

@@ -23,7 +23,7 @@ fn status(node: &Node) -> Value {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn tools_report_an_outage_and_a_corrupt_object() {
     let bucket = TestBucket::directory();
     let http = format!("127.0.0.1:{}", free_port());
@@ -93,10 +93,12 @@ fn check_outage(node: &Node, http: &str, bucket: &TestBucket) {
     assert!(findings.contains("cannot use the bucket") && findings.contains(&path), "{findings}");
 
     let mut browser = Browser::open(&format!("http://{http}/#/cluster/tiered-storage"));
+    browser.record_views();
     browser.run(&format!(
         "await having('main td', 'orders'); await having('main .notice.critical', '{path}');"
     ));
     browser.assert_no_page_errors();
+    browser.assert_accessible();
 }
 
 fn check_verify(bootstrap: &str, bucket: &TestBucket) {

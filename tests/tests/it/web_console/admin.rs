@@ -118,6 +118,7 @@ impl Fixture {
         cluster.wait_until_healthy();
         let admin = Session::log_in(&address, "admin", &password("admin")).expect("a session");
         let mut browser = Browser::open(&format!("http://{address}/#/cluster"));
+        browser.record_views();
         browser.run(&format!(
             "{RECORDER}
              type(await until(() => document.querySelector('[name=user]')), 'admin');
@@ -162,7 +163,7 @@ fn check_displayed_commands(browser: &mut Browser) {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn manages_groups_security_and_the_cluster() {
     let mut fixture = Fixture::start();
     cluster::check_nodes(&mut fixture);
@@ -179,4 +180,5 @@ fn manages_groups_security_and_the_cluster() {
     }
     groups::check_outage(&mut fixture);
     assert_eq!(fixture.browser.run("return violations;"), json!([]));
+    fixture.browser.assert_accessible();
 }

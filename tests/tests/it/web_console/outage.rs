@@ -115,7 +115,7 @@ fn check_views_without_quorum(cluster: &mut Cluster, browser: &mut Browser) {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn every_view_reports_health_and_staleness() {
     let (mut cluster, address) = start_with_consoles(&[("offsets.topic.num.partitions", "3")]);
     let mut to_broker_3 = Client::connect(&cluster.bootstrap_of(3));
@@ -124,6 +124,7 @@ fn every_view_reports_health_and_staleness() {
     let mut browser = Browser::open(&format!("http://{address}/healthz"));
     check_load(&address, &mut to_broker_3);
     browser.load(&format!("http://{address}/"));
+    browser.record_views();
     check_healthy_views(&mut browser);
 
     // Both nodes are frozen first, so that neither can help to fence the other.
@@ -144,4 +145,5 @@ fn every_view_reports_health_and_staleness() {
          await until(() => !document.querySelector('.stale') && !all('#alerts *').length);",
     );
     browser.assert_no_page_errors();
+    browser.assert_accessible();
 }

@@ -132,7 +132,7 @@ fn live_search_finds_every_match_or_reports_skipped_records() {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn browses_records_groups_and_errors() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new()
@@ -151,6 +151,7 @@ fn browses_records_groups_and_errors() {
     commit(&mut client, "billing", 1);
 
     let mut browser = Browser::open(&format!("http://{address}/"));
+    browser.record_views();
     browser.run(
         "(await having('nav a', 'Topics')).click(); (await having('td a', 'orders')).click();",
     );
@@ -213,4 +214,5 @@ fn browses_records_groups_and_errors() {
     produce(&mut Client::connect(&broker.bootstrap()), "orders", &["after the restart"]);
     browser.run("await having('.records tr', 'after the restart');");
     broker.stop();
+    browser.assert_accessible();
 }

@@ -198,14 +198,15 @@ impl Console {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn manages_topics_and_shows_their_health() {
     let (mut cluster, address) = start_with_consoles(&[("offsets.topic.num.partitions", "1")]);
     let bootstrap = cluster.bootstrap_of(1);
     let mut client = Client::connect(&bootstrap);
     create_topic_on(&mut client, "on-2", &[2]);
     create_topic_on(&mut client, "on-3", &[3]);
-    let browser = Browser::open(&format!("http://{address}/#/topics"));
+    let mut browser = Browser::open(&format!("http://{address}/#/topics"));
+    browser.record_views();
     let mut console = Console { browser, address, bootstrap };
 
     console.create_with_configs();
@@ -235,4 +236,5 @@ fn manages_topics_and_shows_their_health() {
     console
         .browser
         .run("location.hash = '#/topics/on-2/partitions'; await having('td', 'unavailable');");
+    console.browser.assert_accessible();
 }
