@@ -6,8 +6,9 @@
 //! The parser does not check names and default values against the specification, because existing registries hold schemas that
 //! violate it, such as namespaces with hyphens.
 //!
-//! Values are converted to and from plain JSON: a union value appears without its type name, a decimal is a string, and
-//! bytes that are not UTF-8 are `{"base64": "..."}`. Other logical types appear as their underlying type.
+//! Values are converted to and from plain JSON: a union value appears without its type name, a decimal is a string, a
+//! date or time is an ISO 8601 string, and bytes that are not UTF-8 are `{"base64": "..."}`. Other logical types appear as
+//! their underlying type.
 //!
 //! If the whole schema is `bytes`, a value has no length, because Confluent's serializers write it as it is.
 
@@ -16,12 +17,14 @@ mod decode;
 mod encode;
 mod inline;
 mod print;
+mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use self::inline::inline;
 pub(crate) use self::print::print;
+use self::time::TimeType;
 use crate::document::Json;
 use crate::{Budget, SchemaError, check_name};
 
@@ -45,8 +48,8 @@ pub(crate) struct AvroSchema {
 enum Type {
     Null,
     Boolean,
-    Int,
-    Long,
+    Int(Option<TimeType>),
+    Long(Option<TimeType>),
     Float,
     Double,
     String,
@@ -75,16 +78,18 @@ struct Field {
 }
 
 impl Type {
-    fn primitive(name: &str, scale: Option<usize>) -> Option<Self> {
+    /// `json` is the schema of the type, which may name a logical type.
+    fn primitive(name: &str, json: &Json<'_>) -> Option<Self> {
+        let time = || TimeType::new(name, json.text("logicalType")?);
         Some(match name {
             "null" => Self::Null,
             "boolean" => Self::Boolean,
-            "int" => Self::Int,
-            "long" => Self::Long,
+            "int" => Self::Int(time()),
+            "long" => Self::Long(time()),
             "float" => Self::Float,
             "double" => Self::Double,
             "string" => Self::String,
-            "bytes" => Self::Bytes { scale },
+            "bytes" => Self::Bytes { scale: decimal_scale(json) },
             _ => return None,
         })
     }
@@ -94,8 +99,8 @@ impl Type {
         match self {
             Self::Null => "null",
             Self::Boolean => "boolean",
-            Self::Int => "int",
-            Self::Long => "long",
+            Self::Int(_) => "int",
+            Self::Long(_) => "long",
             Self::Float => "float",
             Self::Double => "double",
             Self::String => "string",
@@ -170,7 +175,7 @@ impl Parser<'_> {
                 Type::Array(self.parse(required(json, "items", Some)?, namespace)?)
             }
             (_, Some("map")) => Type::Map(self.parse(required(json, "values", Some)?, namespace)?),
-            (_, Some(name)) => match Type::primitive(name, decimal_scale(json)) {
+            (_, Some(name)) => match Type::primitive(name, json) {
                 Some(primitive) => primitive,
                 None => {
                     let found = self.names.get(&qualify(name, namespace)).or(self.names.get(name));
@@ -190,6 +195,17 @@ impl Parser<'_> {
             return Err(SchemaError::Unsupported("a union cannot directly contain another union"));
         }
         index("union branch", branches.iter().map(|id| self.types[*id].name()))?;
+        // As a string, a time would be encoded again with another branch that accepts any text.
+        let is_text = |id: &TypeId| {
+            matches!(self.types[*id], Type::String | Type::Bytes { .. } | Type::Fixed { .. })
+        };
+        if branches.iter().any(is_text) {
+            for id in &branches {
+                if let Type::Int(time) | Type::Long(time) = &mut self.types[*id] {
+                    *time = None;
+                }
+            }
+        }
         Ok(Type::Union(branches))
     }
 
@@ -207,7 +223,7 @@ impl Parser<'_> {
         let id = self.types.len();
         let is_repeated =
             self.names.insert(full.clone(), id).is_some_and(|earlier| earlier >= self.first);
-        if is_repeated || Type::primitive(&full, None).is_some() {
+        if is_repeated || Type::primitive(&full, json).is_some() {
             return Err(SchemaError::Repeated { kind: "type", name: full });
         }
         // A recursive type needs its name while its fields are parsed.

@@ -13,6 +13,7 @@ mod json_schema;
 mod output;
 mod proto_file;
 mod protobuf;
+mod registration;
 mod rejection;
 pub mod source;
 #[cfg(test)]
@@ -36,6 +37,7 @@ use self::error::SchemaError;
 pub use self::error::{FetchError, InvalidSchemaRef, SchemaUnavailable, ValueError};
 use self::output::Output;
 use self::protobuf::ProtobufSchema;
+pub use self::registration::Registration;
 use self::source::{Source, escape, get_existing, get_json};
 use self::wire::{Payload, SchemaId};
 
@@ -120,7 +122,7 @@ enum Schema {
 }
 
 /// A schema ID or GUID and, for Protobuf, the message name unless it is the first message. In JSON: `7` or `"7:shop.Order"`.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize, Serialize)]
 #[serde(try_from = "Value", into = "Value")]
 pub struct SchemaRef {
     id: SchemaId,
@@ -205,6 +207,19 @@ impl Codec {
                 is_first: !entry.has_failed.swap(true, Ordering::Relaxed),
             },
         }
+    }
+
+    /// Returns the JSON value of a field that is missing from decoded data only because it has its default value, like a
+    /// proto3 number that is 0. `path` has field names, array indexes and map keys. The schema must be cached.
+    pub fn implicit_value(
+        &self,
+        source: &dyn Source,
+        schema: &SchemaRef,
+        path: &[String],
+    ) -> Option<String> {
+        let entry = self.cached(source, schema.id)?;
+        let Ok(Schema::Protobuf(file)) = &entry.schema else { return None };
+        file.implicit_value(schema.message.as_deref(), path)
     }
 
     /// Removes cached errors, so that their schemas are requested again.
@@ -371,10 +386,7 @@ impl Schema {
         id: SchemaId,
         budget: &mut Budget,
     ) -> Result<Schema, SchemaError> {
-        let path = match id {
-            SchemaId::Id(_) => format!("schemas/ids/{id}"),
-            SchemaId::Guid(_) => format!("schemas/guids/{id}"),
-        };
+        let path = id.path();
         let response: SchemaResponse = get_existing(source, &path)?;
         let texts = |response: SchemaResponse, query: &'static str| {
             let deadline = Instant::now() + 3 * REQUEST_TIMEOUT;
@@ -406,7 +418,13 @@ impl SchemaRef {
         }
         let found: Option<LatestVersion> =
             get_json(source, &format!("subjects/{}/versions/latest", escape(subject)))?;
-        Ok(found.map(|LatestVersion { id }| Self { id: SchemaId::Id(id), message: None }))
+        Ok(found.map(|LatestVersion { id }| SchemaId::Id(id).into()))
+    }
+}
+
+impl From<SchemaId> for SchemaRef {
+    fn from(id: SchemaId) -> Self {
+        Self { id, message: None }
     }
 }
 

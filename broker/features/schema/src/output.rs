@@ -44,6 +44,13 @@ impl Output {
         }
     }
 
+    /// Appends a 32-bit float with the fewest digits that are encoded to it again: 0.1 instead of 0.10000000149011612.
+    pub(super) fn single(&mut self, number: f32) -> Result<(), ValueError> {
+        let short = format!("{number:e}").parse::<f64>().ok();
+        let short = short.filter(|short| (*short as f32).to_bits() == number.to_bits());
+        self.float(short.unwrap_or(number.into()))
+    }
+
     /// Appends a comma, unless the next value is the first in its array or object or follows its key.
     pub(super) fn separate(&mut self) -> Result<(), ValueError> {
         if matches!(self.json.last(), None | Some(b'[' | b'{' | b':')) {

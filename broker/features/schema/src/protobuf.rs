@@ -139,12 +139,8 @@ impl ProtobufSchema {
                 _ => Ok(()),
             })?;
         }
-        let descriptor = match name {
-            Some(name) => self.file.parent_pool().get_message_by_name(name),
-            None => self.file.messages().next(),
-        };
-        let descriptor = descriptor.filter(|descriptor| descriptor.parent_file() == self.file);
-        let descriptor = descriptor
+        let descriptor = self
+            .message_type(name)
             .ok_or_else(|| ValueError::UnknownMessage(name.unwrap_or("type").to_owned()))?;
         // The path alternates between a field number of descriptor.proto and an index.
         let mut indexes: Vec<i32> = descriptor.path().iter().copied().skip(1).step_by(2).collect();
@@ -159,6 +155,40 @@ impl ProtobufSchema {
         let message = message.and_then(|message| input.end().map(|()| message));
         bytes.extend(message?.encode_to_vec());
         Ok(bytes)
+    }
+
+    /// Returns the JSON of the default value of the field at `path`, if messages omit the field when it has that value.
+    pub(super) fn implicit_value(&self, name: Option<&str>, path: &[String]) -> Option<String> {
+        let (mut parent, mut steps) = (self.message_type(name)?, path.iter());
+        let field = loop {
+            let mut field = parent.get_field_by_name(steps.next()?)?;
+            if steps.len() == 0 {
+                break field;
+            }
+            if field.is_map() {
+                field = field.kind().as_message()?.map_entry_value_field();
+                steps.next();
+            } else if field.is_list() {
+                steps.next();
+            }
+            parent = field.kind().as_message()?.clone();
+        };
+        // The JSON of a well-known type does not consist of its fields.
+        if field.supports_presence() || parent.package_name() == "google.protobuf" {
+            return None;
+        }
+        let mut out = Output::new(0, usize::MAX);
+        render(&Value::default_value_for_field(&field), &field.kind(), &mut out).ok()?;
+        out.finish().ok()
+    }
+
+    /// Returns the message type `name` of the file, or its first one.
+    fn message_type(&self, name: Option<&str>) -> Option<MessageDescriptor> {
+        let descriptor = match name {
+            Some(name) => self.file.parent_pool().get_message_by_name(name),
+            None => self.file.messages().next(),
+        };
+        descriptor.filter(|descriptor| descriptor.parent_file() == self.file)
     }
 
     /// Decodes a message as the type that its indexes select. If they select several types, depending on the serializer,
@@ -315,7 +345,7 @@ fn render(value: &Value, kind: &Kind, out: &mut Output) -> Result<(), ValueError
         Value::I64(value) => out.value(value),
         Value::U32(value) => out.value(value),
         Value::U64(value) => out.value(value),
-        Value::F32(value) => out.float((*value).into()),
+        Value::F32(value) => out.single(*value),
         Value::F64(value) => out.float(*value),
         Value::String(value) => out.value(value),
         Value::Bytes(value) => out.value(&BASE64_STANDARD.encode(value)),

@@ -81,6 +81,37 @@ fn avro_decimals_are_encoded_without_rounding() {
 }
 
 #[test]
+fn avro_times_and_floats_round_trip_as_readable_text() {
+    let time = |primitive: &str, logical: &str| json!({"type": primitive, "logicalType": logical});
+    let millis = || time("long", "timestamp-millis");
+    for (schema, stored, shown) in [
+        (time("int", "date"), json!(-1), json!("1969-12-31")),
+        (time("int", "date"), json!(2_932_896), json!("9999-12-31")),
+        (time("int", "date"), json!(i32::MAX), json!(i32::MAX)),
+        (time("int", "time-millis"), json!(3_600_001), json!("01:00:00.001")),
+        (time("long", "time-micros"), json!(-1), json!(-1)),
+        (millis(), json!(-1), json!("1969-12-31T23:59:59.999Z")),
+        (millis(), json!(253_402_300_799_999_i64), json!("9999-12-31T23:59:59.999Z")),
+        (millis(), json!(i64::MIN), json!(i64::MIN)),
+        (millis(), json!("1970-01-01T02:00:00+02:00"), json!("1970-01-01T00:00:00Z")),
+        (time("long", "timestamp-nanos"), json!(i64::MAX), json!("2262-04-11T23:47:16.854775807Z")),
+        (time("long", "local-timestamp-micros"), json!(1), json!("1970-01-01T00:00:00.000001")),
+        (json!(["null", millis()]), json!(0), json!("1970-01-01T00:00:00Z")),
+        (json!(["string", millis()]), json!(0), json!(0)),
+        (json!("float"), json!(0.1), json!(0.1)),
+    ] {
+        let schema = avro(&schema).unwrap();
+        let bytes = schema.to_bytes(&stored, Budget::new(LIMIT)).unwrap();
+        assert_eq!(schema.to_json(&bytes, LIMIT).unwrap(), shown.to_string());
+        assert_eq!(schema.to_bytes(&shown, Budget::new(LIMIT)).unwrap(), bytes, "{shown}");
+    }
+    for wrong in ["2026-12-17T10:00:00", "2026-12-17T10:00:00.0001Z", "soon"] {
+        let encoded = avro(&millis()).unwrap().to_bytes(&json!(wrong), Budget::new(LIMIT));
+        assert_fails(encoded, "expected a timestamp such as");
+    }
+}
+
+#[test]
 fn avro_values_are_limited_in_size_and_depth() {
     let endless = [&[0xfe; 8][..], &[1, 0]].concat();
     for items in [json!("null"), record("Empty", json!([]))] {

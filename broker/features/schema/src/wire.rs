@@ -18,6 +18,16 @@ pub enum SchemaId {
     Guid([u8; 16]),
 }
 
+impl SchemaId {
+    /// Returns the path of the schema in a registry's REST API.
+    pub(crate) fn path(self) -> String {
+        match self {
+            Self::Id(_) => format!("schemas/ids/{self}"),
+            Self::Guid(_) => format!("schemas/guids/{self}"),
+        }
+    }
+}
+
 /// Formats an ID as a number, and a GUID as a UUID with hyphens.
 impl std::fmt::Display for SchemaId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -149,9 +149,9 @@ fn mismatch(reader: &Type, writer: &Type) -> Option<&'static str> {
                 || name.aliases.contains(&written.full);
             (!is_match).then_some("NAME_MISMATCH")
         }
-        (Type::Long, Type::Int)
-        | (Type::Float, Type::Int | Type::Long)
-        | (Type::Double, Type::Int | Type::Long | Type::Float)
+        (Type::Long(_), Type::Int(_))
+        | (Type::Float, Type::Int(_) | Type::Long(_))
+        | (Type::Double, Type::Int(_) | Type::Long(_) | Type::Float)
         | (Type::String, Type::Bytes { .. })
         | (Type::Bytes { .. }, Type::String) => None,
         _ => (std::mem::discriminant(reader) != std::mem::discriminant(writer))

@@ -6,7 +6,7 @@ use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 use serde_json::json;
 
-use super::{AvroSchema, DECIMAL_MAX, Type, TypeId};
+use super::{AvroSchema, DECIMAL_MAX, TimeType, Type, TypeId};
 use crate::ValueError;
 use crate::output::Output;
 use crate::work::Work;
@@ -82,11 +82,11 @@ impl<'a> Reader<'a> {
                 [byte @ (0 | 1)] => self.write(|out| out.value(&(byte == 1))),
                 _ => Err(ValueError::Malformed("a boolean is neither 0 nor 1")),
             },
-            Type::Int => self.int().and_then(|number| self.write(|out| out.value(&number))),
-            Type::Long => self.varint(64).and_then(|number| self.write(|out| out.value(&number))),
+            Type::Int(time) => self.int().and_then(|number| self.integer(number, *time)),
+            Type::Long(time) => self.varint(64).and_then(|number| self.integer(number, *time)),
             Type::Float => self
                 .array()
-                .and_then(|bytes| self.write(|out| out.float(f32::from_le_bytes(bytes).into()))),
+                .and_then(|bytes| self.write(|out| out.single(f32::from_le_bytes(bytes)))),
             Type::Double => self
                 .array()
                 .and_then(|bytes| self.write(|out| out.float(f64::from_le_bytes(bytes)))),
@@ -122,6 +122,13 @@ impl<'a> Reader<'a> {
                 return Err(ValueError::Malformed("a block does not have its declared size"));
             }
         }
+    }
+
+    fn integer(&mut self, number: i64, time: Option<TimeType>) -> Result<(), ValueError> {
+        self.write(|out| match time.and_then(|time| time.format(number)) {
+            Some(text) => out.value(&text),
+            None => out.value(&number),
+        })
     }
 
     fn bytes(&mut self, size: usize, scale: Option<usize>) -> Result<(), ValueError> {

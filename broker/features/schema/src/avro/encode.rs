@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use bigdecimal::BigDecimal;
 use serde_json::Value;
 
-use super::{AvroSchema, DECIMAL_MAX, Field, Type, TypeId};
+use super::{AvroSchema, DECIMAL_MAX, Field, TimeType, Type, TypeId};
 use crate::{Budget, DEPTH_MAX, ValueError};
 
 /// The charge for each attempt to encode a value, in addition to its bytes.
@@ -76,7 +76,11 @@ impl Writer<'_> {
                 if self.scalar(other, json).is_none() {
                     let found = json.to_string();
                     self.budget.charge(found.len())?;
-                    return Err(ValueError::WrongType { expected: other.name().to_owned(), found });
+                    let expected = match other {
+                        Type::Int(Some(time)) | Type::Long(Some(time)) => time.example(),
+                        _ => other.name(),
+                    };
+                    return Err(ValueError::WrongType { expected: expected.to_owned(), found });
                 }
                 self.budget.charge(self.out.len() - before)?;
             }
@@ -89,8 +93,8 @@ impl Writer<'_> {
         match expected {
             Type::Null => json.as_null()?,
             Type::Boolean => self.out.push(json.as_bool()?.into()),
-            Type::Int => self.long(i32::try_from(json.as_i64()?).ok()?.into()),
-            Type::Long => self.long(json.as_i64()?),
+            Type::Int(time) => self.long(i32::try_from(integer(json, *time)?).ok()?.into()),
+            Type::Long(time) => self.long(integer(json, *time)?),
             Type::Float => self.out.extend((float(json)? as f32).to_le_bytes()),
             Type::Double => self.out.extend(float(json)?.to_le_bytes()),
             Type::String => self.sized(json.as_str()?.as_bytes()),
@@ -189,6 +193,10 @@ impl Writer<'_> {
             _ => None,
         }
     }
+}
+
+fn integer(json: &Value, time: Option<TimeType>) -> Option<i64> {
+    json.as_i64().or_else(|| time?.parse(json.as_str()?))
 }
 
 fn float(json: &Value) -> Option<f64> {

@@ -45,7 +45,7 @@ fn extract<'a>(json: &mut Json<'a>, namespace: &str, found: &mut Definitions<'a>
     } else if let Some(name) = json.as_str().or(json.text("type"))
         && !matches!(name, "array" | "map")
     {
-        if Type::primitive(name, None).is_none() {
+        if Type::primitive(name, &Json::Null).is_none() {
             let full = Some(qualify(name, namespace)).filter(|full| found.contains_key(full));
             let full = full.unwrap_or_else(|| name.to_owned());
             *json = Json::String(full.into());

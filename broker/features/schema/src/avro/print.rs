@@ -96,7 +96,7 @@ impl Printer<'_> {
     /// Removes the current namespace from a name, unless the rest would denote a built-in type.
     fn relative(self, name: &str) -> &str {
         let (namespace, simple) = split(name);
-        let is_reserved = Type::primitive(simple, None).is_some()
+        let is_reserved = Type::primitive(simple, &Json::Null).is_some()
             || matches!(simple, "array" | "map" | "record" | "error" | "enum" | "fixed");
         if namespace == self.namespace && !is_reserved { simple } else { name }
     }
