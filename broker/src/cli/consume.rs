@@ -4,12 +4,13 @@
 
 pub(super) mod delivery;
 pub(super) mod fetch_loop;
-mod filter;
+pub(super) mod filter;
 mod format;
 mod group_member;
 pub(super) mod kafka_format;
-mod position;
+pub(super) mod position;
 pub(super) mod printer;
+pub(super) mod selector;
 mod share_member;
 pub(super) mod stop;
 
@@ -19,7 +20,6 @@ use std::time::{Duration, Instant};
 use broker_admin::consumer::offsets::find;
 use broker_admin::consumer::share::Acknowledgement;
 use broker_admin::consumer::{Consumer, FetchRange, Subscription};
-use broker_admin::formats::DataFormat;
 use broker_admin::offsets::Position;
 use broker_admin::{browse, topics};
 use broker_client::cluster::{Cluster, ClusterError};
@@ -34,7 +34,7 @@ use tokio::time::{sleep, timeout};
 
 use self::delivery::{DRAIN_TIMEOUT, StdoutWriter};
 use self::fetch_loop::{FetchLoop, OutageReport, Until};
-use self::filter::FilterArgs;
+use self::filter::{DecodeArgs, FilterArgs};
 use self::format::RecordFormat;
 use self::printer::Printer;
 use self::stop::StopSignal;
@@ -49,8 +49,9 @@ const EXAMPLES: &str = "Examples:\n  barnabas consume letters\n      Print all e
      last ten minutes that contain Klamm, with all their fields.\n  barnabas consume letters \
      --format '%p@%o %D %k: %v\\n'\n      Use a custom format: %t topic, %p partition, %o offset, \
      %k key, %v value, %h headers, %T timestamp in ms,\n      %D date and time, %K and %V sizes \
-     in bytes, %% a percent sign, and the escapes \\n, \\t and \\xNN.\n  barnabas consume \
-     letters.DLT -o json | barnabas produce letters --from-json\n      Copy records to another \
+     in bytes, %i schema of the value, %% a percent sign,\n      and the escapes \\n, \\t and \\xNN.\n  barnabas consume letters \
+     --undecodable --format '%p@%o\\n'\n      List the records that cannot be decoded.\n  barnabas consume \
+     letters -o json | barnabas produce archive --from-json\n      Copy records to another \
      topic, byte for byte.\n  barnabas consume --regex 'orders-.*' --follow --format '%t: %v\\n'\n      \
      Follow all matching topics, including those that are created later.\n  barnabas consume jobs \
      --share-group workers -n 10\n      Take ten records from a share group and accept them.\n  \
@@ -122,22 +123,8 @@ pub(super) struct ConsumeArgs {
     /// A kcat-style format string for each record; see the examples.
     #[arg(long, value_name = "PATTERN", value_parser = RecordFormat::pattern)]
     format: Option<RecordFormat>,
-    /// How to read keys for text output and for filters: auto, text, json, hex, int, uint, uuid, msgpack or schema.
-    /// Integers are big-endian and have 1, 2, 4 or 8 bytes.
-    #[arg(long, value_name = "FORMAT", default_value = "auto")]
-    key_format: DataFormat,
-    /// Like --key-format, for values.
-    #[arg(long, value_name = "FORMAT", default_value = "auto")]
-    value_format: DataFormat,
-    /// Like --key-format, for header values that are not printable text. Schemas do not apply to headers.
-    #[arg(long, value_name = "FORMAT", default_value = "auto")]
-    header_format: DataFormat,
-    /// Decode Avro, Protobuf and JSON Schema data with the built-in schema registry. This is the default for -o text.
-    #[arg(long)]
-    schema: bool,
-    /// Like --schema, but with the registry at this URL, such as http://user:password@host.
-    #[arg(long, value_name = "URL")]
-    registry: Option<String>,
+    #[command(flatten)]
+    decode: DecodeArgs,
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
@@ -188,7 +175,7 @@ pub(super) struct TopicReader<'a> {
 impl ConsumeArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let range = self.range(now_ms()).map_err(Failure::usage)?;
-        let mut printer = Printer::new(self)?;
+        let mut printer = Printer::new(self, range.until)?;
         let subscription = match &self.regex {
             Some(pattern) => Subscription::Pattern(pattern.clone()),
             None => Subscription::Names(self.topics.clone()),
@@ -223,7 +210,7 @@ impl ConsumeArgs {
                 // All requested records were printed, so a failure of this check does not fail the command.
                 let _ignored = reader.report_open_transactions(&cluster).await;
             }
-            Ok(())
+            printer.finish()
         })
     }
 

@@ -21,6 +21,10 @@ impl Default for ZoneArgs {
 }
 
 impl ZoneArgs {
+    pub(super) fn time_zone(&self) -> TimeZone {
+        self.zone.clone()
+    }
+
     /// Formats milliseconds since the Unix epoch as a time with its UTC offset.
     pub(super) fn show(&self, ms: i64) -> String {
         let Ok(time) = Timestamp::from_millisecond(ms) else { return ms.to_string() };

@@ -32,6 +32,8 @@ pub(super) enum FormatItem {
     Value,
     ValueLength,
     Headers,
+    /// The description of the schema that the value was decoded with.
+    Schema,
     /// Milliseconds since the Unix epoch.
     Timestamp,
     Time,
@@ -87,6 +89,7 @@ impl RecordFormat {
                     Some('s' | 'v') => FormatItem::Value,
                     Some('S' | 'V') => FormatItem::ValueLength,
                     Some('h') => FormatItem::Headers,
+                    Some('i') => FormatItem::Schema,
                     Some('T') => FormatItem::Timestamp,
                     Some('D') => FormatItem::Time,
                     other => {
@@ -110,10 +113,15 @@ impl RecordFormat {
         Ok(Self::Pattern(pieces))
     }
 
+    /// Returns whether the format needs the description of the value's schema.
+    pub(super) fn has_schema(&self) -> bool {
+        matches!(self, Self::Pattern(items) if items.contains(&FormatItem::Schema))
+    }
+
     pub(super) fn write(
         &self,
         out: &mut Vec<u8>,
-        topic: &str,
+        (topic, schema): (&str, Option<&str>),
         record: &ConsumerRecord<'_>,
         (key, value): (FieldView<'_>, FieldView<'_>),
         (bytes, header_format, zone): (ByteEncoding, DataFormat, &ZoneArgs),
@@ -139,6 +147,7 @@ impl RecordFormat {
                 FormatItem::Value => bytes.write_field(out, value),
                 FormatItem::ValueLength => write!(out, "{}", length(record.value)),
                 FormatItem::Headers => headers(out, record, bytes, header_format),
+                FormatItem::Schema => bytes.write(out, schema.unwrap_or_default().as_bytes()),
                 FormatItem::Timestamp => write!(out, "{}", record.timestamp_ms),
                 FormatItem::Time => write!(out, "{}", zone.show(record.timestamp_ms)),
             };
@@ -244,7 +253,7 @@ mod tests {
         let shown = (FieldView::Raw(record.key), FieldView::Raw(record.value));
         RecordFormat::pattern(pattern).unwrap().write(
             &mut out,
-            "t",
+            ("t", None),
             &record,
             shown,
             (bytes, DataFormat::Auto, &zone),

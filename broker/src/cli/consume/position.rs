@@ -6,7 +6,7 @@ use crate::cli::position;
 use crate::cli::zone::ZoneArgs;
 
 /// Parses a position like other commands. There is no current offset, so `-N` means the last N records.
-pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, String> {
+pub(in crate::cli) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, String> {
     let position = position::parse(text, zone, now_ms);
     let position = position.map_err(|failure| {
         format!("{}; or -10 for the last ten records of each partition", failure.message)

@@ -5,29 +5,25 @@ use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
 
 use broker_admin::consumer::{ConsumerRecord, Fetched};
-use broker_admin::filter::{RecordFilter, contains};
-use broker_admin::formats::{CoordinatorTopic, DataFormat, RecordFormats};
+use broker_admin::filter::contains;
+use broker_admin::formats::{CoordinatorTopic, DataFormat, DecodedPart};
 use broker_admin::records;
 use broker_admin::records::FieldView;
 use broker_client::cluster::Cluster;
 use broker_schedule::format::{PROGRESS_KEY, Progress};
-use broker_schema::source::Source;
-use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded, SchemaRef, wire};
 use regex::bytes::Regex;
 use storage::TopicPartition;
 
 use super::delivery::StdoutWriter;
+use super::fetch_loop::Until;
 use super::format::{ByteEncoding, RecordFormat};
 use super::kafka_format::KafkaFormat;
+use super::selector::Selector;
 use super::stop::IdleTimer;
 use super::{ConsumeArgs, Output};
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
-use crate::cli::schema;
 use crate::cli::zone::ZoneArgs;
-
-/// Unless decoding is requested, lookups stop after this many failures. Binary data would otherwise cost one per record.
-const FAILED_LOOKUPS_MAX: usize = 10;
 
 /// The output is flushed once it exceeds this size.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -40,11 +36,11 @@ pub(in crate::cli) struct Printer {
     bytes: ByteEncoding,
     zone: ZoneArgs,
     grep: Option<Regex>,
-    filter: RecordFilter,
-    formats: RecordFormats,
-    /// Whether a key, or a value, did not have its format. Only the first one is reported.
-    has_format_error: [bool; 2],
-    registry: Option<Registry>,
+    selector: Selector,
+    /// False if schemas decode records only for the filters.
+    prints_decoded: bool,
+    /// Whether the command runs until it is interrupted, so that warnings cannot wait for its end.
+    is_following: bool,
     /// Whether the records of internal topics are printed as JSON.
     decodes_internal_topics: bool,
     /// Whether the records that the broker writes to a schedule topic are omitted.
@@ -60,51 +56,6 @@ pub(in crate::cli) struct Printer {
     pub(super) idle_timer: Option<IdleTimer>,
 }
 
-struct Registry {
-    source: Box<dyn Source>,
-    codec: Codec,
-    /// False if decoding is only the default, in which case binary data may merely resemble a schema ID.
-    is_requested: bool,
-    /// The number of lookups after which the key, or the value, could not be decoded.
-    failed_lookups: [usize; 2],
-    has_warned: bool,
-}
-
-impl Registry {
-    fn applies(&self) -> bool {
-        self.is_requested || !self.source.is_disabled()
-    }
-
-    /// Decodes a key (`part` 0) or a value (`part` 1).
-    fn decode(&mut self, part: usize, data: &[u8]) -> Option<(String, SchemaRef)> {
-        let (id, _) = wire::find(None, data)?;
-        let is_limited = !self.is_requested && !self.codec.is_cached(&*self.source, id);
-        if is_limited && self.failed_lookups[part] == FAILED_LOOKUPS_MAX {
-            return None;
-        }
-        match self.codec.decode(&*self.source, data) {
-            Decoded::Json(json, schema) => Some((json, schema)),
-            Decoded::Plain | Decoded::Unreadable { is_first: false, .. } => None,
-            Decoded::Unreadable { reason, is_first: true } => {
-                self.failed_lookups[part] += usize::from(is_limited);
-                if self.is_requested || (self.applies() && !self.has_warned) {
-                    print_stderr(&format!(
-                        "{reason}; records that cannot be decoded are printed unchanged"
-                    ));
-                } else if is_limited && self.failed_lookups[part] == FAILED_LOOKUPS_MAX {
-                    print_stderr(&format!(
-                        "stopped looking up the schemas of {} after {FAILED_LOOKUPS_MAX} failures; pass \
-                         --schema to look up all of them, or --raw for binary data",
-                        ["keys", "values"][part]
-                    ));
-                }
-                self.has_warned = true;
-                None
-            }
-        }
-    }
-}
-
 impl Printer {
     /// Creates a printer that prints at most `count` records like `kafka-console-consumer`.
     pub(in crate::cli) fn as_kafka(
@@ -117,10 +68,9 @@ impl Printer {
             bytes: ByteEncoding::Raw,
             zone: ZoneArgs::default(),
             grep: None,
-            filter: RecordFilter::default(),
-            formats: RecordFormats::default(),
-            has_format_error: [false; 2],
-            registry: None,
+            selector: Selector::default(),
+            prints_decoded: false,
+            is_following: false,
             decodes_internal_topics: false,
             hides_progress_records: false,
             left: count,
@@ -131,7 +81,7 @@ impl Printer {
         }
     }
 
-    pub(super) fn new(args: &ConsumeArgs) -> Result<Self, Failure> {
+    pub(super) fn new(args: &ConsumeArgs, until: Until) -> Result<Self, Failure> {
         let decodes_internal_topics = !args.raw
             && args.output != Output::Hex
             && args.topics.iter().any(|topic| CoordinatorTopic::from_name(topic).is_some());
@@ -155,15 +105,11 @@ impl Printer {
             bytes,
             zone: args.zone.clone(),
             grep: args.grep.clone(),
-            filter: args.filter.to_filter(),
-            formats: RecordFormats {
-                key: args.key_format,
-                value: args.value_format,
-                header: args.header_format,
-                coordinator: None,
-            },
-            has_format_error: [false; 2],
-            registry: None,
+            selector: Selector::new(&args.filter, &args.decode, &args.zone),
+            // By default, JSON and hex output keep the exact bytes.
+            prints_decoded: args.decode.requests_schemas()
+                || (args.output == Output::Text && !args.raw && !decodes_internal_topics),
+            is_following: until.is_following(),
             decodes_internal_topics,
             hides_progress_records: !args.raw,
             left: args.count,
@@ -182,46 +128,58 @@ impl Printer {
         delivery: &StdoutWriter,
     ) -> Result<(), Failure> {
         let partition = TopicPartition::new(topic.clone(), fetched.partition);
-        self.formats.coordinator =
+        let coordinator =
             CoordinatorTopic::from_name(topic).filter(|_| self.decodes_internal_topics);
+        self.selector.start_topic(topic, coordinator)?;
         if fetched.deleted > 0 {
             let deleted = fetched.deleted;
             print_stderr(&format!(
                 "partition {partition}: {deleted} offsets were deleted before they were read"
             ));
         }
-        let unreadable = |error| Failure::new(format!("partition {partition}: {error}"));
         let mut records = fetched.records();
-        while let Some(record) = records.next_record().map_err(unreadable)? {
+        loop {
+            let record = match records.next_record() {
+                Ok(Some(record)) => record,
+                Ok(None) => break,
+                Err(error) => {
+                    let offset = records.batch().map(|batch| batch.base_offset);
+                    let offset = offset.map(|offset| format!(", offset {offset}"));
+                    let offset = offset.unwrap_or_default();
+                    return Err(Failure::new(format!("partition {partition}{offset}: {error}")));
+                }
+            };
             if self.before_ms.is_some_and(|before| record.timestamp_ms >= before) {
                 self.first_excluded.entry(partition.clone()).or_insert(record.offset);
-            }
-            if self.hides_progress_records && is_progress_record(&record) {
                 continue;
             }
-            let [(key, key_schema), (value, value_schema)] = self.decode(&record);
-            let shown =
-                (field_view(record.key, key.as_ref()), field_view(record.value, value.as_ref()));
-            if !self.passes_filters(&record, shown) {
+            if self.hides_progress_records && is_progress_record(&record) {
                 continue;
             }
             if self.is_full() {
                 delivery.skip(self.commit_position(&partition, record.offset));
                 return Ok(());
             }
+            let Some(parts) = self.select(&record) else { continue };
             self.left = self.left.map(|left| left - 1);
             self.printed += 1;
             if let Some(idle_timer) = &self.idle_timer {
                 idle_timer.pause();
             }
             let position = self.commit_position(&partition, record.offset + 1);
-            let schemas = (key_schema, value_schema);
-            delivery.print(position, |out| self.write(out, topic, &record, shown, schemas));
+            let schema = parts[1].schema.as_ref().filter(|_| self.format.has_schema());
+            let schema = schema.and_then(|schema| self.selector.describe(schema, topic));
+            delivery.print(position, |out| {
+                self.write(out, topic, &record, &parts, schema.as_deref());
+            });
             if delivery.waiting() > BUFFER_BYTES || self.printed.is_multiple_of(BUFFER_RECORDS) {
                 delivery.write().await?;
             }
         }
         delivery.skip(self.commit_position(&partition, fetched.next_offset));
+        if self.is_following {
+            self.selector.report_conditions();
+        }
         Ok(())
     }
 
@@ -236,24 +194,32 @@ impl Printer {
         out: &mut Vec<u8>,
         topic: &str,
         record: &ConsumerRecord<'_>,
-        (key, value): (FieldView<'_>, FieldView<'_>),
-        schemas: (Option<SchemaRef>, Option<SchemaRef>),
+        [key, value]: &[DecodedPart; 2],
+        schema: Option<&str>,
     ) {
         // JSON and hex output keep the exact bytes, so that `produce --from-json` does not write converted data.
-        let is_exact =
-            matches!(self.format, RecordFormat::Json) || matches!(self.bytes, ByteEncoding::Hex);
+        let is_json = matches!(self.format, RecordFormat::Json);
+        let is_exact = is_json || matches!(self.bytes, ByteEncoding::Hex);
         let is_raw = |format: DataFormat| {
             is_exact && !matches!(format, DataFormat::Auto | DataFormat::Schema)
         };
-        let key = if is_raw(self.formats.key) { FieldView::Raw(record.key) } else { key };
-        let value = if is_raw(self.formats.value) { FieldView::Raw(record.value) } else { value };
-        let header_format = if is_exact { DataFormat::Auto } else { self.formats.header };
-        let (RecordFormat::Json, Some(_)) = (&self.format, &self.registry) else {
-            let options = (self.bytes, header_format, &self.zone);
-            return self.format.write(out, topic, record, (key, value), options);
-        };
-        records::write_with_schemas(out, topic, record, (key, value), schemas);
-        out.push(b'\n');
+        let formats = self.selector.chosen;
+        let shown = (
+            if is_raw(formats.key) { FieldView::Raw(record.key) } else { key.view(record.key) },
+            if is_raw(formats.value) {
+                FieldView::Raw(record.value)
+            } else {
+                value.view(record.value)
+            },
+        );
+        if is_json && self.prints_decoded {
+            let schemas = (key.schema.clone(), value.schema.clone());
+            records::write_with_schemas(out, topic, record, shown, schemas);
+            return out.push(b'\n');
+        }
+        let header_format = if is_exact { DataFormat::Auto } else { formats.header };
+        let options = (self.bytes, header_format, &self.zone);
+        self.format.write(out, (topic, schema), record, shown, options);
     }
 
     /// Discards the records that have not been written yet.
@@ -287,56 +253,32 @@ impl Printer {
         self.printed
     }
 
-    /// Selects the registry that decodes records. By default, JSON and hex output keep the exact bytes.
+    /// Selects the registry that decodes records for the output or the filters.
     pub(super) fn select_registry(&mut self, args: &ConsumeArgs, cluster: &Cluster) {
-        let is_requested = args.schema
-            || args.registry.is_some()
-            || [args.key_format, args.value_format].contains(&DataFormat::Schema);
-        let is_default = args.output == Output::Text && !args.raw && !self.decodes_internal_topics;
-        self.registry = (is_requested || is_default).then(|| Registry {
-            source: schema::source(cluster, args.registry.as_deref()),
-            codec: Codec::new(COMMAND_VALUE_BYTES_MAX),
-            is_requested,
-            failed_lookups: [0; 2],
-            has_warned: false,
-        });
+        let filters_decoded =
+            self.selector.has_filter() && !args.raw && !self.decodes_internal_topics;
+        if self.prints_decoded || filters_decoded {
+            self.selector.use_registry(&args.decode, cluster);
+        }
     }
 
-    /// Returns the text of the key and the value, if their format or a schema converts them, and that schema.
-    fn decode(&mut self, record: &ConsumerRecord<'_>) -> [(Option<String>, Option<SchemaRef>); 2] {
-        let mut registry = self.registry.as_mut().filter(|registry| registry.applies());
-        let [key, value] =
-            if registry.is_some() { records::schema_encoded(record) } else { [None, None] };
-        let [key_text, value_text] = self.formats.apply(record);
-        [(0_usize, key_text, key), (1, value_text, value)].map(|(part, text, encoded)| match text {
-            Some(Ok(text)) => (Some(text), None),
-            Some(Err(error)) => {
-                if !std::mem::replace(&mut self.has_format_error[part], true) {
-                    let (name, offset) = (["key", "value"][part], record.offset);
-                    print_stderr(&format!(
-                        "the {name} at offset {offset} is left unchanged: {error}"
-                    ));
-                }
-                (None, None)
+    /// Prints the remaining warnings. Fails if a filter compares different types and no record was printed.
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+        self.selector.finish(self.printed == 0)
+    }
+
+    /// Returns the key and the value to print, or `None` if a filter rejects the record.
+    fn select(&mut self, record: &ConsumerRecord<'_>) -> Option<[DecodedPart; 2]> {
+        let mut parts = self.selector.select(record)?;
+        let mut is_found = self.grep.is_none();
+        for (part, raw) in parts.iter_mut().zip([record.key, record.value]) {
+            let text = part.text.as_ref().map(String::as_bytes).or(raw);
+            is_found |= text.zip(self.grep.as_ref()).is_some_and(|(text, it)| contains(text, it));
+            if part.schema.is_some() && !self.prints_decoded {
+                part.text = None;
             }
-            None => encoded.and_then(|data| registry.as_mut()?.decode(part, &data)).unzip(),
-        })
-    }
-
-    fn passes_filters(
-        &self,
-        record: &ConsumerRecord<'_>,
-        (key, value): (FieldView<'_>, FieldView<'_>),
-    ) -> bool {
-        let matches = |regex: &Regex| {
-            [key, value].into_iter().any(|field| match field {
-                FieldView::Raw(field) => field.is_some_and(|bytes| contains(bytes, regex)),
-                FieldView::Json(json) => contains(json.as_bytes(), regex),
-            })
-        };
-        self.before_ms.is_none_or(|before| record.timestamp_ms < before)
-            && self.grep.as_ref().is_none_or(matches)
-            && self.filter.matches(record, (key, value), self.formats.header)
+        }
+        is_found.then_some(parts)
     }
 }
 
@@ -344,11 +286,4 @@ impl Printer {
 fn is_progress_record(record: &ConsumerRecord<'_>) -> bool {
     record.key == Some(PROGRESS_KEY)
         && record.value.is_some_and(|value| Progress::decode(value).is_ok())
-}
-
-fn field_view<'a>(field: Option<&'a [u8]>, read: Option<&'a String>) -> FieldView<'a> {
-    match read {
-        Some(json) => FieldView::Json(json),
-        None => FieldView::Raw(field),
-    }
 }

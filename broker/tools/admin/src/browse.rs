@@ -13,6 +13,7 @@ use std::sync::Arc;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
 use broker_schema::wire::{self, KEY_HEADER, VALUE_HEADER};
+use broker_schema::{Decoded, SchemaRef};
 use bytes::Bytes;
 use node_common::sort::{CollectBTree as _, OrderBy as _};
 use node_common::task::TaskSet;
@@ -23,6 +24,7 @@ use tokio::sync::Semaphore;
 use self::merge::Order;
 use self::partition::{OffsetRange, PartitionScan, ScanLimits, scan_backward, scan_forward};
 pub use self::partition::{read_record, read_record_as};
+use super::consumer::ConsumerRecord;
 use super::filter::RecordFilter;
 use super::formats::{FormatError, RecordFormats};
 use super::grouping::by_leader;
@@ -61,8 +63,11 @@ const LIVE_SEARCH_OFFSETS: i64 = 100_000;
 /// Decodes schema-encoded keys and values for a filter. It runs on threads that all searches share, so it must not wait
 /// for a schema registry.
 pub trait FieldDecoder: fmt::Debug + Send + Sync {
-    /// Returns the JSON form of a key or value, or `None` if it has no known schema.
-    fn to_json(&self, bytes: &[u8]) -> Option<String>;
+    /// Decodes the key or value `bytes` of `record`. The result is [`Decoded::Plain`] if the schema is not cached.
+    fn decode(&self, record: &ConsumerRecord<'_>, bytes: &[u8]) -> Decoded;
+
+    /// See [`broker_schema::Codec::implicit_value`].
+    fn implicit_value(&self, schema: &SchemaRef, path: &[String]) -> Option<String>;
 }
 
 /// A key, value or header value, possibly truncated.

@@ -3,39 +3,24 @@
 //! Console users supply the conditions and producers supply the records, so matching takes time linear in the size of a
 //! record, and a JSON value is scanned without building a tree.
 
+mod compare;
+mod field;
+
 use std::borrow::Cow;
-use std::cmp::Ordering;
-use std::fmt;
 use std::str::FromStr;
 
-use broker_schema::MAGIC;
+use broker_schema::SchemaRef;
+use jiff::tz::TimeZone;
 use regex::bytes::{Regex, RegexBuilder};
-use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 
-use super::formats::DataFormat;
+use self::field::PATH_STEPS_MAX;
+pub use self::field::{ConditionReport, Evidence, FieldCondition};
+use super::formats::{DataFormat, DecodedPart, RecordFormats};
 use super::records::FieldView;
 use crate::consumer::ConsumerRecord;
 
 /// The longest condition in bytes.
 const CONDITION_BYTES_MAX: usize = 1024;
-
-/// The maximum number of steps in a field path. Each step scans a part of the value again.
-const PATH_STEPS_MAX: usize = 16;
-
-/// The length of the schema ID that follows the magic byte of schema-encoded data.
-const SCHEMA_ID_BYTES: usize = 4;
-
-/// The comparison operators, with the orderings that satisfy them. Longer operators precede their prefixes.
-const OPERATORS: [(&str, &[Ordering]); 7] = [
-    ("!=", &[Ordering::Less, Ordering::Greater]),
-    (">=", &[Ordering::Greater, Ordering::Equal]),
-    ("<=", &[Ordering::Less, Ordering::Equal]),
-    ("==", &[Ordering::Equal]),
-    ("=", &[Ordering::Equal]),
-    (">", &[Ordering::Greater]),
-    ("<", &[Ordering::Less]),
-];
 
 /// The conditions that a record must all satisfy. The default filter matches every record.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +30,14 @@ pub struct RecordFilter {
     pub key: Option<String>,
     pub headers: Vec<HeaderCondition>,
     pub fields: Vec<FieldCondition>,
+    /// Selects the records that fail to decode with [`RecordFormats::strict`].
+    pub undecodable: bool,
+    /// The zone of the times without a UTC offset in `fields`. `None` is UTC.
+    pub zone: Option<TimeZone>,
 }
+
+/// Looks up the value of an omitted field, like [`broker_schema::Codec::implicit_value`].
+pub type ImplicitValue<'a> = &'a dyn Fn(&SchemaRef, &[String]) -> Option<String>;
 
 /// Text that the key, the value or a header must contain, ignoring case.
 #[derive(Clone, Debug)]
@@ -56,17 +48,6 @@ pub struct TextSearch(Regex);
 pub struct HeaderCondition {
     name: String,
     value: Option<String>,
-}
-
-/// A condition on a field of a JSON value, such as `customer.country=DE` or `items.0.price>=10`.
-///
-/// A path alone requires that the field exists. A numeric field is compared as a number, and any other field as text. A
-/// record without the field matches no condition, not even `!=`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FieldCondition {
-    path: Vec<String>,
-    /// The accepted orderings of the field relative to the operand, and the operand.
-    comparison: Option<(&'static [Ordering], String)>,
 }
 
 /// An invalid condition.
@@ -83,6 +64,10 @@ pub enum FilterError {
          =, !=, <, <=, > or >= and a value, such as customer.country=DE"
     )]
     Field(String),
+    #[error(
+        "the field filter {0:?} joins several conditions; give each one separately, or put the value in double quotes"
+    )]
+    Joined(String),
 }
 
 impl RecordFilter {
@@ -92,16 +77,24 @@ impl RecordFilter {
             && self.key.is_none()
             && self.headers.is_empty()
             && self.fields.is_empty()
+            && !self.undecodable
     }
 
-    /// Returns whether a record satisfies all conditions. `key` and `value` are the record's fields as the user sees them,
-    /// which is as JSON if they were decoded with a schema.
+    /// Returns a report for each field condition, about the records that it has been applied to.
+    pub fn reports(&self) -> Vec<ConditionReport> {
+        self.fields.iter().map(FieldCondition::report).collect()
+    }
+
+    /// Returns whether a record satisfies all conditions. `parts` are its key and value as decoded by `formats`.
     pub fn matches(
         &self,
         record: &ConsumerRecord<'_>,
-        (key, value): (FieldView<'_>, FieldView<'_>),
-        header_format: DataFormat,
+        parts: &[DecodedPart; 2],
+        formats: &RecordFormats,
+        implicit_value: ImplicitValue<'_>,
     ) -> bool {
+        let ([key_part, value_part], header_format) = (parts, formats.header);
+        let (key, value) = (key_part.view(record.key), value_part.view(record.value));
         let has_key = |expected: &String| match key {
             FieldView::Raw(key) => key.is_some_and(|key| equals(key, expected)),
             FieldView::Json(json) => {
@@ -112,8 +105,11 @@ impl RecordFilter {
             let mut headers = record.headers;
             headers.any(|header| condition.matches(header.key, header.value, header_format))
         };
+        let utc = TimeZone::UTC;
+        let zone = self.zone.as_ref().unwrap_or(&utc);
+        let implicit = |path: &[String]| implicit_value(value_part.schema.as_ref()?, path);
         let has_field =
-            |condition: &FieldCondition| bytes(value).is_some_and(|json| condition.matches(json));
+            |condition: &FieldCondition| condition.matches(record, bytes(value), zone, &implicit);
         let has_text = |TextSearch(regex): &TextSearch| {
             let mut headers = record.headers;
             let in_header = |value: &[u8]| contains(&header_format.header_text(value), regex);
@@ -121,7 +117,8 @@ impl RecordFilter {
                 || headers
                     .any(|header| regex.is_match(header.key) || header.value.is_some_and(in_header))
         };
-        self.key.as_ref().is_none_or(has_key)
+        (!self.undecodable || formats.decoding_error(parts).is_some())
+            && self.key.as_ref().is_none_or(has_key)
             && self.headers.iter().all(has_header)
             && self.search.as_ref().is_none_or(has_text)
             && self.fields.iter().all(has_field)
@@ -223,106 +220,15 @@ impl HeaderCondition {
     }
 }
 
-impl FromStr for FieldCondition {
-    type Err = FilterError;
-
-    /// Also accepts the notations of jq and JSONPath, such as `.items[0].price` and `$.status == "paid"`.
-    fn from_str(text: &str) -> Result<Self, FilterError> {
-        check_length(text)?;
-        let invalid = || FilterError::Field(text.to_owned());
-        let (path, rest) = text.split_at(text.find(['!', '=', '<', '>']).unwrap_or(text.len()));
-        let operator = OPERATORS.iter().find_map(|(operator, orderings)| {
-            Some((*orderings, unquoted(rest.strip_prefix(operator)?.trim()).into_owned()))
-        });
-        let comparison = if rest.is_empty() { None } else { Some(operator.ok_or_else(invalid)?) };
-        let path = path.trim();
-        let steps = path.strip_prefix("$.").unwrap_or(path).split(['.', '[', ']']);
-        let path: Vec<String> = steps.filter(|step| !step.is_empty()).map(str::to_owned).collect();
-        if path.is_empty() || path.len() > PATH_STEPS_MAX {
-            return Err(invalid());
-        }
-        Ok(Self { path, comparison })
-    }
-}
-
-impl FieldCondition {
-    fn matches(&self, value: &[u8]) -> bool {
-        // Data that is encoded with JSON Schema is plain JSON after the schema ID, so it needs no schema registry.
-        let json = match value.split_first() {
-            Some((&MAGIC, rest)) => rest.get(SCHEMA_ID_BYTES..).unwrap_or_default(),
-            _ => value,
-        };
-        let Ok(json) = std::str::from_utf8(json) else { return false };
-        let Some(field) = self.path.iter().try_fold(json, |json, step| child(json, step)) else {
-            return false;
-        };
-        self.comparison
-            .as_ref()
-            .is_none_or(|(orderings, operand)| orderings.contains(&compare(field, operand)))
-    }
-}
-
-/// Compares a JSON field with an operand. Integers are compared exactly, because IDs often exceed 53 bits.
-fn compare(field: &str, operand: &str) -> Ordering {
-    let integers = || Some(field.parse::<i128>().ok()?.cmp(&operand.parse().ok()?));
-    let floats = || field.parse::<f64>().ok()?.partial_cmp(&operand.parse().ok()?);
-    integers().or_else(floats).unwrap_or_else(|| str::cmp(&unquoted(field), operand))
-}
-
 /// Returns the content of a JSON string, or any other text unchanged.
 fn unquoted(text: &str) -> Cow<'_, str> {
     let content = text.starts_with('"').then(|| serde_json::from_str::<String>(text).ok());
     content.flatten().map_or(Cow::Borrowed(text), Cow::Owned)
 }
 
-/// Returns the JSON text of an object's member or an array's element.
-fn child<'a>(json: &'a str, step: &str) -> Option<&'a str> {
-    let mut parser = serde_json::Deserializer::from_str(json);
-    (&mut parser).deserialize_any(ChildFinder(step)).ok().flatten().map(RawValue::get)
-}
-
-struct ChildFinder<'a>(&'a str);
-
-impl<'de> Visitor<'de> for ChildFinder<'_> {
-    type Value = Option<&'de RawValue>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object or an array")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut found = None;
-        while let Some((name, value)) = map.next_entry::<String, &'de RawValue>()? {
-            if name == self.0 {
-                found = Some(value);
-            }
-        }
-        Ok(found)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
-        let wanted = self.0.parse::<usize>().ok();
-        let (mut found, mut index) = (None, 0);
-        while let Some(element) = elements.next_element::<&'de RawValue>()? {
-            if wanted == Some(index) {
-                found = Some(element);
-            }
-            index += 1;
-        }
-        Ok(found)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const ORDER: &str = r#"{"id": 1234567890123450014, "paid": true, "note": null, "code": "007",
-        "customer": {"name": "K\u00f6nig"}, "items": [{"price": 9.5}, {"price": 100}]}"#;
-
-    fn matches(condition: &str, value: &[u8]) -> bool {
-        condition.parse::<FieldCondition>().unwrap().matches(value)
-    }
 
     #[test]
     fn search_resolves_json_escapes() {
@@ -339,44 +245,13 @@ mod tests {
     }
 
     #[test]
-    fn compares_json_fields() {
-        for (condition, expected) in [
-            ("id=1234567890123450014", true),
-            ("id=1234567890123450015", false),
-            ("paid=true", true),
-            ("note", true),
-            ("note=null", true),
-            ("missing", false),
-            ("missing!=1", false),
-            ("code=007", true),
-            ("code=7", false),
-            ("customer.name=König", true),
-            ("$.customer.name == \"König\"", true),
-            ("customer.name!=König", false),
-            ("customer.name.first", false),
-            ("items.0.price<10", true),
-            (".items[1].price >= 20", true),
-            ("items.1.price>100", false),
-            ("items.2", false),
-        ] {
-            assert_eq!(matches(condition, ORDER.as_bytes()), expected, "{condition}");
-        }
-    }
-
-    #[test]
-    fn skips_schema_id_and_rejects_other_data() {
-        assert!(matches("a=1", b"\0\0\0\0\x07{\"a\":1}"));
-        for value in [&b""[..], b"\0", b"\xff", b"a=1", b"{\"a\":1"] {
-            assert!(!matches("a=1", value), "{value:?}");
-        }
-        assert!(!matches("0.0", &vec![b'['; 100_000]));
-    }
-
-    #[test]
     fn rejects_invalid_conditions() {
         for text in ["", "=1", "a!b", &"a.".repeat(PATH_STEPS_MAX + 1)] {
-            assert_eq!(text.parse::<FieldCondition>(), Err(FilterError::Field(text.to_owned())));
+            let error = text.parse::<FieldCondition>().unwrap_err();
+            assert_eq!(error, FilterError::Field(text.to_owned()));
         }
+        assert!(matches!("a=x AND b=y".parse::<FieldCondition>(), Err(FilterError::Joined(_))));
+        assert!("a=Tom and Jerry".parse::<FieldCondition>().is_ok());
         assert!("=1".parse::<HeaderCondition>().is_err());
         assert!("k".repeat(CONDITION_BYTES_MAX).parse::<TextSearch>().is_ok());
         assert!("k".repeat(CONDITION_BYTES_MAX + 1).parse::<TextSearch>().is_err());

@@ -6,13 +6,14 @@ mod message_pack;
 use std::borrow::Cow;
 use std::str::FromStr;
 
-use broker_schema::MAGIC;
+use broker_schema::{Decoded, MAGIC, SchemaRef};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde::de::value::{Error as NameError, StrDeserializer};
 
 pub use self::coordinator::CoordinatorTopic;
 use crate::consumer::ConsumerRecord;
+use crate::records::{FieldView, schema_encoded};
 
 /// The largest data that is converted. The text can be several times as large.
 const INPUT_BYTES_MAX: usize = 4 << 20;
@@ -59,6 +60,26 @@ pub struct RecordFormats {
     pub header: DataFormat,
     /// Decodes keys and values whose format is [`DataFormat::Auto`].
     pub coordinator: Option<CoordinatorTopic>,
+    /// Whether a value whose format is [`DataFormat::Auto`] must be JSON if it has no schema.
+    pub expects_json: bool,
+}
+
+/// A key or value as the user sees it. All fields are `None` for data that is shown unchanged.
+#[derive(Clone, Debug, Default)]
+pub struct DecodedPart {
+    /// The text in the chosen format, or the JSON form of data with a schema.
+    pub text: Option<String>,
+    /// The schema that the data was decoded with.
+    pub schema: Option<SchemaRef>,
+    /// The reason why decoding failed.
+    pub error: Option<String>,
+}
+
+impl DecodedPart {
+    /// Returns the text, or else `raw`, which is the stored data.
+    pub fn view<'a>(&'a self, raw: Option<&'a [u8]>) -> FieldView<'a> {
+        self.text.as_deref().map_or(FieldView::Raw(raw), FieldView::Json)
+    }
 }
 
 impl FromStr for DataFormat {
@@ -112,15 +133,73 @@ impl DataFormat {
 }
 
 impl RecordFormats {
+    /// Returns the formats that a consumer of the topic presumably expects. Data needs a schema if the topic has a subject
+    /// for it, and any other value needs a schema or must be JSON. Formats that the user has chosen are kept.
+    ///
+    /// `subjects` is the result of [`crate::schemas::has_subjects`], or `None` without a registry.
+    #[must_use]
+    pub fn strict(self, subjects: Option<[bool; 2]>) -> Self {
+        let choose = |chosen, default| if chosen == DataFormat::Auto { default } else { chosen };
+        let schema_if = |exists| if exists { DataFormat::Schema } else { DataFormat::Auto };
+        match subjects {
+            _ if self.coordinator.is_some() => self,
+            None => Self { value: choose(self.value, DataFormat::Json), ..self },
+            Some([key, value]) => Self {
+                key: choose(self.key, schema_if(key)),
+                value: choose(self.value, schema_if(value)),
+                expects_json: true,
+                ..self
+            },
+        }
+    }
+
+    /// Decodes the key and the value. `with_schema` receives 0 for the key or 1 for the value, and data with a schema ID.
+    pub fn decode(
+        &self,
+        record: &ConsumerRecord<'_>,
+        with_schema: &mut dyn FnMut(usize, &[u8]) -> Decoded,
+    ) -> [DecodedPart; 2] {
+        let ([key, value], [key_data, value_data]) = (self.apply(record), schema_encoded(record));
+        [(0, key, key_data), (1, value, value_data)].map(|(part, formatted, data)| {
+            let (text, schema, error) = match (formatted, data) {
+                (Some(Ok(text)), _) => (Some(text), None, None),
+                (Some(Err(error)), _) => (None, None, Some(error.to_string())),
+                (None, data) => {
+                    match data.map_or(Decoded::Plain, |data| with_schema(part, &data)) {
+                        Decoded::Json(json, schema) => (Some(json), Some(schema), None),
+                        Decoded::Unreadable { reason, .. } => (None, None, Some(reason)),
+                        Decoded::Plain => (None, None, None),
+                    }
+                }
+            };
+            DecodedPart { text, schema, error }
+        })
+    }
+
+    /// Returns `"value"` or `"key"` and the reason why it cannot be decoded. A key counts only if it has a format, because
+    /// a binary integer looks like a schema ID.
+    pub fn decoding_error<'a>(
+        &self,
+        [key, value]: &'a [DecodedPart; 2],
+    ) -> Option<(&'static str, &'a str)> {
+        let key = key.error.as_deref().filter(|_| self.key != DataFormat::Auto);
+        value.error.as_deref().map(|error| ("value", error)).or(key.map(|error| ("key", error)))
+    }
+
     /// Converts the key and the value. The caller may decode a part with its schema if the result is `None`.
     pub fn apply(&self, record: &ConsumerRecord<'_>) -> [Formatted; 2] {
         let decoded = self.coordinator.and_then(|topic| topic.decode(record.key, record.value));
         let (key, value) = decoded.unzip();
         let parts =
             [(0, self.key, record.key, key), (1, self.value, record.value, value.flatten())];
-        parts.map(|(part, format, bytes, decoded): (usize, _, _, _)| match format {
+        let lacks_schema = |part: usize| schema_encoded(record)[part].is_none();
+        parts.map(|(part, format, bytes, decoded): (usize, _, Option<&[u8]>, _)| match format {
+            DataFormat::Auto if part == 1 && self.expects_json && lacks_schema(part) => {
+                let error = FormatError { expected: "JSON or a schema ID", size: bytes?.len() };
+                json(bytes?).is_none().then_some(Err(error))
+            }
             DataFormat::Auto => decoded.map(Ok),
-            DataFormat::Schema if crate::records::schema_encoded(record)[part].is_none() => {
+            DataFormat::Schema if lacks_schema(part) => {
                 Some(Err(FormatError { expected: "a schema ID", size: bytes?.len() }))
             }
             _ => format.apply(bytes?),

@@ -115,6 +115,7 @@ fn admin_routes() -> Router<HttpState> {
         .route("/mirrors", get(mirrors::list))
         .route("/subjects", get(subjects::list))
         .route("/subject", get(subjects::describe))
+        .route("/schema", get(subjects::schema))
         .route("/faults", get(faults::list).merge(post(faults::add)))
         .route("/faults/delete", post(faults::delete))
         .route("/drains", post(reassignments::drain))

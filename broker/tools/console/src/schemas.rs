@@ -4,15 +4,15 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use broker_admin::browse::{FieldDecoder, RecordField};
-use broker_admin::schemas::ClusterSource;
+use broker_admin::consumer::ConsumerRecord;
+use broker_admin::schemas::{ClusterSource, has_subjects};
 use broker_schema::source::{HttpSource, Source};
 use broker_schema::wire::{self, SchemaId};
-use broker_schema::{Codec, Decoded, SchemaRef};
+use broker_schema::{Codec, Decoded, FetchError, Registration, SchemaRef};
 use broker_server::broker::Broker;
 use bytes::Bytes;
 use node_common::fair_semaphore::FairSemaphore;
@@ -38,6 +38,8 @@ const JOBS_MAX: usize = 4;
 /// The number of schemas that are fetched for one page of a search. Producers choose the schema IDs.
 const SEARCH_SCHEMAS_MAX: usize = 32;
 
+const DISABLED: &str = "the schema registry is disabled; set barnabas.registry.listeners";
+
 const LATE: &str = "the schema registry did not respond in time";
 
 /// The cached schemas of all users.
@@ -54,8 +56,6 @@ struct Shared {
     jobs: FairSemaphore<Option<String>>,
     /// When the codec last forgot its failed lookups.
     failures_since: Mutex<Instant>,
-    /// True if a failure has been logged since then. Producers choose the schema IDs, so only one is logged.
-    has_logged: AtomicBool,
 }
 
 /// The schemas that one user may read, or `None` if there is no registry.
@@ -87,9 +87,9 @@ struct SearchFailures {
 /// The result of decoding a key or value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DecodeResult {
-    Json(RecordField),
-    /// The data has a schema but cannot be decoded, for this reason.
-    Unreadable(String),
+    Json(RecordField, SchemaRef),
+    /// The data identifies this schema but cannot be decoded, for this reason.
+    Unreadable(String, Option<SchemaRef>),
     /// The data has no known schema.
     Plain,
 }
@@ -101,7 +101,6 @@ impl SchemaCache {
             codec: Codec::new(VALUE_BYTES_MAX),
             jobs: FairSemaphore::new(JOBS_MAX - 1, 1),
             failures_since: Mutex::new(Instant::now()),
-            has_logged: AtomicBool::new(false),
         };
         Self {
             shared: Arc::new(shared),
@@ -112,6 +111,11 @@ impl SchemaCache {
                 .map(|url| Arc::new(HttpSource::new(url.reveal()))),
             broker: broker.clone(),
         }
+    }
+
+    /// Returns whether the schemas are those of the built-in registry, whose subjects the console can show.
+    pub(super) fn is_built_in(&self) -> bool {
+        self.external.is_none()
     }
 
     pub(super) fn for_user(&self, user: &ConsoleUser) -> Schemas {
@@ -132,27 +136,42 @@ impl Schemas {
         self.0.is_some()
     }
 
-    /// Encodes text with the latest schema of a subject. Returns `None` if the subject does not exist.
+    /// Encodes text with `schema`, or else with the latest schema of `subject`. Returns `None` if that does not exist.
     pub(super) async fn encode(
         &self,
         subject: String,
+        schema: Option<SchemaRef>,
         text: Vec<u8>,
     ) -> Result<Option<Vec<u8>>, ApiError> {
-        let Some(codec) = &self.0 else {
-            return Err(ApiError::bad_request(
-                "the schema registry is disabled; set barnabas.registry.listeners",
-            ));
-        };
-        let unavailable = |reason: String| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
+        let codec = self.0.as_ref().ok_or_else(|| ApiError::bad_request(DISABLED))?;
         let job = codec.run(move |UserCodec { shared, source, .. }, is_abandoned| {
-            let latest = SchemaRef::latest(&**source, &subject);
-            let latest = latest.map_err(|error| unavailable(error.to_string()))?;
-            let Some(schema) = latest.filter(|_| !is_abandoned()) else { return Ok(None) };
+            let schema = match schema {
+                None => SchemaRef::latest(&**source, &subject).map_err(fetch_failure)?,
+                given => given,
+            };
+            let Some(schema) = schema.filter(|_| !is_abandoned()) else { return Ok(None) };
             let encoded = shared.codec.encode_text(&**source, &schema, &text);
             encoded.map(Some).map_err(|error| ApiError::bad_request(format!("{subject}: {error}")))
         });
-        job.await
-            .ok_or_else(|| unavailable("the encoder failed; see this node's log".to_owned()))?
+        job.await.ok_or_else(job_failure)?
+    }
+
+    /// Returns the type and the subjects of the schema of a record in `topic`.
+    pub(super) async fn registration(
+        &self,
+        schema: SchemaRef,
+        topic: String,
+    ) -> Result<Registration, ApiError> {
+        let codec = self.0.as_ref().ok_or_else(|| ApiError::not_found(DISABLED))?;
+        let job = codec.run(move |codec, _| Registration::fetch(&*codec.source, &schema, &topic));
+        job.await.ok_or_else(job_failure)?.map_err(fetch_failure)
+    }
+
+    /// See [`has_subjects`].
+    pub(super) async fn has_subjects(&self, topic: String) -> Result<Option<[bool; 2]>, ApiError> {
+        let Some(codec) = &self.0 else { return Ok(None) };
+        let job = codec.run(move |codec, _| has_subjects(&*codec.source, &topic));
+        job.await.ok_or_else(job_failure)?.map_err(fetch_failure)
     }
 
     /// Returns a decoder for one page of a search, or `None` if there is no registry.
@@ -212,43 +231,58 @@ impl UserCodec {
 
     fn decode(&self, part: &[u8], json_bytes: usize) -> DecodeResult {
         match self.shared.codec.decode(&*self.source, part) {
-            Decoded::Json(json, _) => {
-                DecodeResult::Json(RecordField::new(json.as_bytes(), json_bytes))
+            Decoded::Json(json, schema) => {
+                DecodeResult::Json(RecordField::new(json.as_bytes(), json_bytes), schema)
             }
             Decoded::Plain => DecodeResult::Plain,
-            Decoded::Unreadable { reason, is_first } => {
-                if is_first && !self.shared.has_logged.swap(true, Ordering::Relaxed) {
-                    tracing::info!("The web console failed to decode a record: {reason}");
-                }
-                DecodeResult::Unreadable(reason)
+            Decoded::Unreadable { reason, .. } => {
+                DecodeResult::Unreadable(reason, wire::find(None, part).map(|(id, _)| id.into()))
             }
         }
     }
 }
 
 impl SearchDecoder {
-    /// Returns the reason why a key or value could not be decoded, if there was one.
-    pub(super) fn failure(&self) -> Option<String> {
+    /// Returns the reason why a key or value could not be decoded, if there was one. If the search `selects_errors`,
+    /// only a schema that is still missing counts.
+    pub(super) fn failure(&self, selects_errors: bool) -> Option<String> {
         let failures = self.failures.lock();
         let late = || (!failures.uncached_ids.is_empty()).then(|| LATE.to_owned());
-        failures.reason.clone().or_else(late)
+        failures.reason.clone().filter(|_| !selects_errors).or_else(late)
     }
 }
 
 impl FieldDecoder for SearchDecoder {
-    fn to_json(&self, bytes: &[u8]) -> Option<String> {
+    fn decode(&self, record: &ConsumerRecord<'_>, bytes: &[u8]) -> Decoded {
         let decoded = self.codec.shared.codec.decode_cached(&*self.codec.source, bytes);
         let mut failures = self.failures.lock();
-        match decoded {
-            Ok(Decoded::Json(json, _)) => return Some(json),
-            Ok(Decoded::Unreadable { reason, .. }) => _ = failures.reason.get_or_insert(reason),
-            Err(id) if failures.uncached_ids.len() < SEARCH_SCHEMAS_MAX => {
-                failures.uncached_ids.insert(id);
+        match &decoded {
+            Ok(Decoded::Unreadable { reason, .. }) => {
+                failures.reason.get_or_insert_with(|| format!("{}: {reason}", record.location()));
             }
-            Ok(Decoded::Plain) | Err(_) => {}
+            Err(id) if failures.uncached_ids.len() < SEARCH_SCHEMAS_MAX => {
+                failures.uncached_ids.insert(*id);
+            }
+            _ => {}
         }
-        None
+        decoded.unwrap_or(Decoded::Plain)
     }
+
+    fn implicit_value(&self, schema: &SchemaRef, path: &[String]) -> Option<String> {
+        self.codec.shared.codec.implicit_value(&*self.codec.source, schema, path)
+    }
+}
+
+fn fetch_failure(error: FetchError) -> ApiError {
+    let status = match error {
+        FetchError::NotFound { .. } => StatusCode::NOT_FOUND,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    ApiError::new(status, error.to_string())
+}
+
+fn job_failure() -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "the schema codec failed; see this node's log")
 }
 
 impl Shared {
@@ -256,7 +290,6 @@ impl Shared {
         let mut since = self.failures_since.lock();
         if now.saturating_duration_since(*since) >= FAILURE_TTL {
             self.codec.clear_errors();
-            self.has_logged.store(false, Ordering::Relaxed);
             *since = now;
         }
     }

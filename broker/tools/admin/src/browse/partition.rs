@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use broker_client::cluster::{Broker, Cluster, ClusterError, check};
 use broker_client::list_offsets::Isolation;
+use broker_schema::{Decoded, SchemaRef};
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
 use protocol_codec::records::BatchHeader;
 use protocol_codec::records::compression::DecompressError;
@@ -19,7 +20,7 @@ use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::formats::{Formatted, RecordFormats};
 use crate::grouping::by_leader;
 use crate::offsets::no_leader_error;
-use crate::records::{FieldView, schema_encoded};
+use crate::records::schema_encoded;
 
 /// The size of one fetch. A larger batch is returned alone and in full.
 const FETCH_BYTES_MIN: i32 = 16 << 10;
@@ -406,14 +407,12 @@ fn passes_filter(record: &ConsumerRecord<'_>, query: &PageQuery) -> bool {
     if query.filter.is_empty() {
         return true;
     }
-    let [key, value] = query.formats.apply(record);
-    let [key, value] = [(0_usize, key), (1, value)].map(|(part, formatted)| match formatted {
-        Some(text) => text.ok(),
-        None => query.decoder.as_ref()?.to_json(schema_encoded(record)[part].as_deref()?),
+    let decoder = query.decoder.as_deref();
+    let parts = query.formats.decode(record, &mut |_, bytes| {
+        decoder.map_or(Decoded::Plain, |decoder| decoder.decode(record, bytes))
     });
-    let key = key.as_deref().map_or(FieldView::Raw(record.key), FieldView::Json);
-    let value = value.as_deref().map_or(FieldView::Raw(record.value), FieldView::Json);
-    query.filter.matches(record, (key, value), query.formats.header)
+    let implicit = |schema: &SchemaRef, path: &[String]| decoder?.implicit_value(schema, path);
+    query.filter.matches(record, &parts, &query.formats, &implicit)
 }
 
 fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {

@@ -58,6 +58,13 @@ pub struct ConsumerRecord<'a> {
     pub headers: Headers<'a>,
 }
 
+impl ConsumerRecord<'_> {
+    /// Returns `partition 0 at offset 5`, for a message about this record.
+    pub fn location(&self) -> String {
+        format!("partition {} at offset {}", self.partition, self.offset)
+    }
+}
+
 /// An error in decoding fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnreadableRecords {

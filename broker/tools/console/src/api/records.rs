@@ -15,13 +15,14 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use broker_admin::browse;
 use broker_admin::browse::{Cursor, FieldDecoder, OpenTransaction, PageQuery, Record, RecordField};
-use broker_admin::filter::{FilterError, RecordFilter};
+use broker_admin::filter::{ConditionReport, FilterError, RecordFilter};
 use broker_admin::formats::{CoordinatorTopic, DataFormat, RecordFormats};
 use broker_admin::offsets;
 use broker_admin::offsets::OffsetSpec;
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
+use broker_schema::SchemaRef;
 use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,7 @@ pub(super) struct RecordsQuery {
     key_format: DataFormat,
     value_format: DataFormat,
     header_format: DataFormat,
+    undecodable: bool,
     uncommitted: bool,
     limit: Option<usize>,
 }
@@ -97,6 +99,9 @@ pub(super) struct RecordsResponse {
     /// The reason why the filters saw the raw bytes of schema-encoded data, so that matches may be missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     filter_warning: Option<String>,
+    /// One report for each `where` parameter.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    conditions: Vec<ConditionReport>,
 }
 
 #[derive(Debug, Serialize)]
@@ -128,6 +133,9 @@ struct FieldText {
     /// The reason why decoding failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     decode_error: Option<String>,
+    /// The schema that the data identifies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<SchemaRef>,
 }
 
 pub(super) async fn page(
@@ -188,6 +196,7 @@ impl RecordsQuery {
         let mut filter = RecordFilter {
             search: non_empty(&self.search).map(|text| text.parse()).transpose()?,
             key: non_empty(&self.key),
+            undecodable: self.undecodable,
             ..RecordFilter::default()
         };
         for (name, text) in &self.conditions {
@@ -206,6 +215,7 @@ impl RecordsQuery {
             value: self.value_format,
             header: self.header_format,
             coordinator: CoordinatorTopic::from_name(topic),
+            expects_json: false,
         }
     }
 
@@ -274,7 +284,9 @@ async fn read_page(
     topic: String,
     query: RecordsQuery,
 ) -> Result<RecordsResponse, ApiError> {
-    let filter = query.filter().map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let new_filter =
+        || query.filter().map(Arc::new).map_err(|error| ApiError::bad_request(error.to_string()));
+    let filter = new_filter()?;
     if !schemas.has_registry()
         && [query.key_format, query.value_format].contains(&DataFormat::Schema)
     {
@@ -285,10 +297,14 @@ async fn read_page(
     }
     let cursor = resolve_cursor(cluster, &topic, &query).await?;
     let decoder = schemas.search_decoder();
-    let page_query = PageQuery {
+    let mut formats = query.formats(&topic);
+    if query.undecodable {
+        formats = formats.strict(schemas.has_subjects(topic.clone()).await?);
+    }
+    let mut page_query = PageQuery {
         records: query.limit.unwrap_or(RECORDS_DEFAULT).clamp(1, RECORDS_MAX),
-        filter: Arc::new(filter),
-        formats: query.formats(&topic),
+        filter,
+        formats,
         isolation: query.isolation(),
         decoder: decoder.clone().map(|decoder| -> Arc<dyn FieldDecoder> { decoder }),
         field_bytes: FIELD_BYTES,
@@ -299,6 +315,8 @@ async fn read_page(
         && schemas.fetch_missing(decoder).await
     {
         drop(page);
+        // The conditions have seen undecoded data, which their reports must not describe.
+        page_query.filter = new_filter()?;
         page = browse::page(cluster, &topic, &cursor, &page_query).await?;
     }
     let parts = page.records.iter().flat_map(Record::decodable).collect();
@@ -317,7 +335,8 @@ async fn read_page(
         last: page.is_last,
         remaining: page.remaining,
         open_transactions: page.open_transactions,
-        filter_warning: decoder.and_then(|decoder| decoder.failure()),
+        filter_warning: decoder.and_then(|decoder| decoder.failure(query.undecodable)),
+        conditions: page_query.filter.reports(),
     })
 }
 
@@ -355,14 +374,17 @@ pub(super) async fn download_field(
         "value" => (record.value, value),
         _ => return Err(ApiError::not_found("unknown record field; expected key or value")),
     };
+    let undecodable = |reason: String| {
+        ApiError::bad_request(format!("partition {partition} at offset {offset}: {reason}"))
+    };
     let bytes = if !is_json {
         field.map(|field| field.prefix).unwrap_or_default()
     } else if let Some(formatted) = field.and_then(|field| field.formatted) {
-        (*formatted).map_err(|error| ApiError::bad_request(error.to_string()))?.prefix
+        (*formatted).map_err(|error| undecodable(error.to_string()))?.prefix
     } else {
         match schemas.for_user(&user).decode(vec![encoded], usize::MAX).await.pop() {
-            Some(DecodeResult::Json(json)) => json.prefix,
-            Some(DecodeResult::Unreadable(reason)) => return Err(ApiError::bad_request(reason)),
+            Some(DecodeResult::Json(json, _)) => json.prefix,
+            Some(DecodeResult::Unreadable(reason, _)) => return Err(undecodable(reason)),
             Some(DecodeResult::Plain) | None => {
                 return Err(ApiError::not_found("the data has no schema"));
             }
@@ -417,8 +439,12 @@ impl FieldText {
         let text = Self::from(part);
         match read {
             DecodeResult::Plain => text,
-            DecodeResult::Unreadable(reason) => Self { decode_error: Some(reason), ..text },
-            DecodeResult::Json(json) => Self { decoded: Some(Box::new(Self::from(json))), ..text },
+            DecodeResult::Unreadable(reason, schema) => {
+                Self { decode_error: Some(reason), schema, ..text }
+            }
+            DecodeResult::Json(json, schema) => {
+                Self { decoded: Some(Box::new(Self::from(json))), schema: Some(schema), ..text }
+            }
         }
     }
 }
@@ -443,7 +469,7 @@ impl From<RecordField> for FieldText {
             Some(Err(error)) => (None, Some(error.to_string())),
             None => (None, None),
         };
-        Self { text, base64, size, truncated: is_truncated, decoded, decode_error }
+        Self { text, base64, size, truncated: is_truncated, decoded, decode_error, schema: None }
     }
 }
 

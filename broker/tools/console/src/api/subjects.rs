@@ -1,13 +1,17 @@
-//! `GET /api/subjects` and `GET /api/subject`: the contents of the built-in schema registry.
+//! The contents of the built-in schema registry, and the schema that a record identifies.
+
+use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::Query;
+use axum::extract::{Query, State};
 use broker_admin::schemas::{self, SubjectVersion};
+use broker_schema::{Registration, SchemaRef};
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
 use super::paging::{Counts, PageQuery};
+use crate::schemas::SchemaCache;
 use crate::user::ConsoleUser;
 
 const PAGE_SIZE: usize = 100;
@@ -29,6 +33,32 @@ struct Subject {
 pub(super) struct VersionQuery {
     name: String,
     version: Option<i32>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct SchemaQuery {
+    id: String,
+    #[serde(default)]
+    topic: String,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct RecordSchema {
+    #[serde(flatten)]
+    registration: Registration,
+    /// Whether `GET /api/subject` can return its versions.
+    built_in: bool,
+}
+
+pub(super) async fn schema(
+    user: ConsoleUser,
+    State(cache): State<Arc<SchemaCache>>,
+    Query(SchemaQuery { id, topic }): Query<SchemaQuery>,
+) -> Result<Json<RecordSchema>, ApiError> {
+    let schema = SchemaRef::try_from(serde_json::Value::String(id))
+        .map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let registration = cache.for_user(&user).registration(schema, topic).await?;
+    Ok(Json(RecordSchema { registration, built_in: cache.is_built_in() }))
 }
 
 pub(super) async fn list(

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::StatusCode;
 use broker_admin::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
-use broker_admin::records::{JsonBytes, JsonRecord};
+use broker_admin::records::{JsonBytes, JsonHeader, JsonRecord, without_header_id};
 use broker_client::cluster::{Cluster, SendTo, check};
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use broker_security::Operation;
@@ -33,41 +33,34 @@ pub(super) struct ProducedRecord {
     offset: Option<i64>,
 }
 
-/// The reason why a request body is not a record that the console can produce.
-#[derive(Debug, thiserror::Error)]
-enum RecordError {
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error(
-        "key_schema and value_schema are not supported here; use barnabas produce TOPIC \
-         --from-json --schema"
-    )]
-    HasSchema,
-}
-
-/// Parses a record. Fails if the JSON is not a valid record or refers to a schema.
-fn parse_record(json: &Value) -> Result<JsonRecord<'_>, RecordError> {
-    let record = JsonRecord::deserialize(json)?;
-    if record.key_schema.is_some() || record.value_schema.is_some() {
-        return Err(RecordError::HasSchema);
-    }
-    Ok(record)
-}
-
-/// Encodes the value with the latest schema of `TOPIC-value`, and the key with that of `TOPIC-key` if it exists.
+/// Encodes the key and the value with the schemas that the record names. If `uses_latest`, the other ones are encoded with
+/// the latest schemas of `TOPIC-key`, if it exists, and `TOPIC-value`.
 async fn encode(
     schemas: &Schemas,
     topic: &str,
     record: &mut JsonRecord<'_>,
+    uses_latest: bool,
 ) -> Result<(), ApiError> {
-    for (part, header, field) in
-        [("key", KEY_HEADER, &mut record.key), ("value", VALUE_HEADER, &mut record.value)]
-    {
-        let Some(JsonBytes(data)) = field else { continue };
-        if let Some(encoded) = schemas.encode(format!("{topic}-{part}"), data.to_vec()).await? {
-            *data = encoded.into();
-            // The header of a copied record would override the new schema ID.
-            record.headers.retain(|other| *other.key.0 != *header.as_bytes());
+    for (part, header, field, schema) in [
+        ("key", KEY_HEADER, &mut record.key, record.key_schema.take()),
+        ("value", VALUE_HEADER, &mut record.value, record.value_schema.take()),
+    ] {
+        let is_named = schema.is_some();
+        let Some(JsonBytes(data)) = field.as_mut().filter(|_| is_named || uses_latest) else {
+            continue;
+        };
+        let subject = format!("{topic}-{part}");
+        if let Some(encoded) = schemas.encode(subject, schema, data.to_vec()).await? {
+            if !is_named {
+                // The header of a copied record would override the new schema ID.
+                record.headers.retain(|other| *other.key.0 != *header.as_bytes());
+            }
+            let headers: Vec<_> = record.headers.iter().map(JsonHeader::as_header).collect();
+            let conflict = || {
+                let message = format!("the header {header} identifies another schema; remove it");
+                ApiError::bad_request(message)
+            };
+            *data = without_header_id(encoded, &headers, header).ok_or_else(conflict)?.into();
         } else if part == "value" {
             let message = format!(
                 "no schema is registered for subject {topic}-value; run barnabas schema register"
@@ -123,10 +116,8 @@ pub(super) async fn write(
         Some(_) => return Err(ApiError::bad_request("encode must be true or false")),
     };
     let mut parsed =
-        parse_record(&json).map_err(|error| ApiError::bad_request(error.to_string()))?;
-    if encodes {
-        encode(&state.schemas.for_user(&user), &topic, &mut parsed).await?;
-    }
+        JsonRecord::deserialize(&json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    encode(&state.schemas.for_user(&user), &topic, &mut parsed, encodes).await?;
     let record = ProducerRecord {
         partition: parsed.partition,
         timestamp_ms: parsed.timestamp.unwrap_or_else(|| Clock::new().wall_ms()),
@@ -149,21 +140,4 @@ pub(super) async fn write(
     let written = producer.finish().await.map_err(rejected)?;
     let first = written.first().ok_or_else(|| ApiError::bad_request("no record was written"))?;
     Ok(Json(ProducedRecord { partition: first.partition, offset: first.last_batch }))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn rejects_record_with_schema() {
-        let error = parse_record(&json!({"value": "seven", "value_schema": 7})).unwrap_err();
-        assert!(error.to_string().contains("--schema"), "{error}");
-        assert_eq!(
-            parse_record(&json!({"value": "seven", "value_schema": null})).unwrap().key,
-            None
-        );
-    }
 }
