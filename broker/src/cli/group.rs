@@ -6,6 +6,7 @@ mod describe;
 mod lag;
 mod list;
 mod seek;
+mod skip;
 
 use broker_admin::groups;
 use broker_admin::groups::GroupDescription;
@@ -18,6 +19,7 @@ use self::describe::DescribeArgs;
 use self::lag::LagArgs;
 use self::list::ListArgs;
 use self::seek::SeekArgs;
+use self::skip::SkipArgs;
 use super::failure::Failure;
 
 /// The maximum number of members to list in a message.
@@ -38,6 +40,10 @@ pub(super) enum GroupCommand {
     #[command(after_help = "Examples:\n  barnabas group seek billing --to start --dry-run\n  \
                       barnabas group seek billing --topic orders:0,3 --to 2026-12-17T10:00")]
     Seek(SeekArgs),
+    /// Skip the record on which a stopped group is stuck.
+    #[command(after_help = "Examples:\n  barnabas group skip billing --topic orders:3\n  \
+                      barnabas group skip billing --topic orders:3 --offset 1207 --yes")]
+    Skip(SkipArgs),
     /// Delete inactive groups and their committed offsets.
     #[command(after_help = "Example:\n  barnabas group delete billing --dry-run")]
     Delete(DeleteArgs),
@@ -55,6 +61,7 @@ impl GroupCommand {
             Self::Describe(args) => args.run(),
             Self::Lag(args) => args.run(),
             Self::Seek(args) => args.run(),
+            Self::Skip(args) => args.run(),
             Self::Delete(args) => args.run(),
             Self::DeleteOffsets(args) => args.run(),
         }

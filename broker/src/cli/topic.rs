@@ -7,6 +7,7 @@ mod delete;
 mod describe;
 mod list;
 mod offsets;
+mod resend;
 mod trim;
 
 use broker_admin::topics::TopicDescription;
@@ -18,6 +19,7 @@ use self::delete::DeleteArgs;
 use self::describe::DescribeArgs;
 use self::list::ListArgs;
 use self::offsets::OffsetsArgs;
+use self::resend::ResendArgs;
 use self::trim::TrimArgs;
 use super::failure::Failure;
 use super::output::size;
@@ -50,6 +52,12 @@ pub(super) enum TopicCommand {
     /// Delete a topic's records before an offset or time.
     #[command(after_help = "Example:\n  barnabas topic trim orders --before -7d --dry-run")]
     Trim(TrimArgs),
+    /// Send dead letters back to their topic, or other records to any topic.
+    #[command(
+        after_help = "Examples:\n  barnabas topic resend dlq.orders --from -2h --dry-run\n  \
+                      barnabas topic resend orders --offsets 3:1207 --to orders"
+    )]
+    Resend(Box<ResendArgs>),
 }
 
 impl TopicCommand {
@@ -62,6 +70,7 @@ impl TopicCommand {
             Self::Delete(args) => args.run(),
             Self::Offsets(args) => args.run(),
             Self::Trim(args) => args.run(),
+            Self::Resend(args) => args.run(),
         }
     }
 }

@@ -3,6 +3,7 @@
 //! The cost of a page is bounded in records and bytes read, and large keys and values are truncated. A search continues
 //! page by page for as long as the caller wants.
 
+mod exact;
 mod merge;
 mod partition;
 
@@ -21,6 +22,7 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
+pub(crate) use self::exact::{ExactReader, ExactRecord};
 use self::merge::Order;
 use self::partition::{OffsetRange, PartitionScan, ScanLimits, scan_backward, scan_forward};
 pub use self::partition::{read_record, read_record_as};

@@ -5,6 +5,7 @@ mod changes;
 mod lag;
 mod leader_lag;
 mod share;
+mod skip;
 mod streams;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ pub use self::available::{lag_available, list_available};
 pub use self::changes::{commit, delete, delete_offsets, infer_kind};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
 pub use self::leader_lag::LeaderLags;
+pub use self::skip::Skip;
 
 /// A ListGroups entry. Brokers before Kafka 3.8 do not report the type, and those before 2.6 do not report the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

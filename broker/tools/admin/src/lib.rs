@@ -33,6 +33,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod records;
 pub mod replicas;
+pub mod resend;
 pub mod schedule;
 pub mod schemas;
 pub mod status;

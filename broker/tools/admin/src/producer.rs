@@ -6,7 +6,7 @@
 //! `consumer/tests.rs`.
 
 mod latencies;
-mod partitioner;
+pub(crate) mod partitioner;
 mod queue;
 mod sender;
 mod split;
@@ -104,7 +104,8 @@ pub struct Producer {
     senders: JoinSet<Result<PartitionSummary, ProduceError>>,
     /// One permit per byte that may still be buffered.
     buffer_memory: Arc<Semaphore>,
-    acknowledged: Arc<AtomicU64>,
+    /// The number of acknowledged records of each partition.
+    acknowledged: HashMap<i32, Arc<AtomicU64>>,
     /// The acknowledgement latencies, if they are measured.
     latencies: Option<Arc<Latencies>>,
     /// The error of the first partition that failed.
@@ -168,7 +169,7 @@ impl Producer {
             queues: HashMap::new(),
             senders: JoinSet::new(),
             buffer_memory: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES_MAX)),
-            acknowledged: Arc::default(),
+            acknowledged: HashMap::new(),
             latencies: None,
             failure: None,
         }
@@ -262,7 +263,12 @@ impl Producer {
 
     /// Returns the number of acknowledged records.
     pub fn acknowledged(&self) -> u64 {
-        self.acknowledged.load(Ordering::Relaxed)
+        self.acknowledged.keys().map(|partition| self.acknowledged_in(*partition)).sum()
+    }
+
+    /// Returns the number of acknowledged records of a partition. They are the first ones that were sent to it.
+    pub(crate) fn acknowledged_in(&self, partition: i32) -> u64 {
+        self.acknowledged.get(&partition).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
     fn queue(&mut self, partition: i32) -> Result<Arc<Queue>, ClusterError> {
@@ -274,7 +280,8 @@ impl Producer {
             self.topic.leader(partition)?;
         }
         let queue = Arc::new(Queue::new(BATCH_BYTES_MAX));
-        self.senders.spawn(Sender::new(self, partition, queue.clone()).run());
+        let acknowledged = self.acknowledged.entry(partition).or_default().clone();
+        self.senders.spawn(Sender::new(self, partition, queue.clone(), acknowledged).run());
         self.queues.insert(partition, queue.clone());
         Ok(queue)
     }

@@ -24,6 +24,7 @@ mod problems;
 mod quotas;
 mod reassignments;
 mod records;
+mod resend;
 mod routing;
 mod selection;
 mod subjects;
@@ -76,6 +77,7 @@ pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
         )
         .route("/topics/{topic}/configs/check", post(configs::check_topic))
         .route("/brokers/{broker}/configs/check", post(configs::check_broker))
+        .route("/topics/{topic}/resend", post(resend::resend))
         .route("/permissions", get(offered::list))
         .merge(admin_routes())
         .route_layer(from_fn(deadline::limit_reads))
@@ -96,6 +98,7 @@ fn admin_routes() -> Router<HttpState> {
         .route("/groups", get(groups::list))
         .route("/group", get(groups::describe))
         .route("/group/reset-offsets", post(groups::reset_offsets))
+        .route("/group/skip-record", post(groups::skip_record))
         .route("/group/delete", post(groups::delete))
         .route("/users", get(users::list).merge(post(users::create)))
         .route("/users/password", post(users::change_password))

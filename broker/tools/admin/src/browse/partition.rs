@@ -24,13 +24,13 @@ use crate::records::schema_encoded;
 
 /// The size of one fetch. A larger batch is returned alone and in full.
 const FETCH_BYTES_MIN: i32 = 16 << 10;
-const FETCH_BYTES_MAX: i32 = 256 << 10;
+pub(super) const FETCH_BYTES_MAX: i32 = 256 << 10;
 
 /// A small read budget is split into this many fetches, because the first one often has enough records.
 const FETCHES_PER_BUDGET: usize = 4;
 
 /// The limit on the decompressed size of one fetch. The data is untrusted, and any console user can request it.
-const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The time for filtering the records of one fetch. Their size does not bound it, because a few bytes can decode to 64 KiB.
 const FILTER_TIME_MAX: Duration = Duration::from_secs(1);
@@ -86,9 +86,9 @@ impl PartitionScan {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct FetchOptions {
-    bytes: i32,
-    isolation: Isolation,
+pub(super) struct FetchOptions {
+    pub(super) bytes: i32,
+    pub(super) isolation: Isolation,
 }
 
 /// When a scan stops. The next scan resumes there.
@@ -182,9 +182,9 @@ async fn scan_range(
 ///
 /// The allocator keeps freed memory for the thread that allocated it. On the shared blocking pool, the retained memory would
 /// grow with the number of threads.
-async fn decompress(
-    work: impl FnOnce() -> Result<PartitionScan, ClusterError> + Send + 'static,
-) -> Result<PartitionScan, ClusterError> {
+pub(super) async fn decompress<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ClusterError> + Send + 'static,
+) -> Result<T, ClusterError> {
     static PERMITS: Semaphore = Semaphore::const_new(DECOMPRESSIONS_MAX);
     static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         Builder::new_current_thread()
@@ -253,7 +253,7 @@ pub async fn read_record_as(
 
 /// Fetches from `offset`. The result has no records only at the readable end: an empty response below it means
 /// that the broker is downloading them from tiered storage.
-async fn fetch(
+pub(super) async fn fetch(
     broker: &Broker,
     partition: &TopicPartition,
     offset: i64,

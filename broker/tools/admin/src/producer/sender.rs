@@ -77,7 +77,12 @@ struct ProducerBatch {
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<produce::Response, ClientError>> + Send>>;
 
 impl Sender {
-    pub(super) fn new(producer: &Producer, partition: i32, queue: Arc<Queue>) -> Self {
+    pub(super) fn new(
+        producer: &Producer,
+        partition: i32,
+        queue: Arc<Queue>,
+        acknowledged: Arc<AtomicU64>,
+    ) -> Self {
         Self {
             cluster: producer.cluster.clone(),
             topic: producer.topic.clone(),
@@ -85,7 +90,7 @@ impl Sender {
             identity: producer.identity,
             queue,
             buffer_memory: producer.buffer_memory.clone(),
-            acknowledged: producer.acknowledged.clone(),
+            acknowledged,
             latencies: producer.latencies.clone(),
             next_sequence: producer.first_sequence,
             window: VecDeque::new(),

@@ -26,6 +26,7 @@ use super::coordinators::{self, GROUPS_PER_BATCH, INSPECTION_TIMEOUT, RESPONSE_T
 use super::paging::{Counts, PageQuery, SortOrder, sort_order};
 use super::permissions::on_resource;
 use super::{ApiError, number, selection};
+use crate::record_memory::RecordMemory;
 use crate::user::{ConsoleUser, Editor};
 
 /// The page size. It is small because the lag of each group is fetched.
@@ -106,6 +107,21 @@ pub(super) struct ResetOffsetsRequest {
     #[serde(default)]
     partitions: Vec<i32>,
     /// Computes the new offsets without committing them.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SkipRequest {
+    group: String,
+    topic: String,
+    partition: i32,
+    /// The offset of the record. Only a dry run may omit it, and then selects the group's next record.
+    offset: Option<i64>,
+    /// Allows skipping the records between the committed offset and `offset`.
+    #[serde(default)]
+    and_earlier: bool,
     #[serde(default)]
     dry_run: bool,
 }
@@ -267,6 +283,39 @@ pub(super) async fn reset_offsets(
         end_offset: ends.get(partition).copied(),
     };
     Ok(Json(offsets.iter().map(change).collect()))
+}
+
+pub(super) async fn skip_record(
+    Editor(cluster): Editor,
+    user: ConsoleUser,
+    State(memory): State<Arc<RecordMemory>>,
+    Json(request): Json<SkipRequest>,
+) -> Result<Json<groups::Skip>, ApiError> {
+    let SkipRequest { group, topic, partition, offset, and_earlier, dry_run } = request;
+    if offset.map_or(!dry_run, i64::is_negative) {
+        return Err(ApiError::bad_request(
+            "specify the offset of the record; a dry run returns it",
+        ));
+    }
+    let described = describe_inactive(&user, &group).await?;
+    selection::partitions(&cluster, Some(&topic), &[partition]).await?;
+    let _permit = memory.admit(user.user.clone()).await;
+    let partition = TopicPartition::new(&*topic, partition);
+    let skip = groups::Skip::plan(&cluster, &described, &partition, offset).await?;
+    if dry_run {
+        return Ok(Json(skip));
+    }
+    if skip.earlier_records > 0 && !and_earlier {
+        let message = format!(
+            "the group resumes at offset {}, so this would also skip the records before offset {}; \
+             set and_earlier to allow that",
+            skip.resume_offset, skip.offset
+        );
+        return Err(ApiError::new(StatusCode::CONFLICT, message));
+    }
+    let result = skip.apply(&cluster, &described).await;
+    result.map_err(on_resource(&user, Operation::Read, ResourceType::Group, &group))?;
+    Ok(Json(skip))
 }
 
 /// Describes a group, and fails if it has members.
