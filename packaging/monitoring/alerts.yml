@@ -353,6 +353,7 @@ groups:
         expr: |-
           min_over_time(barnabas:consumergroup_lag:sum[10m])
             > max_over_time(barnabas:consumergroup_lag:sum[10m] offset 15m)
+          unless on (namespace, job, consumergroup) barnabas_consumergroup_lagging_partitions{cause="inactive"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -360,12 +361,30 @@ groups:
           runbook: docs/operate/consumer-lag.md
 
       - alert: BarnabasConsumerTimeLag
-        expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lag_seconds) > 900
+        expr: |-
+          max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lag_seconds) > 900
+          unless on (namespace, job, consumergroup) barnabas_consumergroup_lagging_partitions{cause="inactive"}
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: A group has not consumed a record that is more than 15 minutes old.
           runbook: docs/operate/consumer-lag.md
+
+      - alert: BarnabasConsumerStuck
+        expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lagging_partitions{cause="stuck"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A running consumer makes no progress in a partition.
+          runbook: docs/operate/consumer-lag.md#find-the-cause
+
+      - alert: BarnabasConsumerRecordsExpiring
+        expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lagging_partitions{cause="expired"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Retention deletes records before a running group consumes them.
+          runbook: docs/operate/consumer-lag.md#find-the-cause
 
       - alert: BarnabasConstantRebalances
         expr: |-

@@ -167,6 +167,7 @@ apis! {
     20009 Registry;
     20010 DescribeLag;
     20011 Console;
+    20012 DescribeLagCauses;
 }
 
 impl ApiKey {

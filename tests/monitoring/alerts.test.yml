@@ -372,6 +372,9 @@ tests:
     input_series:
       - {series: 'barnabas_consumergroup_lag_seconds{job="good"}', values: 30x60}
       - {series: 'barnabas_consumergroup_lag_seconds{job="bad"}', values: 0+60x60}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="idle"}', values: 0+60x60}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="idle", cause="inactive"}', values: 1x60}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="slow"}', values: 1x60}
     alert_rule_test:
       - eval_time: 30m
         alertname: BarnabasConsumerTimeLag
@@ -385,6 +388,9 @@ tests:
     input_series:
       - {series: 'kafka_consumergroup_lag{job="good"}', values: 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4}
       - {series: 'kafka_consumergroup_lag{job="bad"}', values: 0+100x60}
+      - {series: 'kafka_consumergroup_lag{job="idle"}', values: 0+100x60}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="idle", cause="inactive"}', values: 1x60}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="slow"}', values: 1x60}
     alert_rule_test:
       - eval_time: 1h
         alertname: BarnabasConsumerLagGrowing
@@ -393,6 +399,28 @@ tests:
             exp_annotations:
               summary: A group consumes more slowly than producers write.
               runbook: docs/operate/consumer-lag.md
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="good", cause="inactive"}', values: 1x10}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="good", cause="unknown"}', values: 1x10}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="stuck"}', values: 1x10}
+      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="expired"}', values: 1x10}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: BarnabasConsumerStuck
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A running consumer makes no progress in a partition.
+              runbook: docs/operate/consumer-lag.md#find-the-cause
+      - eval_time: 10m
+        alertname: BarnabasConsumerRecordsExpiring
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: Retention deletes records before a running group consumes them.
+              runbook: docs/operate/consumer-lag.md#find-the-cause
 
   - interval: 1m
     input_series:

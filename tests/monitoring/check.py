@@ -34,6 +34,7 @@ VARIABLES = {"$namespace": ".*", "$job": "barnabas", "$topic": ".*", "$__rate_in
 # A node exports these metrics only after a failure that this test does not cause.
 EXPORTED_ON_FAILURE = {
     "barnabas_blocked_readers_seconds",
+    "barnabas_consumergroup_lagging_partitions",
     "barnabas_share_dead_letter_copies_omitted_total",
     "barnabas_share_records_archived_total",
 }

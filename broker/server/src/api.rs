@@ -303,6 +303,8 @@ macro_rules! api_table {
         => handler [Describe Topic, ClusterAction Cluster];
     Console                      0..=0   console                      Clients   Short
         => ClusterAction Cluster;
+    DescribeLagCauses            0..=0   describe_lag_causes          Clients   Long [LISTING]
+        => handler [Describe Group, Describe Topic, Describe TransactionalId, Describe Cluster];
     } };
 }
 pub(crate) use api_table;

@@ -184,7 +184,7 @@ impl Broker {
         Self {
             registry: new_registry(&parts, node.clone(), restore_gate.clone()),
             restore_gate,
-            lag: LagMeter::new(node.clone(), parts.replicas.clone(), parts.tier.clone()),
+            lag: LagMeter::new(transaction_context.clone(), parts.tier.clone()),
             parts,
             controller_authorizer,
             fetch_sessions,
@@ -369,7 +369,7 @@ impl Broker {
     }
 
     /// Returns the meter for the consumer lag of the partitions that this broker leads.
-    pub fn lag(&self) -> &LagMeter {
+    pub(crate) fn lag(&self) -> &LagMeter {
         &self.lag
     }
 

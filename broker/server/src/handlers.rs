@@ -37,6 +37,7 @@ pub(crate) mod describe_configs;
 pub(crate) mod describe_delegation_token;
 pub(crate) mod describe_groups;
 pub(crate) mod describe_lag;
+pub(crate) mod describe_lag_causes;
 pub(crate) mod describe_load;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;

@@ -7,20 +7,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_replication::ReplicaManager;
+use arc_swap::ArcSwap;
+use broker_coordinator::lag::Finding;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
+use broker_replication::{Partition, ReplicaManager};
 use broker_tier::Tier;
 use futures_util::future::join_all;
 use node_common::blocking;
 use parking_lot::Mutex;
-use protocol_codec::messages::describe_lag::{LagQuery, LagResult, OffsetLag, Request, Response};
-use protocol_codec::{BrokerId, Offset, Uuid};
+use protocol_codec::messages::describe_lag::{
+    ClientState, LagClient, LagQuery, LagResult, LogState, OffsetLag, Request, Response,
+};
+use protocol_codec::{BrokerId, Offset, StrBytes, Uuid};
 use storage::Log;
 use storage::log::lag::NextRecord;
 use storage::log::read::ReadError;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
+
+use crate::transaction::blocked_readers::readers::BlockedPartition;
+use crate::transaction::context::TransactionContext;
 
 /// The longest time for which one request may read logs.
 const TIMEOUT_MS_MAX: i32 = 5_000;
@@ -41,6 +48,9 @@ const GENERATION_MS: i64 = 180_000;
 
 /// The results for a compacted topic expire after this time, because the cleaner may have removed the record.
 const COMPACTED_EXPIRY_MS: i64 = 3_600_000;
+
+/// A client counts as throttled if a quota delays it for this part of the time.
+const THROTTLED_FRACTION_MIN: f64 = 0.1;
 
 /// Identifies a log whose stable records do not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,6 +99,7 @@ impl Cache {
 /// A log that this broker leads, with its offsets at the time of the request.
 #[derive(Clone)]
 struct LedLog {
+    replica: Arc<Partition>,
     log: Arc<Log>,
     version: LogVersion,
     start: Offset,
@@ -106,39 +117,46 @@ struct RemoteSearch {
 
 /// Measures the lag at given offsets of the partitions that this broker leads.
 #[derive(Debug)]
-pub struct LagMeter {
+pub(crate) struct LagMeter {
+    /// The last findings for the groups that this broker coordinates, by group ID.
+    pub(crate) causes: ArcSwap<BTreeMap<StrBytes, Vec<Finding>>>,
     replicas: Arc<ReplicaManager>,
     tier: Option<Arc<Tier>>,
     node: Arc<NodeContext>,
+    transactions: Arc<TransactionContext>,
     cache: Mutex<Cache>,
     client_readers: Semaphore,
     broker_readers: Semaphore,
 }
 
 impl LagMeter {
-    pub(crate) fn new(
-        node: Arc<NodeContext>,
-        replicas: Arc<ReplicaManager>,
-        tier: Option<Arc<Tier>>,
-    ) -> Self {
-        let client_readers = Semaphore::new(CLIENT_READERS_MAX);
-        let broker_readers = Semaphore::new(BROKER_READERS_MAX);
-        Self { replicas, tier, node, cache: Mutex::default(), client_readers, broker_readers }
+    pub(crate) fn new(transactions: Arc<TransactionContext>, tier: Option<Arc<Tier>>) -> Self {
+        Self {
+            causes: ArcSwap::default(),
+            replicas: transactions.replicas.clone(),
+            tier,
+            node: transactions.node.clone(),
+            transactions,
+            cache: Mutex::default(),
+            client_readers: Semaphore::new(CLIENT_READERS_MAX),
+            broker_readers: Semaphore::new(BROKER_READERS_MAX),
+        }
     }
 
     /// Returns the connection for DescribeLag requests to another broker, or `None` for this or an unknown broker.
-    pub fn client(&self, id: BrokerId) -> Option<broker_client::Client> {
+    pub(crate) fn client(&self, id: BrokerId) -> Option<broker_client::Client> {
         client_on(&self.node, id, Link::Lag)
     }
 
     /// Returns the response to an authorized DescribeLag request. Requests take turns, and one whose turn does not
     /// come in time gets only cached results.
-    pub async fn measure(&self, request: &Request, is_client: bool) -> Response {
+    pub(crate) async fn measure(&self, request: &Request, is_client: bool) -> Response {
         let timeout_ms = request.timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs();
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
         let readers = if is_client { &self.client_readers } else { &self.broker_readers };
         let permit = timeout_at(deadline, readers.acquire()).await.ok();
-        let (mut partitions, remote) = blocking::allow(|| self.measure_local(request, deadline));
+        let (mut partitions, remote) =
+            blocking::allow(|| self.measure_local(request, is_client, deadline));
         drop(permit);
         for searches in remote.chunks(CONCURRENT_REMOTE_SEARCHES) {
             let mut pending = Vec::new();
@@ -148,12 +166,8 @@ impl LagMeter {
             let results = join_all(pending).await;
             for (search, found) in searches.iter().zip(results) {
                 let (partition, index) = search.position;
-                partitions[partition].lags[index] = lag(
-                    search.from,
-                    search.led.end,
-                    found.ok().flatten(),
-                    self.node.clock.wall_ms(),
-                );
+                partitions[partition].lags[index] =
+                    search.led.lag(search.from, found.ok().flatten(), self.node.clock.wall_ms());
             }
             if Instant::now() >= deadline {
                 break;
@@ -165,13 +179,15 @@ impl LagMeter {
     fn measure_local(
         &self,
         request: &Request,
+        is_client: bool,
         deadline: Instant,
     ) -> (Vec<LagResult>, Vec<RemoteSearch>) {
         let now_ms = self.node.clock.wall_ms();
         self.cache.lock().expire(now_ms);
         let (mut partitions, mut remote) = (Vec::new(), Vec::new());
+        let held = self.transactions.held_back.readers().held(std::time::Instant::now());
         for query in &request.partitions {
-            let mut lags = Vec::new();
+            let (mut lags, mut log, mut clients) = (Vec::new(), None, Vec::new());
             if let Some(led) = self.led_log(query, now_ms) {
                 for &offset in &query.offsets {
                     let from = Offset(offset).max(led.start);
@@ -182,12 +198,38 @@ impl LagMeter {
                         let position = (partitions.len(), lags.len());
                         remote.push(RemoteSearch { led: led.clone(), from, position });
                     }
-                    lags.push(lag(from, led.end, found.ok(), now_ms));
+                    lags.push(led.lag(from, found.ok(), now_ms));
+                }
+                if !is_client {
+                    log = Some(led.state(&held));
+                    clients.extend(query.clients.iter().map(|it| self.client_state(&led, it)));
                 }
             }
-            partitions.push(LagResult { lags });
+            partitions.push(LagResult { lags, log, clients });
         }
         (partitions, remote)
+    }
+
+    fn client_state(&self, led: &LedLog, client: &LagClient) -> ClientState {
+        let mut state = ClientState::default();
+        let Ok(address) = client.host.parse() else { return state };
+        // Several consumers can share a client ID and an address. The one that has read furthest counts.
+        let mut is_redirected = false;
+        led.replica.readers().visit((&client.client_id, address), &mut |last| {
+            is_redirected |= last.is_none();
+            let Some(last) = last else { return };
+            state.fetch_offset = state.fetch_offset.max(last.offset);
+            state.is_blocked |=
+                last.is_read_committed && (led.stable_end..led.end).contains(&Offset(last.offset));
+        });
+        if is_redirected {
+            state.fetch_offset = -1;
+        }
+        let throttling = self.transactions.metrics.clients.throttling(&client.client_id, address);
+        if let Some(throttling) = throttling.filter(|it| it.fraction >= THROTTLED_FRACTION_MIN) {
+            (state.quota, state.principal) = (throttling.quota.into(), throttling.principal.into());
+        }
+        state
     }
 
     fn led_log(&self, query: &LagQuery, now_ms: i64) -> Option<LedLog> {
@@ -204,6 +246,7 @@ impl LagMeter {
             expiry_period: if is_compacted { now_ms / COMPACTED_EXPIRY_MS } else { 0 },
         };
         Some(LedLog {
+            replica: Arc::clone(&replica),
             log: Arc::clone(log),
             version,
             start: log.log_start_offset(),
@@ -255,16 +298,50 @@ impl LagMeter {
     }
 }
 
+impl LedLog {
+    /// Like [`lag`], and compares the lag with the retention.
+    fn lag(&self, from: Offset, found: Option<NextRecord>, now_ms: i64) -> OffsetLag {
+        let (lag, config) = (lag(from, self.end, found, now_ms), self.log.config());
+        let part = |used: f64, limit: i64| if limit > 0 { used / limit as f64 } else { 0.0 };
+        let mut used = part(lag.time_ms as f64, config.retention_ms);
+        if config.retention_bytes > 0 {
+            let unread = part(lag.records as f64, self.end.0 - self.start.0);
+            used = used.max(part(unread * self.log.size() as f64, config.retention_bytes));
+        }
+        let percent = if config.cleanup_policy.delete { 100.0 * used.clamp(0.0, 1.0) } else { 0.0 };
+        OffsetLag { retention_percent: percent as i8, ..lag }
+    }
+
+    fn state(&self, held: &[BlockedPartition]) -> LogState {
+        let mut state = LogState {
+            start_offset: self.start.0,
+            stable_offset: self.stable_end.0,
+            end_offset: self.end.0,
+            ..LogState::default()
+        };
+        let is_own = |it: &&BlockedPartition| {
+            it.last_stable_offset == self.stable_end
+                && it.partition == *self.replica.topic_partition()
+        };
+        if let Some(BlockedPartition { transaction, waited, .. }) = held.iter().find(is_own) {
+            state.blocked_ms = i64::try_from(waited.as_millis()).unwrap_or(i64::MAX);
+            state.is_hanging = transaction.transactional_id.is_none();
+            state.transactional_id.clone_from(&transaction.transactional_id);
+        }
+        state
+    }
+}
+
 /// Returns the lag of a consumer at `from`. `found` is `None` if the search failed.
 fn lag(from: Offset, end: Offset, found: Option<NextRecord>, now_ms: i64) -> OffsetLag {
     let time_ms = match found {
         Some(NextRecord::NotBefore(next)) if next >= end => {
-            return OffsetLag { records: 0, time_ms: 0 };
+            return OffsetLag::default();
         }
         Some(NextRecord::Timestamp(timestamp @ 0..)) => now_ms.saturating_sub(timestamp).max(0),
         _ => -1,
     };
-    OffsetLag { records: end.0.saturating_sub(from.0).max(0), time_ms }
+    OffsetLag { records: end.0.saturating_sub(from.0).max(0), time_ms, retention_percent: 0 }
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub mod fault_rules;
 mod group_tasks;
 mod handlers;
 mod isolation;
-pub mod lag;
+mod lag;
 mod limits;
 mod net;
 mod quorum_bootstrap;

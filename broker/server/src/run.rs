@@ -15,6 +15,7 @@ mod dev;
 mod disk_monitor;
 mod gauges;
 mod host;
+mod lag_monitor;
 mod lifecycle;
 mod metadata_listener;
 pub mod settings;
@@ -36,7 +37,6 @@ use crate::broker::Broker;
 use crate::broker::RequestGuards;
 
 pub use dev::DevOptions;
-pub use gauges::groups::{PartitionProgress, TopicProgress, group_progress};
 pub use host::Host;
 pub use startup::StartError;
 

@@ -30,7 +30,7 @@ pub(super) enum GroupCommand {
     /// List groups with their type and state.
     #[command(after_help = "Example:\n  barnabas group list -b kafka-1:9092")]
     List(ListArgs),
-    /// Show a group's members, assignments and lag.
+    /// Show a group's members, assignments and lag, and the causes of that lag.
     #[command(after_help = "Example:\n  barnabas group describe billing")]
     Describe(DescribeArgs),
     /// Show consumer lag per group and topic.

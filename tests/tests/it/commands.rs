@@ -37,7 +37,7 @@ pub(crate) fn run_cli_until(bootstrap: &str, args: &str, text: &str) -> String {
     })
 }
 
-/// Removes the time lag from tables and JSON, because it varies and Kafka does not report it.
+/// Removes the time lag from tables and JSON, and the cause next to it, because they vary and Kafka does not report them.
 fn without_time_lag(output: &str) -> String {
     let (mut kept, mut column) = (String::new(), None);
     for line in output.split_inclusive('\n').filter(|line| !line.contains("  \"time_lag_ms\"")) {

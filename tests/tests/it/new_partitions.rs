@@ -210,7 +210,8 @@ fn a_streams_group_skips_nothing_and_kafkas_tools_read_the_offsets() {
     // The partition counts, whose record type Kafka does not know, precede the start offset.
     let start = r#""group":"idle","topic":"orders","partition":1"#;
     let log = node.data().join("__consumer_offsets-0/00000000000000000000.log");
-    let dumped = run("kafka-dump-log", &format!("--files {} --offsets-decoder", log.display())).ok();
+    let dumped =
+        run("kafka-dump-log", &format!("--files {} --offsets-decoder", log.display())).ok();
     assert!(dumped.contains(start), "{dumped}");
     let format = |formatter: &str| {
         let arguments = format!(

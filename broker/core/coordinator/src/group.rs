@@ -11,7 +11,7 @@
 //! - [`describe`]: describing, listing and deleting groups; [`described`]: code shared by the describe APIs
 //! - [`api`]: entry points for the request handlers; [`follow`]: reactions to metadata changes
 //! - [`size`]: the memory use of a group; [`charges`]: the principal that it is charged to
-//! - [`view`]: group state for metrics
+//! - [`view`]: group state for metrics; [`sample`]: for the causes of lag
 //!
 //! The state machine runs in the coordinator [runtime](crate::runtime).
 
@@ -33,6 +33,7 @@ mod modern;
 pub mod offsets;
 pub(crate) mod pattern;
 pub(crate) mod record;
+mod sample;
 mod settings;
 pub mod share;
 mod size;

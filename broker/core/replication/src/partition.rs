@@ -14,6 +14,7 @@ mod initial_copy;
 mod invariants;
 pub mod isr_changes;
 pub mod isr_checks;
+pub mod readers;
 mod remote;
 mod replica_summary;
 pub mod start_checks;
@@ -47,6 +48,7 @@ use self::copying::WriteMode;
 use self::initial_copy::FollowerProgress;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::{IsrChecks, ScheduledCheck};
+use self::readers::Readers;
 use self::start_checks::StartChecks;
 use self::state::{Role, SharedState};
 use crate::completeness::Completeness;
@@ -113,6 +115,7 @@ pub struct Partition {
     health: AtomicI8,
     this: Weak<Self>,
     waiters: Purgatory,
+    readers: Readers,
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
     traffic: PartitionTraffic,
@@ -181,6 +184,7 @@ impl Partition {
             health: AtomicI8::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
+            readers: Readers::default(),
             counters,
             traffic,
         });
@@ -486,6 +490,12 @@ impl Partition {
         let high_watermark = Self::high_watermark(log);
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
         Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
+    }
+
+    /// Returns the consumers that have recently fetched from this replica.
+    #[inline]
+    pub fn readers(&self) -> &Readers {
+        &self.readers
     }
 
     /// Returns the topic's counters.

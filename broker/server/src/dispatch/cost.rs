@@ -115,7 +115,7 @@ impl Cost {
     pub(super) const CONFIGS: Self = Self { state: ResponseState::Configs, ..Self::DEFAULT };
     /// A request for thousands of topics can contain one long value, such as a list of throttled replicas.
     pub(super) const ALTER_CONFIGS: Self = Self { repeats_strings: false, ..Self::DEFAULT };
-    /// DescribeLag, which can have an element for each committed offset, and returns only two numbers for it.
+    /// DescribeLag, which can have an element for each committed offset, and returns only a few numbers for it.
     pub(super) const LAG: Self =
         Self { element_bytes: 256, repeats_strings: false, ..Self::DEFAULT };
     /// OffsetFetch, in which a lag monitor names every partition of the cluster. Its response has no error messages.

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_replication::fetch_session::{FetchSession, SessionOwner};
+use broker_replication::partition::readers::LastRead;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, ResourceType};
 use node_common::blocking;
@@ -107,6 +108,9 @@ pub(crate) async fn handle(
         Fetch { broker, session: opened.session(), limits: &limits, may_read: &may_read };
     let (mut reads, enough) =
         fetch.read(keeps_session, limits.reader.follower().filter(|_| is_broker));
+    if !limits.reader.claims_to_be_broker() {
+        record_positions(context, fetch.session, &reads);
+    }
     if let Some(tier) = broker.tier()
         && reads.iter().any(|read| read.source == Source::Pending)
     {
@@ -139,6 +143,19 @@ pub(crate) async fn handle(
     record_metrics(broker, opened.session(), &reads, is_for_broker);
     let reply = respond(broker, context, opened, reads);
     FetchReply { is_for_broker, ..reply }
+}
+
+/// Records a consumer's fetch offsets, which are evidence for the cause of its lag.
+fn record_positions(context: &RequestContext, session: &FetchSession, reads: &[PartitionRead]) {
+    let client = (context.client_id.as_deref().unwrap_or_default(), context.connection.peer.ip());
+    for (entry, read) in session.active().zip(reads) {
+        if let (Ok(partition), ErrorCode::None) = (&entry.partition, read.error) {
+            let offset = entry.position.fetch_offset.0;
+            let last = LastRead { offset, is_read_committed: read.read_committed };
+            let last = read.preferred.is_none().then_some(last);
+            partition.readers().record(context.connection.id, client, last);
+        }
+    }
 }
 
 /// Reports consumers that get no records because an open transaction blocks them.

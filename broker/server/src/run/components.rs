@@ -13,6 +13,7 @@ use broker_schedule::{DelayedDelivery, ScheduleComponent, ScheduleExtension};
 use controller::BoxFuture;
 
 use self::coordinators::Coordinators;
+use super::lag_monitor;
 use super::startup::background;
 use crate::broker::Broker;
 use crate::handlers::produce::handle_internal;
@@ -29,6 +30,7 @@ pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn 
         Arc::new(Coordinators(broker.clone())),
         Arc::new(ScheduleComponent::new(delayed_delivery(broker), replicas.clone())),
         Arc::new(Tasks(broker.clone(), background::report_directories)),
+        Arc::new(Tasks(broker.clone(), lag_monitor::start)),
         Arc::new(BalancerComponent::new(node.clone(), replicas.logs().clone())),
         Arc::new(Tasks(broker.clone(), background::start_replication)),
     ];

@@ -1,11 +1,11 @@
-//! `barnabas group describe`: shows a group's members, assignments and lag.
+//! `barnabas group describe`: shows a group's members, assignments and lag, and the causes of that lag.
 
 use std::fmt::Write as _;
 
 use broker_admin::configs;
 use broker_admin::configs::ConfigTarget;
 use broker_admin::groups;
-use broker_admin::groups::{GroupDescription, GroupKind, GroupLag, MemberDescription};
+use broker_admin::groups::{GroupDescription, GroupKind, GroupLag, LagCause, MemberDescription};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
@@ -14,6 +14,7 @@ use super::lag::{at_least, number, time_lag};
 use super::no_such_group;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
+use crate::cli::style::Style;
 use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
@@ -34,6 +35,8 @@ struct GroupDetails {
     lag: Option<i64>,
     time_lag_ms: Option<i64>,
     topics: Vec<groups::TopicLag>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    causes: Vec<LagCause>,
     /// For a share group, where it starts in a newly subscribed topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_offset_reset: Option<String>,
@@ -54,13 +57,14 @@ impl DescribeArgs {
         let described = self.cluster.run(async |cluster| {
             let group = groups::describe(&cluster, &self.group).await?;
             let lag = groups::lag(&cluster, std::slice::from_ref(&self.group)).await?;
-            let GroupLag { lag, time_lag_ms, topics, .. } =
-                lag.into_iter().next().unwrap_or_default();
-            if !group.exists() && topics.is_empty() {
+            let mut lag = lag.into_iter().next().unwrap_or_default();
+            if !group.exists() && lag.topics.is_empty() {
                 return Err(no_such_group(&self.group));
             }
+            groups::add_causes(&cluster, &mut lag).await?;
+            let GroupLag { lag, time_lag_ms, topics, causes, .. } = lag;
             let auto_offset_reset = auto_offset_reset(&cluster, &group).await;
-            Ok(GroupDetails { group, lag, time_lag_ms, topics, auto_offset_reset })
+            Ok(GroupDetails { group, lag, time_lag_ms, topics, causes, auto_offset_reset })
         })?;
         self.output.show(&described)
     }
@@ -94,14 +98,28 @@ impl Printable for GroupDetails {
             out.push('\n');
             table(&mut out, &self.partitions());
         }
+        for cause in &self.causes {
+            let _ = writeln!(out, "\n{} ({}): {}.", cause.scope(), name(cause), cause.message);
+            for step in &cause.steps {
+                let _ = writeln!(out, "  # {}\n  {}", step.purpose, step.command);
+            }
+        }
         out
     }
 }
 
 impl GroupDetails {
     fn partitions(&self) -> Vec<Row> {
-        let mut rows =
-            vec![heading(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME LAG", "MEMBER"])];
+        let mut rows = vec![heading(&[
+            "TOPIC",
+            "PARTITION",
+            "COMMITTED",
+            "END",
+            "LAG",
+            "TIME LAG",
+            "CAUSE",
+            "MEMBER",
+        ])];
         for topic in &self.topics {
             rows.extend(topic.partitions.iter().map(|entry| {
                 vec![
@@ -111,6 +129,7 @@ impl GroupDetails {
                     number(entry.end_offset),
                     number(entry.lag),
                     time_lag(entry.time_lag_ms),
+                    entry.cause.clone().unwrap_or_else(|| "-".to_owned()),
                     match (&entry.member, entry.members) {
                         (Some(member), _) => member.clone(),
                         (None, 0) => "-".to_owned(),
@@ -121,6 +140,10 @@ impl GroupDetails {
         }
         rows
     }
+}
+
+fn name(cause: &LagCause) -> String {
+    if cause.is_problem { Style::Bad.paint(&cause.cause) } else { cause.cause.clone() }
 }
 
 fn member(member: &MemberDescription) -> Row {

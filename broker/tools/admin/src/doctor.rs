@@ -50,8 +50,6 @@ pub const BROKER_CHECKS: [Check; 12] = [
 
 /// Runs all checks. `timeout` limits the description of the cluster, and then the remaining checks, which run
 /// concurrently. A cluster that cannot be described is reported as a problem, unless the user lacks the permission.
-///
-/// The check of consumer groups takes 6 s if an active group has lag, so a shorter timeout skips it in that case.
 pub async fn run(cluster: &Cluster, timeout: Duration) -> Report {
     let reason = match tokio::time::timeout(timeout, status::describe(cluster)).await {
         Ok(Ok(view)) => {

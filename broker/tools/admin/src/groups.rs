@@ -1,6 +1,7 @@
 //! Lists and describes consumer, classic, share and streams groups.
 
 mod available;
+mod causes;
 mod changes;
 mod lag;
 mod leader_lag;
@@ -20,9 +21,10 @@ use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 use serde::Serialize;
 
 pub use self::available::{lag_available, list_available};
+pub use self::causes::{GroupCauses, LagCause, NextStep, add_causes, causes};
 pub use self::changes::{commit, delete, delete_offsets, infer_kind};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
-pub use self::leader_lag::LeaderLags;
+use self::leader_lag::LeaderLags;
 pub use self::skip::Skip;
 
 /// A ListGroups entry. Brokers before Kafka 3.8 do not report the type, and those before 2.6 do not report the state.

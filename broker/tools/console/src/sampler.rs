@@ -3,8 +3,6 @@
 //! The task runs only on a broker with an HTTP listener. It reads counters that the request path maintains anyway. It
 //! never visits all partitions, and it visits the topics only after an interval with traffic.
 
-mod lag;
-
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -15,8 +13,6 @@ use node_common::load_history::{RESOURCES_MAX, SAMPLE_INTERVAL_MS};
 use node_common::prometheus::histogram::HistogramSnapshot;
 use protocol_codec::messages::describe_load::{LoadSample, TopicLoad};
 use protocol_codec::{ApiKey, Uuid};
-
-use self::lag::LagSampler;
 
 /// The counts of records in, bytes in and bytes out since startup.
 type Traffic = [u64; 3];
@@ -43,7 +39,6 @@ async fn run(broker: Weak<Broker>, clock: Clock) {
         topics: HashMap::new(),
         produce_latency: HistogramSnapshot::default(),
     };
-    let mut lag = LagSampler::default();
     loop {
         // The margin prevents a second sample for the same time if the timer fires early by the wall clock.
         let now_ms = clock.wall_ms();
@@ -53,13 +48,10 @@ async fn run(broker: Weak<Broker>, clock: Clock) {
         let Some(broker) = broker.upgrade() else { return };
         let (mut sample, topics) = counters.advance(&broker);
         add_disk_usage(&broker, &mut sample);
-        let groups = lag.measure_if_due(&broker).await;
         let mut history = broker.metrics().load.write();
-        history.push(LoadSample { time_ms, lag: lag.total(), ..sample });
+        let lag = history.lag.unwrap_or(-1);
+        history.push(LoadSample { time_ms, lag, ..sample });
         history.topics = topics;
-        if let Some(groups) = groups {
-            history.groups = groups;
-        }
     }
 }
 

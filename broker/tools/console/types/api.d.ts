@@ -141,6 +141,8 @@ declare namespace Api {
     limit_problems: string[];
     delivery_problems: string[];
     mirror_problems: string[];
+    group_problems: { group: string; cause: string }[];
+    group_problem_count: number;
     topics: number;
     traffic: Traffic | null;
   }
@@ -450,6 +452,17 @@ declare namespace Api {
     members: number | null;
     topics: string[];
     error: string | null;
+    causes: LagCause[];
+  }
+
+  interface LagCause {
+    cause: string;
+    problem: boolean;
+    partition: string;
+    partitions: number;
+    message: string;
+    steps: { purpose: string; command: string }[];
+    idle_ms: number | null;
   }
 
   interface Consumer extends GroupListing {
@@ -462,7 +475,14 @@ declare namespace Api {
     state: string;
     assignor: string;
     members: Member[];
-    lag: { group: string; state: string; lag: number | null; time_lag_ms: number | null; topics: TopicLag[] };
+    lag: {
+      group: string;
+      state: string;
+      lag: number | null;
+      time_lag_ms: number | null;
+      topics: TopicLag[];
+      causes?: LagCause[];
+    };
     configs: Config[] | null;
   }
 
@@ -482,6 +502,7 @@ declare namespace Api {
   }
 
   interface PartitionLag {
+    cause?: string;
     partition: number;
     committed_offset: number | null;
     end_offset: number | null;

@@ -14,8 +14,8 @@ pub const SAMPLES_MAX: usize = 720;
 /// The number of topics, and of groups, whose latest values are kept. Those with the highest values take precedence.
 pub const RESOURCES_MAX: usize = 10_000;
 
-/// The samples of the last hour, and the latest values of each topic and group. It is empty, and allocates nothing,
-/// on a broker without an HTTP listener.
+/// The samples of the last hour, and the latest values of each topic and group. A broker without an HTTP listener
+/// keeps only the groups.
 #[derive(Debug, Default)]
 pub struct LoadHistory {
     /// Whether the broker takes samples.
@@ -26,6 +26,8 @@ pub struct LoadHistory {
     pub topics: Vec<TopicLoad>,
     /// The groups that this broker coordinates.
     pub groups: Vec<GroupLags>,
+    /// Their total lag in records, or `None` if a part of it is unknown.
+    pub lag: Option<i64>,
 }
 
 /// The lag of one group on each topic. The topics are kept apart, because ACLs can hide some of them.

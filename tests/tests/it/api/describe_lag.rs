@@ -110,8 +110,12 @@ fn requires_permission_to_describe_the_topic() {
     let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
     let [mut admin, mut alice] = ["admin", "alice"].map(connect);
     let _ = create_topic(&mut admin, "orders", 1, &[]);
-    let query =
-        LagQuery { topic: "orders".into(), partition: 0, offsets: vec![i64::MIN, i64::MAX] };
+    let query = LagQuery {
+        topic: "orders".into(),
+        partition: 0,
+        offsets: vec![i64::MIN, i64::MAX],
+        clients: Vec::new(),
+    };
     let request = Request { timeout_ms: 5_000, partitions: vec![query] };
     assert_eq!(admin.call(0, &request).partitions[0].lags.len(), 2);
     assert!(alice.call(0, &request).partitions[0].lags.is_empty());

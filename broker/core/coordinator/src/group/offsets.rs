@@ -45,7 +45,7 @@ pub(crate) struct CommittedOffset {
     /// Zero if the commit had no topic ID.
     pub(crate) topic_id: Uuid,
     /// Whether the offset was [copied](copy) from another cluster, and not committed by a client of this one.
-    is_copied: bool,
+    pub(super) is_copied: bool,
     /// Whether this is the start offset of a [new partition](new_partitions), and not a client's commit.
     is_start: bool,
     /// The offset that was last copied for this partition, or [`INVALID_OFFSET`].

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use controller::MetadataImage;
 use protocol_codec::{StrBytes, Uuid};
 
 use super::GroupCoordinator;
@@ -10,7 +11,9 @@ use super::kind::Group;
 use super::machine::GroupMachine;
 use super::modern::state::ModernGroupState;
 use super::offsets::GroupOffsets;
+use super::sample::sample;
 use crate::group::metrics::ProtocolMetrics;
+use crate::lag::GroupSample;
 
 /// Each group type with its metric and its states.
 pub const PROTOCOLS: [ProtocolMetrics; 4] = [
@@ -64,6 +67,16 @@ impl GroupCoordinator {
     /// Calls `visit` with every group that this broker coordinates.
     pub fn visit(&self, mut visit: impl FnMut(GroupView<'_>)) {
         self.visit_machines(|machine| machine.views().for_each(&mut visit));
+    }
+
+    /// Returns a sample of every group that this broker coordinates. Together, they have at most `uncommitted_max`
+    /// assigned partitions without an offset.
+    pub fn samples(&self, image: &MetadataImage, mut uncommitted_max: usize) -> Vec<GroupSample> {
+        let mut samples = Vec::new();
+        self.visit(|GroupView { group, offsets }| {
+            samples.push(sample((self.config(), image), group, offsets, &mut uncommitted_max));
+        });
+        samples
     }
 
     /// Calls `visit` with the partition, the leader epoch and the groups of each loaded shard.

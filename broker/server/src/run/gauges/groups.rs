@@ -19,23 +19,23 @@ use crate::broker::Broker;
 
 /// A group's offsets in one topic.
 #[derive(Debug)]
-pub struct TopicProgress {
-    pub group: String,
-    pub topic: String,
-    pub partitions: Vec<PartitionProgress>,
+struct TopicProgress {
+    group: String,
+    topic: String,
+    partitions: Vec<PartitionProgress>,
 }
 
 /// A group's offset in one partition.
 #[derive(Debug)]
-pub struct PartitionProgress {
-    pub partition: i32,
-    pub committed_offset: i64,
+struct PartitionProgress {
+    partition: i32,
+    committed_offset: i64,
     /// The number of records after that offset that a share group has completed.
-    pub done: i64,
+    done: i64,
 }
 
 /// Returns the offsets of the groups and share partitions that this broker coordinates.
-pub fn group_progress(broker: &Broker) -> Vec<TopicProgress> {
+fn group_progress(broker: &Broker) -> Vec<TopicProgress> {
     let mut progress = share_group_progress(broker);
     let partition =
         |(partition, committed_offset)| PartitionProgress { partition, committed_offset, done: 0 };
@@ -60,6 +60,7 @@ pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
         lag(broker, entry, out);
     }
     time_lags(broker, out);
+    causes(broker, out);
     totals.collect(&PROTOCOLS, out);
     broker.groups().config().metrics.collect(Instant::now(), out);
     let (active, loading) = broker.groups().partitions();
@@ -79,6 +80,22 @@ fn time_lags(broker: &Broker, out: &mut Exposition) {
         for (topic, time_ms) in &group.time_lags {
             let labels = [("consumergroup", &*group.group), ("topic", &**topic)];
             out.gauge("barnabas_consumergroup_lag_seconds", help, &labels, *time_ms as f64 / 1e3);
+        }
+    }
+}
+
+/// Writes the causes of the last background sample.
+fn causes(broker: &Broker, out: &mut Exposition) {
+    let help = "The partitions in which the group's lag has this cause.";
+    for (group, findings) in broker.lag().causes.load_full().iter() {
+        let mut counts: BTreeMap<(&str, &str), u32> = BTreeMap::new();
+        for finding in findings {
+            *counts.entry((&*finding.partition.0, finding.diagnosis.cause.name())).or_default() +=
+                1;
+        }
+        for ((topic, cause), count) in counts {
+            let labels = [("consumergroup", &**group), ("topic", topic), ("cause", cause)];
+            out.gauge("barnabas_consumergroup_lagging_partitions", help, &labels, f64::from(count));
         }
     }
 }

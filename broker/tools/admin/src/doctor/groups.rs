@@ -1,54 +1,35 @@
-//! Checks for stalled or lagging consumer groups, using two lag samples, and for share groups with an unusable DLQ.
-
-use std::time::Duration;
+//! Reports the causes of consumer lag, and share groups with an unusable DLQ.
 
 use broker_client::cluster::{Cluster, ClusterError};
+use node_common::sort::OrderBy as _;
 use node_common::{shell, units};
 
-use super::finding::{Check, Finding, Report};
+use super::finding::{Check, Finding, Level, Report};
 use crate::configs::{self, ConfigTarget};
 use crate::dead_letters;
-use crate::groups::{self, GroupLag};
+use crate::groups::{self, GroupCauses, LagCause};
 
-/// Longer than the default `auto.commit.interval.ms` of 5 s.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(6);
-
-/// A larger lag that is not shrinking is a problem.
-const LAG_MAX: i64 = 10_000;
-
-/// A larger time lag that is not shrinking is reported, however few records it covers.
-const TIME_LAG_MS_MAX: i64 = 15 * 60_000;
-
-/// The state of a group that has offsets and no members.
-const EMPTY: &str = "Empty";
+/// The number of inactive groups that are named.
+const NAMED_MAX: usize = 3;
 
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let all = groups::list(cluster).await?;
-    let mut findings = Vec::new();
-    let mut names = Vec::new();
-    for entry in all {
-        if entry.protocol == "share" {
-            findings.extend(check_dlq(cluster, &entry.group).await);
+    let (causes, errors) = groups::causes(cluster, false).await;
+    let mut report = Report::from(evaluate(&causes));
+    match errors.first_key_value() {
+        Some((_, ClusterError::Unsupported { .. })) if all.is_empty() => {}
+        Some((_, ClusterError::Unsupported { .. })) => {
+            report.skip(Check::Groups, "only Barnabas brokers report the causes of consumer lag");
         }
-        if entry.reads_partitions() {
-            names.push(entry.group);
+        Some((id, error)) => {
+            report.skip(Check::Groups, format!("cannot check the groups of broker {id}: {error}"));
         }
+        None => {}
     }
-    let before = groups::lag(cluster, &names).await?;
-    let (idle, active): (Vec<GroupLag>, Vec<GroupLag>) = before
-        .into_iter()
-        .filter(|entry| entry.lag > Some(0))
-        .partition(|entry| entry.state == EMPTY);
-    findings.extend(idle.iter().map(inactive_group));
-    if !active.is_empty() {
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
-        let names: Vec<String> = active.iter().map(|entry| entry.group.clone()).collect();
-        let after = groups::lag(cluster, &names).await?;
-        findings.extend(
-            active.iter().zip(&after).filter_map(|(before, after)| evaluate(before, after)),
-        );
+    for entry in all.iter().filter(|entry| entry.protocol == "share") {
+        report.findings.extend(check_dlq(cluster, &entry.group).await);
     }
-    Ok(findings.into())
+    Ok(report)
 }
 
 /// Reports a share group whose DLQ topic cannot accept records.
@@ -63,110 +44,49 @@ async fn check_dlq(cluster: &Cluster, group: &str) -> Option<Finding> {
     ))
 }
 
-/// Reports a group that has lag but no members.
-fn inactive_group(group: &GroupLag) -> Finding {
-    let (name, lag) = (shell::quote(&group.group), group.lag.unwrap_or_default());
-    let message = format!(
-        "group {name} has no members and a lag of {lag} records; start its consumers, or delete \
-         it with barnabas group delete {}",
-        shell::operand(&group.group)
-    );
-    Finding::advice(Check::Groups, message)
-}
-
-/// Compares two lag samples of an active group.
-fn evaluate(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
-    let (name, seconds) = (shell::quote(&after.group), SAMPLE_INTERVAL.as_secs());
-    let (lag_before, lag) = (before.lag?, after.lag?);
-    let is_far = lag > LAG_MAX;
-    let message = if lag > 0 && committed_total(before) == committed_total(after) {
-        format!(
-            "group {name} has committed no progress in {seconds} s and has a lag of {lag} \
-             records; check its consumers (barnabas group describe {}), unless they commit \
-             less often than that",
-            shell::operand(&after.group)
-        )
-    } else if is_far && lag >= lag_before {
-        format!(
-            "group {name} is falling behind, with a lag of {lag} records; start more consumers, \
-             up to one per partition"
-        )
-    } else if let Some((earlier_ms, time_ms)) = before.time_lag_ms.zip(after.time_lag_ms)
-        && time_ms > TIME_LAG_MS_MAX.max(earlier_ms)
-    {
-        let message = format!(
-            "group {name} has a growing time lag of {}; find the slow partition with barnabas \
-             group describe {}",
-            units::age(time_ms),
-            shell::operand(&after.group)
-        );
-        return Some(Finding::advice(Check::Groups, message));
-    } else {
-        return None;
-    };
-    Some(if is_far {
-        Finding::problem(Check::Groups, message)
-    } else {
-        Finding::advice(Check::Groups, message)
-    })
-}
-
-/// Sums the committed offsets of all partitions.
-fn committed_total(group: &GroupLag) -> i64 {
-    let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.filter_map(|entry| entry.committed_offset).sum()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::groups::{PartitionLag, TopicLag};
-
-    fn group(committed: i64, end: i64) -> GroupLag {
-        let lag = Some(end - committed);
-        let partition = PartitionLag {
-            is_leaderless: false,
-            partition: 0,
-            committed_offset: Some(committed),
-            end_offset: Some(end),
-            lag,
-            time_lag_ms: None,
-            member: None,
-            members: 0,
-        };
-        let topic =
-            TopicLag { topic: "t".to_owned(), lag, time_lag_ms: None, partitions: vec![partition] };
-        GroupLag {
-            group: "g".to_owned(),
-            state: "Stable".to_owned(),
-            lag,
-            time_lag_ms: None,
-            topics: vec![topic],
+/// Returns a finding for each known cause of each group, and a single one for all inactive groups.
+fn evaluate(groups: &GroupCauses) -> Vec<Finding> {
+    let (mut findings, mut inactive) = (Vec::new(), Vec::new());
+    for (group, causes) in groups {
+        for cause in causes {
+            match &*cause.cause {
+                "unknown" => {}
+                "inactive" => inactive.push((cause.idle_ms, group.as_str())),
+                _ => findings.push(finding(group, cause)),
+            }
         }
     }
+    inactive.order_by_key(|(idle_ms, _)| idle_ms.unwrap_or(i64::MAX));
+    findings.extend(summarize_inactive(&inactive));
+    findings
+}
 
-    #[test]
-    fn reports_a_large_time_lag_only_while_it_grows() {
-        let at = |offset, ms| GroupLag { time_lag_ms: Some(ms), ..group(offset, 9) };
-        assert!(evaluate(&at(1, 3_600_000), &at(2, 3_606_000)).is_some());
-        assert!(evaluate(&at(1, 3_600_000), &at(2, 3_000_000)).is_none());
-        assert!(evaluate(&at(1, 1_000), &at(2, 7_000)).is_none());
+fn finding(group: &str, cause: &LagCause) -> Finding {
+    let mut message = cause.summary(group);
+    for step in &cause.steps {
+        message.extend(["; ", &step.purpose, ", run ", &step.command]);
     }
+    let level = if cause.is_problem { Level::Problem } else { Level::Advice };
+    Finding { level, check: Check::Groups, message }
+}
 
-    #[test]
-    fn reports_stalled_and_lagging_groups() {
-        use super::super::finding::Level::{Advice, Problem};
-        let level = |before: (i64, i64), after: (i64, i64)| {
-            let finding = evaluate(&group(before.0, before.1), &group(after.0, after.1));
-            finding.map(|entry| entry.level)
-        };
-        // There is no lag.
-        assert_eq!(level((5, 5), (5, 5)), None);
-        // The group keeps up or catches up.
-        assert_eq!(level((5, 9), (9, 13)), None);
-        assert_eq!(level((0, 90_000), (50_000, 90_000)), None);
-        assert_eq!(level((5, 9), (5, 9)), Some(Advice));
-        assert_eq!(level((5, 90_000), (5, 90_000)), Some(Problem));
-        assert_eq!(level((0, 20_000), (10, 30_000)), Some(Problem));
-    }
+/// Summarizes inactive groups, which are ordered by their idle time.
+fn summarize_inactive(groups: &[(Option<i64>, &str)]) -> Option<Finding> {
+    let (_, latest) = groups.first()?;
+    let name = |(idle_ms, group): &(Option<i64>, &str)| match idle_ms {
+        Some(ms) => format!("{} (for {})", shell::quote(group), units::age(*ms)),
+        None => shell::quote(group),
+    };
+    let named: Vec<String> = groups.iter().take(NAMED_MAX).map(name).collect();
+    let subject = match groups.len() {
+        1 => "1 group with lag is inactive:".to_owned(),
+        count if count <= NAMED_MAX => format!("{count} groups with lag are inactive:"),
+        count => format!("{count} groups with lag are inactive, most recently"),
+    };
+    let message = format!(
+        "{subject} {}; if an application should be running, see barnabas group describe {}",
+        named.join(", "),
+        shell::operand(latest)
+    );
+    Some(Finding::advice(Check::Groups, message))
 }

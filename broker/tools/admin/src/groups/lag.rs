@@ -14,7 +14,8 @@ use serde::Serialize;
 
 use super::share::{self, GroupOffsets};
 use super::{
-    DEAD, GroupDescription, GroupKind, LeaderLags, MemberDescription, describe, with_group_context,
+    DEAD, GroupDescription, GroupKind, LagCause, LeaderLags, MemberDescription, describe,
+    with_group_context,
 };
 use crate::offsets::{self, OffsetSpec, Offsets};
 
@@ -34,6 +35,9 @@ pub struct GroupLag {
     /// The largest time lag of the partitions with committed offsets. `None` if any of them is unknown.
     pub time_lag_ms: Option<i64>,
     pub topics: Vec<TopicLag>,
+    /// Only [`add_causes`](super::add_causes) sets these.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<LagCause>,
 }
 
 impl GroupLag {
@@ -76,6 +80,9 @@ pub struct PartitionLag {
     pub member: Option<String>,
     /// The number of assigned members.
     pub members: usize,
+    /// The name of one of [`GroupLag::causes`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
 }
 
 impl TopicLag {
@@ -245,6 +252,7 @@ pub(super) fn group_lag(
         lag: sum(topics.iter().map(|entry| entry.lag)),
         time_lag_ms: max_time_lag(topics.iter().flat_map(|topic| &topic.partitions)),
         topics,
+        causes: Vec::new(),
     }
 }
 
@@ -275,6 +283,7 @@ fn partition_lag(
         is_leaderless: ends.leaderless.contains(partition),
         member: if let [entry] = &assignees[..] { Some(entry.member.clone()) } else { None },
         members: assignees.len(),
+        cause: None,
     }
 }
 

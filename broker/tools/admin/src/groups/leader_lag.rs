@@ -10,21 +10,15 @@ use super::share::GroupOffsets;
 
 /// A set of offsets, and the lag at those whose leader has responded.
 #[derive(Debug, Default)]
-pub struct LeaderLags {
+pub(super) struct LeaderLags {
     topics: BTreeMap<String, BTreeMap<i32, LagByOffset>>,
 }
 
 type LagByOffset = BTreeMap<i64, Option<OffsetLag>>;
 
 impl LeaderLags {
-    /// Adds an offset to measure.
-    pub fn add(&mut self, topic: &str, partition: i32, offset: i64) {
-        let partitions = self.topics.entry(topic.to_owned()).or_default();
-        partitions.entry(partition).or_default().insert(offset, None);
-    }
-
     /// Returns the request for each leader. A leader may spend half of `timeout` on reading its logs.
-    pub fn requests(
+    fn requests(
         &self,
         leader_of: &dyn Fn(&str, i32) -> Option<i32>,
         timeout: Duration,
@@ -35,7 +29,12 @@ impl LeaderLags {
             for (&partition, lags) in partitions {
                 let Some(leader) = leader_of(topic, partition) else { continue };
                 let (topic, offsets) = (topic.as_str().into(), lags.keys().copied().collect());
-                queries.entry(leader).or_default().push(LagQuery { topic, partition, offsets });
+                queries.entry(leader).or_default().push(LagQuery {
+                    topic,
+                    partition,
+                    offsets,
+                    clients: Vec::new(),
+                });
             }
         }
         queries
@@ -45,7 +44,7 @@ impl LeaderLags {
     }
 
     /// Stores the response to one of the [`requests`](Self::requests).
-    pub fn record(&mut self, request: &Request, response: Response) {
+    fn record(&mut self, request: &Request, response: Response) {
         for (query, result) in request.partitions.iter().zip(response.partitions) {
             let partitions = self.topics.entry(query.topic.to_string()).or_default();
             let lags = query.offsets.iter().copied().zip(result.lags.into_iter().map(Some));
@@ -54,13 +53,15 @@ impl LeaderLags {
     }
 
     /// Returns the lag at an offset, or `None` if its leader has not reported it.
-    pub fn get(&self, topic: &str, partition: i32, offset: i64) -> Option<&OffsetLag> {
+    pub(super) fn get(&self, topic: &str, partition: i32, offset: i64) -> Option<&OffsetLag> {
         self.topics.get(topic)?.get(&partition)?.get(&offset)?.as_ref()
     }
 
+    /// Adds the offsets of a group to those that are measured.
     pub(super) fn add_group(&mut self, offsets: &GroupOffsets) {
         for (partition, offset) in &offsets.starts {
-            self.add(&partition.topic, partition.partition, *offset);
+            let partitions = self.topics.entry(partition.topic.to_string()).or_default();
+            partitions.entry(partition.partition).or_default().insert(*offset, None);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::user::ConsoleUser;
 /// The number of topics, and of groups, in the rankings.
 const RANKED: u8 = 5;
 
-/// The limit for each of the two phases of the checks. It covers the 6 s for which the lag of groups is observed.
+/// The limit for each of the two phases of the checks.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn load(user: ConsoleUser) -> Result<Json<ClusterLoad>, ApiError> {

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use broker_admin::configs::{self, ConfigTarget};
-use broker_admin::groups::{self, GroupDescription, GroupLag, GroupListing};
+use broker_admin::groups::{self, GroupDescription, GroupLag, GroupListing, LagCause};
 use broker_admin::offsets::{self, OffsetSpec, Position};
 use broker_client::cluster::Cluster;
 use broker_config::table::Scope;
@@ -32,8 +32,9 @@ use crate::user::{ConsoleUser, Editor};
 /// The page size. It is small because the lag of each group is fetched.
 const GROUPS_MAX: usize = 50;
 
-const SORT_ORDERS: [SortOrder<GroupRow>; 4] = [
+const SORT_ORDERS: [SortOrder<GroupRow>; 5] = [
     ("group", false, |a, b| a.group.group.cmp(&b.group.group)),
+    ("cause", false, |a, b| urgency(a).cmp(&urgency(b))),
     ("members", true, |a, b| a.details.members.cmp(&b.details.members)),
     ("lag", true, |a, b| a.details.lag.cmp(&b.details.lag)),
     ("time_lag_ms", true, |a, b| a.details.time_lag_ms.cmp(&b.details.time_lag_ms)),
@@ -57,6 +58,8 @@ struct GroupRow {
     group: GroupListing,
     #[serde(flatten)]
     details: RowDetails,
+    /// The causes of the lag, the most serious first.
+    causes: Vec<LagCause>,
 }
 
 /// The fields of a row that need requests for its group.
@@ -142,10 +145,17 @@ pub(super) async fn list(
 ) -> Result<Json<GroupList>, ApiError> {
     let deadline = Instant::now() + INSPECTION_TIMEOUT;
     let ((_, sorts_by_detail, compare), is_descending) = sort_order(&query.sort, &SORT_ORDERS)?;
-    let (all, errors) = groups::list_available(&user.cluster, RESPONSE_TIMEOUT).await?;
+    let (listed, (mut causes, _)) = tokio::join!(
+        groups::list_available(&user.cluster, RESPONSE_TIMEOUT),
+        groups::causes(&user.cluster, false),
+    );
+    let (all, errors) = listed?;
     let mut warnings = coordinators::warnings(&broker, OFFSETS_TOPIC, "groups", &errors);
     let (matching, counts) = query.search(all, |entry| entry.group.clone());
-    let row = |group| GroupRow { group, details: RowDetails::default() };
+    let row = |group: GroupListing| {
+        let causes = causes.remove(&group.group).unwrap_or_default();
+        GroupRow { group, details: RowDetails::default(), causes }
+    };
     let mut rows: Vec<GroupRow> = matching.into_iter().map(row).collect();
     if sorts_by_detail {
         add_details(&user.cluster, &mut rows, deadline).await?;
@@ -164,6 +174,12 @@ pub(super) async fn list(
         add_details(&user.cluster, &mut groups, deadline).await?;
     }
     Ok(Json(GroupList { groups, counts, warnings }))
+}
+
+/// Returns a key that is lowest for problems, and then for the groups that became inactive last.
+fn urgency(row: &GroupRow) -> (bool, bool, Option<i64>) {
+    let first = row.causes.first();
+    (first.is_none(), first.is_none_or(|it| !it.is_problem), first.and_then(|it| it.idle_ms))
 }
 
 /// Fills in the details of the rows. Those that are unavailable at the deadline get an error instead.
@@ -219,9 +235,10 @@ pub(super) async fn describe(
     let found = found.transpose();
     let found =
         found.map_err(on_resource(&user, Operation::Describe, ResourceType::Group, &group))?;
-    let Some((described, lag)) = found.filter(|(_, lag)| lag.exists()) else {
+    let Some((described, mut lag)) = found.filter(|(_, lag)| lag.exists()) else {
         return Err(ApiError::not_found(format!("group {group} does not exist")));
     };
+    groups::add_causes(&user.cluster, &mut lag).await?;
     let resource = ConfigTarget::Group(group.clone());
     let configs = configs::describe(&user.cluster, &resource).await.ok();
     let configs = configs.map(|mut all| {

@@ -107,6 +107,7 @@ pub(super) async fn overview(
         if may_describe_cluster {
             problems.check_limits(cluster).await;
         }
+        problems.check_groups(cluster).await;
         problems.check_deliveries(&user.cluster).await;
         if may_describe_cluster && !broker.image().mirrors.by_name.is_empty() {
             problems.check_mirrors(&user.cluster).await;

@@ -1,8 +1,8 @@
-//! Finds rejected writes, near limits, blocked delayed deliveries and mirror problems for the overview.
+//! Finds rejected writes, near limits, blocked delayed deliveries, and mirror and group problems for the overview.
 
 use broker_admin::doctor::{Level, check_limits, delivery_problems};
 use broker_admin::mirror::{self, Summary};
-use broker_admin::schedule;
+use broker_admin::{groups, schedule};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_server::broker::Broker;
 use node_common::sort::OrderBy as _;
@@ -22,6 +22,15 @@ pub(super) struct Problems {
     limit_problems: Vec<String>,
     delivery_problems: Vec<String>,
     mirror_problems: Vec<String>,
+    group_problems: Vec<GroupProblem>,
+    group_problem_count: usize,
+}
+
+/// A group and the most serious cause of its lag.
+#[derive(Debug, Serialize)]
+struct GroupProblem {
+    group: String,
+    cause: String,
 }
 
 impl Problems {
@@ -70,6 +79,16 @@ impl Problems {
     pub(super) async fn check_deliveries(&mut self, cluster: &Cluster) {
         let topics = within(schedule::describe(cluster, None)).await;
         self.delivery_problems = messages(topics, delivery_problems);
+    }
+
+    /// Adds the groups whose lag is a problem, among those that the user may describe.
+    pub(super) async fn check_groups(&mut self, cluster: &Cluster) {
+        let (groups, _) = groups::causes(cluster, true).await;
+        self.group_problem_count = groups.len();
+        let problems = groups.into_iter().filter_map(|(group, causes)| {
+            Some(GroupProblem { group, cause: causes.into_iter().next()?.cause })
+        });
+        self.group_problems = problems.take(LISTED_MAX).collect();
     }
 
     /// Adds the problems of all mirrors, which requires Describe on the cluster.

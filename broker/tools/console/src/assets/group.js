@@ -4,16 +4,16 @@ import { get, permissions, post } from "./api.js";
 import { timeChart } from "./charts.js";
 import { badge, emptyState, notice, pageHeader, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { h, render, shellOperand, shellQuote } from "./dom.js";
+import { commandButton, h, render, shellOperand, shellQuote } from "./dom.js";
 import { formatCompact, formatCount, formatDuration, formatNumber, NO_VALUE, partitionName } from "./format.js";
-import { formatLag, formatTimeLag, groupStateBadge } from "./groups.js";
+import { causeBadge, formatLag, formatTimeLag, groupStateBadge } from "./groups.js";
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { openResetOffsetsDialog } from "./reset-offsets.js";
 import { dataTable } from "./table.js";
 
 /** @typedef {{time: number, lag: number | null}} Sample */
-/** @typedef {Api.PartitionLag & {topic: string, consumer: string | null}} PartitionRow */
+/** @typedef {Api.PartitionLag & {topic: string, consumer: string | null, problem: boolean}} PartitionRow */
 
 const REFRESH_INTERVAL_MS = 3000;
 const LAG_SAMPLES_MAX = 200;
@@ -49,8 +49,35 @@ function partitionRows(group) {
   /** @param {Api.PartitionLag} partition */
   const consumer = (partition) =>
     members.get(partition.member) ?? (partition.members > 0 ? formatCount(partition.members, "member") : null);
+  /** @param {Api.PartitionLag} partition */
+  const isProblem = (partition) => (group.lag.causes ?? []).some((it) => it.problem && it.cause === partition.cause);
   return group.lag.topics.flatMap(({ topic, partitions }) =>
-    partitions.map((partition) => ({ ...partition, topic, consumer: consumer(partition) })),
+    partitions.map((row) => ({ ...row, topic, consumer: consumer(row), problem: isProblem(row) })),
+  );
+}
+
+/** @param {string} text */
+const capitalize = (text) => text[0].toUpperCase() + text.slice(1);
+
+/**
+ * Explains one cause of the lag, with the commands for the next steps.
+ * @param {Api.LagCause} cause
+ * @param {PartitionRow[]} rows
+ */
+function causeNotice(cause, rows) {
+  const { partition, partitions, message, steps } = cause;
+  const stuck = cause.cause === "stuck" && rows.find((row) => partitionName(row) === partition);
+  return notice(
+    cause.problem ? "warning" : "neutral",
+    h("div", {}, causeBadge(cause), " ", h("strong", {}, partition, partitions > 1 && ` and ${partitions - 1} more`)),
+    h(
+      "p",
+      {},
+      `${capitalize(message)}. `,
+      stuck && h("a", { href: recordsUrl(stuck) }, "Show the next records"),
+      cause.cause === "blocked" && h("a", { href: "#/cluster/transactions" }, "Show the open transactions"),
+    ),
+    steps.map(({ purpose, command }) => h("p", { class: "step" }, `${capitalize(purpose)}:`, commandButton(command))),
   );
 }
 
@@ -80,6 +107,11 @@ const partitionColumns = (onReset) => [
       row.leaderless ? badge("offline", "critical", "The partition's leader is unavailable.") : formatNumber(row.lag),
   },
   { key: "time_lag_ms", label: "Time lag", number: true, optional: true, cell: formatTimeLag },
+  {
+    key: "cause",
+    label: "Cause",
+    cell: ({ cause, problem }) => (cause ? badge(cause, problem ? "warning" : "neutral") : NO_VALUE),
+  },
   { key: "consumer", label: "Consumer", optional: true, wrap: true },
   ...(onReset
     ? [
@@ -256,6 +288,7 @@ export async function groupView({ main, session, signal, onError }, name) {
       summary,
       offline > 0 &&
         notice("warning", `The lag of ${formatCount(offline, "partition")} is unknown because no leader is available.`),
+      (group.lag.causes ?? []).map((cause) => causeNotice(cause, partitions)),
       tiles(
         statTile("Lag", formatLag(group.lag.lag, offline > 0), { detail: lagTrend(samples) }),
         statTile("Time lag", formatTimeLag(group.lag), { detail: "Oldest unread record" }),

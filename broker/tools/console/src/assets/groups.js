@@ -32,6 +32,12 @@ export function formatLag(lag, isPartial) {
 /** @param {{time_lag_ms: number | null}} row */
 export const formatTimeLag = ({ time_lag_ms }) => formatDuration(time_lag_ms === null ? null : time_lag_ms / 1000);
 
+/** @param {Api.LagCause} cause */
+export function causeBadge({ cause, problem, idle_ms, message }) {
+  const text = idle_ms === null ? cause : `${cause} for ${formatDuration(idle_ms / 1000)}`;
+  return badge(text, problem ? "warning" : "neutral", message);
+}
+
 /** @param {Api.GroupRow} row */
 function topicLinks({ topics }) {
   const links = topics
@@ -44,6 +50,13 @@ function topicLinks({ topics }) {
 const COLUMNS = [
   { key: "group", label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
   { label: "State", cell: ({ state }) => (state ? groupStateBadge(state) : NO_VALUE) },
+  {
+    key: "cause",
+    label: "Cause of lag",
+    value: ({ causes }) => causes.map(({ cause }) => cause).join(),
+    wrap: true,
+    cell: ({ causes }) => (causes.length > 0 ? causes.map((cause) => [causeBadge(cause), " "]) : NO_VALUE),
+  },
   { label: "Type", optional: true, value: ({ type, protocol }) => type ?? protocol },
   { label: "Topics", optional: true, wrap: true, cell: topicLinks },
   { key: "members", label: "Members", number: true, optional: true },

@@ -4,13 +4,15 @@ import { get } from "./api.js";
 import { notice } from "./components.js";
 import { byId, h, render } from "./dom.js";
 import { formatCount } from "./format.js";
+import { groupUrl } from "./links.js";
 import { poll, sleep } from "./polling.js";
 
-/** @typedef {[tone: Tone, summary: string, explanation: string]} Problem */
+/** @typedef {[tone: Tone, summary: string, explanation: string, links?: [label: string, url: string][]]} Problem */
 
 const REFRESH_INTERVAL_MS = 2000;
 const RETRY_BACKOFF_MS = 10_000;
 const PARTITIONS_LISTED_MAX = 3;
+const GROUPS_LISTED_MAX = 5;
 
 export const healthIndicator = h("a", { id: "health", href: "#/" });
 
@@ -45,6 +47,18 @@ function firstOf(summary, [first, ...others]) {
   if (!first) return null;
   const more = others.length > 0 ? " Run barnabas doctor to see the other problems." : "";
   return ["warning", summary, `${first[0].toUpperCase()}${first.slice(1)}.${more}`];
+}
+
+/**
+ * @param {Api.Overview} cluster
+ * @returns {Problem | null}
+ */
+function groupProblem({ group_problems: groups, group_problem_count: count }) {
+  if (count === 0) return null;
+  /** @type {[string, string][]} */
+  const links = groups.slice(0, GROUPS_LISTED_MAX).map(({ group, cause }) => [`${group} (${cause})`, groupUrl(group)]);
+  if (count > links.length) links.push([`${count - links.length} more`, "#/groups?sort=cause"]);
+  return ["warning", `${formatCount(count, "lagging group")}.`, "See the cause and the next steps for", links];
 }
 
 /**
@@ -119,6 +133,7 @@ export function findProblems(cluster) {
       `${formatCount(cluster.under_replicated_count, "under-replicated partition")}.`,
       `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`,
     ],
+    groupProblem(cluster),
     firstOf("A limit is near.", cluster.limit_problems),
     firstOf("Delayed delivery needs attention.", cluster.delivery_problems),
     firstOf("Mirroring needs attention.", cluster.mirror_problems),
@@ -141,7 +156,14 @@ function showProblems(problems) {
   if (alertText === String(problems)) return;
   alertText = String(problems);
   /** @param {Problem} problem */
-  const item = ([tone, summary, explanation]) => h("li", {}, h("strong", { class: tone }, summary), " ", explanation);
+  const item = ([tone, summary, explanation, links = []]) =>
+    h(
+      "li",
+      {},
+      h("strong", { class: tone }, summary),
+      ` ${explanation}`,
+      links.map(([label, href], index) => [" ", h("a", { href }, label), index + 1 < links.length ? "," : "."]),
+    );
   render(byId("alerts"), problems.length > 0 && notice(problems[0][0], h("ul", {}, problems.map(item))));
 }
 
@@ -153,7 +175,7 @@ function showHealth(cluster) {
     showIndicator(
       "ok",
       "Healthy",
-      "All brokers are online, and all partitions that you may describe are fully replicated.",
+      "All brokers are online. The partitions that you may describe are fully replicated, and their groups have no problems.",
     );
   else showIndicator(problems[0][0], problems[0][0] === "critical" ? "Outage" : "Degraded", summary);
   showProblems(problems);

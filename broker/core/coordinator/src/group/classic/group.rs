@@ -19,6 +19,7 @@ use super::pending::PendingMembers;
 use super::state::GroupState;
 use crate::group::event::Now;
 use crate::group::subscription;
+use crate::lag::Rebalances;
 use crate::runtime::owned::owned_str;
 
 /// The protocol type of consumers.
@@ -58,6 +59,7 @@ pub(crate) struct ClassicGroup {
     pub(crate) join_phase: JoinPhase,
     /// Whether a member joined during the initial delay, which extends the delay.
     pub(crate) new_member_added: bool,
+    pub(crate) rebalances: Rebalances,
 }
 
 impl ClassicGroup {
@@ -78,6 +80,7 @@ impl ClassicGroup {
             subscribed_topics: None,
             join_phase: JoinPhase::Rejoin,
             new_member_added: false,
+            rebalances: Rebalances::default(),
         }
     }
 

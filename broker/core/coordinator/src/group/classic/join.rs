@@ -147,7 +147,10 @@ pub(crate) fn add_member(
     }
     group.add(member, &join.request.protocol_type);
     ctx.set_session(&group.id, &member_id, NEW_MEMBER_JOIN_TIMEOUT_MS);
-    let reason = format!("adding new member {member_id} ({})", client_reason(&join.request));
+    let reason = format!(
+        "adding new member {member_id} ({})",
+        client_reason(join.request.reason.as_deref())
+    );
     prepare_or_complete(ctx, group, &reason);
 }
 
@@ -162,7 +165,11 @@ fn rejoin(
         member.update(request);
         set_awaiting_join(ctx, member, token);
     }
-    let reason = format!("member {} rejoined ({})", request.member_id, client_reason(request));
+    let reason = format!(
+        "member {} rejoined ({})",
+        request.member_id,
+        client_reason(request.reason.as_deref())
+    );
     prepare_or_complete(ctx, group, &reason);
 }
 

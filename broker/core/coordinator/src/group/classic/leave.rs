@@ -5,6 +5,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::debug;
 
 use super::group::ClassicGroup;
+use super::member::client_reason;
 use super::rebalance::{maybe_complete, prepare_or_complete};
 use super::state::GroupState;
 use super::static_members;
@@ -21,18 +22,23 @@ pub(crate) fn leave(
         let error = leave_member(ctx, group, identity).err().unwrap_or(ErrorCode::None);
         responses.push(member_response(identity, error));
     }
-    let left = responses.iter().filter(|r| r.error_code == i16::from(ErrorCode::None)).count();
-    if left > 0 {
+    let mut results = request.members.iter().zip(&responses);
+    if let Some((left, _)) = results.find(|(_, r)| r.error_code == i16::from(ErrorCode::None)) {
         match group.state {
             GroupState::Stable | GroupState::CompletingRebalance => {
-                let reason = format!("explicit `LeaveGroup` request of {left} members");
-                prepare_or_complete(ctx, group, &reason);
+                prepare_or_complete(ctx, group, &leave_reason(left));
             }
             GroupState::PreparingRebalance => maybe_complete(ctx, group),
             GroupState::Empty | GroupState::Dead => {}
         }
     }
     responses
+}
+
+/// Returns the reason of the rebalance that follows when a member leaves.
+pub(crate) fn leave_reason(identity: &MemberIdentity) -> String {
+    let name = identity.group_instance_id.as_ref().unwrap_or(&identity.member_id);
+    format!("member {name} left ({})", client_reason(identity.reason.as_deref()))
 }
 
 pub(crate) fn member_response(identity: &MemberIdentity, error: ErrorCode) -> MemberResponse {

@@ -169,10 +169,10 @@ fn owned_protocols(request: &join_group::Request) -> Vec<Protocol> {
         .collect()
 }
 
-/// Returns the client's join reason, truncated and escaped for logging.
-pub(crate) fn client_reason(request: &join_group::Request) -> String {
+/// Returns the client's reason for joining or leaving, truncated and escaped for logging.
+pub(crate) fn client_reason(reason: Option<&str>) -> String {
     const REASON_CHARS_MAX: usize = 255;
-    match request.reason.as_deref() {
+    match reason {
         None | Some("") => "client reason: not provided".to_owned(),
         Some(reason) => {
             let short: String = reason.chars().take(REASON_CHARS_MAX).collect();

@@ -38,6 +38,7 @@ pub(crate) fn prepare(ctx: &mut Context<'_>, group: &mut ClassicGroup, reason: &
         "Preparing to rebalance group {} in state {} with old generation {} (reason: {reason})",
         group.id, group.state, group.generation
     );
+    group.rebalances.record(reason);
     group.transition_to(GroupState::PreparingRebalance, ctx.now);
     if is_initial {
         let delay_ms = ctx.config.initial_rebalance_delay_ms;
@@ -94,6 +95,7 @@ pub(crate) fn complete(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     group.start_next_generation(ctx.now);
     if group.is_in(GroupState::Empty) {
         info!("Group {} with generation {} is now empty", group.id, group.generation);
+        group.rebalances.record_empty();
         ctx.write_group(group);
     } else {
         send_join_responses(ctx, group);

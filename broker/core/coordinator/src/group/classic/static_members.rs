@@ -80,14 +80,17 @@ pub(crate) fn replace(
             await_join(group, &new_id, token);
             let reason = format!(
                 "static member {new_id} rejoined with other topics or protocols ({})",
-                client_reason(request)
+                client_reason(request.reason.as_deref())
             );
             prepare_or_complete(ctx, group, &reason);
         }
         GroupState::CompletingRebalance => {
             // The leader may already have assigned partitions to the old ID, leaving the new ID with none.
             await_join(group, &new_id, token);
-            let reason = format!("static member {new_id} rejoined ({})", client_reason(request));
+            let reason = format!(
+                "static member {new_id} rejoined ({})",
+                client_reason(request.reason.as_deref())
+            );
             prepare(ctx, group, &reason);
         }
         GroupState::PreparingRebalance => {

@@ -19,7 +19,7 @@ use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
 use crate::group::classic::group::CONSUMER_PROTOCOL_TYPE;
 use crate::group::classic::join::VERSION_MEMBER_ID_REQUIRED;
-use crate::group::classic::leave::member_response;
+use crate::group::classic::leave::{leave_reason, member_response};
 use crate::group::context::Context;
 use crate::group::event::JoinRequest;
 use crate::group::modern::assigning::respond_when_ready;
@@ -309,6 +309,9 @@ pub(crate) fn leave(
             identity,
             found.as_ref().err().copied().unwrap_or(ErrorCode::None),
         ));
+        if found.is_ok() {
+            group.live.rebalances.record(&leave_reason(identity));
+        }
         leaving.extend(found.ok().filter(|id| !leaving.contains(id)));
     }
     if !leaving.is_empty() {

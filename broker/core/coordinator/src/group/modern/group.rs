@@ -12,6 +12,7 @@ use super::epochs::Epochs;
 use super::protocol::Protocol;
 use super::reconciliation::{CurrentAssignment, PartitionSet};
 pub(crate) use super::state::ModernGroupState;
+use crate::lag::Rebalances;
 use crate::runtime::Token;
 use crate::runtime::owned::owned_str;
 
@@ -47,6 +48,7 @@ pub(crate) struct LiveState<P: Protocol> {
     pub(crate) pending: BTreeMap<StrBytes, PendingRequest<P>>,
     /// The newest connection of each member. Requests on older connections are stale.
     pub(crate) connections: BTreeMap<StrBytes, u64>,
+    pub(crate) rebalances: Rebalances,
     pub(crate) specific: P::LiveState,
 }
 
@@ -80,6 +82,7 @@ impl<P: Protocol> Default for LiveState<P> {
             renamed: BTreeMap::new(),
             pending: BTreeMap::new(),
             connections: BTreeMap::new(),
+            rebalances: Rebalances::default(),
             specific: P::LiveState::default(),
         }
     }

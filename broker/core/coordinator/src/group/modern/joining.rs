@@ -191,6 +191,9 @@ pub(crate) fn record_heartbeat<P: Protocol>(
 ) -> bool {
     let session_timeout_ms = P::session_timeout_ms(ctx, &group.id);
     ctx.set_session(&group.id, member_id, session_timeout_ms);
+    if *kind == SenderKind::New {
+        group.live.rebalances.record(&format!("member {member_id} joined"));
+    }
     let before = group.live.connections.insert(member_id.clone(), connection);
     before != Some(connection) || *kind != SenderKind::Existing(EpochMatch::Current)
 }

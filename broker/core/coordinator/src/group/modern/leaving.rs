@@ -38,6 +38,7 @@ pub(crate) fn leave<P: Protocol>(
         leave_temporarily(ctx, group, member_id);
     } else {
         info!("[GroupId {}] Member {member_id} has left the {} group", group.id, P::NAME);
+        group.live.rebalances.record(&format!("member {member_id} left"));
         remove(ctx, group, std::slice::from_ref(member_id));
     }
     Ok(())
@@ -72,6 +73,8 @@ pub(crate) fn expire<P: Protocol>(
 ) {
     if group.members.contains_key(member_id) {
         info!("[GroupId {}] Member {member_id} fenced from the group because {reason}", group.id);
+        let reason = reason.trim_end_matches('.');
+        group.live.rebalances.record(&format!("member {member_id} was removed because {reason}"));
         remove(ctx, group, std::slice::from_ref(member_id));
     }
 }
@@ -87,6 +90,9 @@ pub(crate) fn remove<P: Protocol>(
         for record in P::member_tombstones(&group.id, member_id) {
             group.write(ctx, record);
         }
+    }
+    if group.members.is_empty() {
+        group.live.rebalances.record_empty();
     }
     P::on_members_removed(ctx, group);
     schedule_assignment(ctx, group);

@@ -1,0 +1,56 @@
+//! The fetch offsets of a partition's most recent consumers, which are evidence for the cause of their lag.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::IpAddr;
+
+use parking_lot::Mutex;
+
+/// The number of connections that a partition remembers. A new one replaces the oldest.
+const READERS_MAX: usize = 16;
+
+/// The last fetch of a consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastRead {
+    pub offset: i64,
+    pub is_read_committed: bool,
+}
+
+#[derive(Debug)]
+struct Reader {
+    connection: u64,
+    /// The hash of the client ID and the address.
+    client: u64,
+    last: Option<LastRead>,
+}
+
+/// The consumers of one partition. No other lock is taken while its lock is held.
+#[derive(Debug, Default)]
+pub struct Readers(Mutex<Vec<Reader>>);
+
+impl Readers {
+    /// Records a fetch on a connection. `last` is `None` if the consumer must fetch from another replica.
+    pub fn record(&self, connection: u64, client: (&str, IpAddr), last: Option<LastRead>) {
+        let mut readers = self.0.lock();
+        if let Some(reader) = readers.iter_mut().rfind(|reader| reader.connection == connection) {
+            reader.last = last;
+            return;
+        }
+        if readers.len() == READERS_MAX {
+            readers.remove(0);
+        }
+        readers.reserve_exact(1);
+        readers.push(Reader { connection, client: hash(client), last });
+    }
+
+    /// Calls `visit` with the last fetch of each connection that has this client ID and address.
+    pub fn visit(&self, client: (&str, IpAddr), visit: &mut dyn FnMut(Option<LastRead>)) {
+        let client = hash(client);
+        self.0.lock().iter().filter(|it| it.client == client).for_each(|it| visit(it.last));
+    }
+}
+
+fn hash((client_id, address): (&str, IpAddr)) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (client_id, address.to_canonical()).hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,302 @@
+//! Samples the lag of the groups that this broker coordinates, and publishes it with its causes.
+//!
+//! Each round takes a sample of every group, completes it with one DescribeLag request per leader, and passes it to
+//! [`broker_coordinator::lag`]. Requests and scrapes read only the published result.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use broker_coordinator::lag::{
+    GroupHistory, GroupSample, LeaderSample, PartitionKey, PartitionSample,
+};
+use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::state::NO_OFFSET;
+use controller::MetadataImage;
+use node_common::blocking;
+use node_common::clock::Clock;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::load_history::{GroupLags, RESOURCES_MAX, SAMPLE_INTERVAL_MS};
+use node_common::sort::OrderBy as _;
+use node_common::task::{TaskSet, spawn};
+use protocol_codec::messages::describe_lag::{
+    ClientState, LagClient, LagQuery, LogState, OffsetLag, Request, Response,
+};
+use protocol_codec::{BrokerId, StrBytes};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::broker::Broker;
+use crate::share::persister;
+
+/// The next round is delayed by one interval per this number of partitions, which bounds the CPU usage.
+const PARTITIONS_PER_INTERVAL: usize = 5_000;
+
+/// The lag is measured at least once a minute.
+const INTERVALS_MAX: usize = 12;
+
+/// A round starts this long before the web console takes its sample, which includes the result.
+const LEAD_MS: i64 = 300;
+
+/// The number of partitions, summed over the groups, whose history is kept. Each takes up to 700 bytes.
+const HISTORIES_MAX: usize = 50_000;
+
+/// The lag is unknown if a leader or a share coordinator takes longer to respond.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+const CONCURRENT_SHARE_REQUESTS: usize = 16;
+
+/// The distinct offsets and clients of all groups in one partition, and the leader's response for them.
+#[derive(Default)]
+struct Query {
+    lags: BTreeMap<i64, Option<OffsetLag>>,
+    /// By client ID and address.
+    clients: BTreeMap<(StrBytes, StrBytes), Option<ClientState>>,
+    log: Option<Arc<LogState>>,
+}
+
+type Queries = BTreeMap<PartitionKey, Query>;
+
+/// Starts the task, which ends with the node.
+pub(super) fn start(broker: &Arc<Broker>) {
+    spawn(run(Arc::downgrade(broker), broker.clock()));
+}
+
+async fn run(broker: Weak<Broker>, clock: Clock) {
+    let mut histories = BTreeMap::new();
+    let mut intervals = 1;
+    loop {
+        for _ in 0..intervals {
+            // The margin prevents a second round in the same interval if the timer fires early by the wall clock.
+            let phase_ms = (clock.wall_ms() + 2 * LEAD_MS).rem_euclid(SAMPLE_INTERVAL_MS);
+            let wait_ms = SAMPLE_INTERVAL_MS - phase_ms + LEAD_MS;
+            tokio::time::sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
+        }
+        let Some(broker) = broker.upgrade().filter(|it| !it.node().is_draining()) else { return };
+        let partitions = Box::pin(round(&broker, &mut histories, intervals > 1)).await;
+        intervals = (1 + partitions / PARTITIONS_PER_INTERVAL).min(INTERVALS_MAX);
+    }
+}
+
+/// Runs one round, and returns the number of partitions in it, summed over the groups.
+async fn round(
+    broker: &Broker,
+    histories: &mut BTreeMap<StrBytes, GroupHistory>,
+    is_long: bool,
+) -> usize {
+    let image = broker.image();
+    let mut groups = blocking::allow_if(is_long, || broker.groups().samples(&image, HISTORIES_MAX));
+    for group in &mut groups {
+        if let Some(history) = histories.get(&group.id) {
+            history.prepare(group);
+        }
+    }
+    add_share_offsets(broker, &image, &mut groups).await;
+    let (mut queries, requests) = blocking::allow_if(is_long, || {
+        let queries = queries(&groups);
+        let requests = requests(&image, &queries);
+        (queries, requests)
+    });
+    let responses = query_leaders(broker, requests).await;
+    blocking::allow_if(is_long, || {
+        for (request, response) in responses {
+            record(&mut queries, request, response);
+        }
+        for group in &mut groups {
+            for (key, partition) in &mut group.partitions {
+                // A share partition lacks its offset only if its coordinator has not responded.
+                let query =
+                    queries.get(key).filter(|_| !group.is_share || partition.committed.is_some());
+                partition.leader = query.and_then(|query| query.sample_for(partition));
+            }
+        }
+        publish_lag(broker, &image, &groups);
+        publish_causes(broker, histories, &mut groups);
+    });
+    groups.iter().map(|group| group.partitions.len()).sum()
+}
+
+/// Adds the start offsets of share groups, and removes their partitions that have none yet.
+async fn add_share_offsets(broker: &Broker, image: &MetadataImage, groups: &mut [GroupSample]) {
+    let deadline = Instant::now() + TIMEOUT;
+    let (mut tasks, mut results) = (TaskSet::default(), Vec::new());
+    for (number, group) in groups.iter().enumerate() {
+        for key in group.partitions.keys() {
+            let topic = image.topics.by_name(&key.0);
+            let Some(topic) = topic.filter(|_| group.is_share && Instant::now() < deadline) else {
+                break;
+            };
+            let share_key = ShareKey::new(&group.id, topic.id, key.1);
+            let (context, key) = (broker.share_context().clone(), key.clone());
+            tasks.spawn(async move {
+                let summary = timeout_at(deadline, persister::summarize(&context, &share_key));
+                Some((number, key, summary.await.ok()?.ok()?))
+            });
+            if tasks.len() == CONCURRENT_SHARE_REQUESTS {
+                results.extend(tasks.join_next().await.and_then(Result::ok));
+            }
+        }
+    }
+    results.extend(tasks.join_all().await);
+    for (number, key, summary) in results.into_iter().flatten() {
+        let Some(group) = groups.get_mut(number) else { continue };
+        if summary.start_offset == NO_OFFSET {
+            group.partitions.remove(&key);
+        } else if let Some(partition) = group.partitions.get_mut(&key) {
+            partition.committed = Some(summary.start_offset);
+            partition.done = i64::from(summary.complete_count.max(0));
+        }
+    }
+}
+
+fn queries(groups: &[GroupSample]) -> Queries {
+    let mut queries = Queries::new();
+    for (key, partition) in groups.iter().flat_map(|group| &group.partitions) {
+        let query = queries.entry(key.clone()).or_default();
+        query.lags.insert(partition.measured_at(), None);
+        query.clients.extend(client_of(partition).map(|client| (client, None)));
+    }
+    queries
+}
+
+fn client_of(partition: &PartitionSample) -> Option<(StrBytes, StrBytes)> {
+    partition.owner.as_ref().map(|owner| (owner.client_id.clone(), owner.host.clone()))
+}
+
+fn requests(image: &MetadataImage, queries: &Queries) -> BTreeMap<BrokerId, Request> {
+    // A leader may spend half of the timeout on reading its logs.
+    let timeout_ms = i32::try_from(TIMEOUT.as_millis() / 2).unwrap_or(i32::MAX);
+    let mut requests = BTreeMap::new();
+    for ((topic, partition), query) in queries {
+        let leader = image.topics.by_name(topic).and_then(|it| it.partition(*partition)?.leader);
+        let Some(leader) = leader else { continue };
+        let clients = query.clients.keys().cloned();
+        let request = requests.entry(leader);
+        request.or_insert(Request { timeout_ms, partitions: Vec::new() }).partitions.push(
+            LagQuery {
+                topic: topic.clone(),
+                partition: *partition,
+                offsets: query.lags.keys().copied().collect(),
+                clients: clients.map(|(client_id, host)| LagClient { client_id, host }).collect(),
+            },
+        );
+    }
+    requests
+}
+
+/// Sends the requests, and omits the leaders that fail or do not respond.
+async fn query_leaders(
+    broker: &Broker,
+    requests: BTreeMap<BrokerId, Request>,
+) -> Vec<(Request, Response)> {
+    let (mut tasks, mut local, mut responses) = (TaskSet::default(), None, Vec::new());
+    for (leader, request) in requests {
+        if leader == broker.node_id() {
+            local = Some(request);
+        } else if let Some(client) = broker.lag().client(leader) {
+            tasks.spawn(async move {
+                let response = timeout(TIMEOUT, client.call(0, &request)).await.ok()?.ok()?;
+                Some((request, response))
+            });
+        }
+    }
+    if let Some(request) = local {
+        let response = broker.lag().measure(&request, false).await;
+        responses.push((request, response));
+    }
+    while let Some(result) = tasks.join_next().await {
+        responses.extend(result.ok().flatten());
+    }
+    responses
+}
+
+fn record(queries: &mut Queries, request: Request, response: Response) {
+    for (sent, result) in request.partitions.into_iter().zip(response.partitions) {
+        let Some(query) = queries.get_mut(&(sent.topic, sent.partition)) else { continue };
+        query.lags.values_mut().zip(result.lags).for_each(|(slot, lag)| *slot = Some(lag));
+        query.clients.values_mut().zip(result.clients).for_each(|(slot, it)| *slot = Some(it));
+        query.log = result.log.map(Arc::new);
+    }
+}
+
+impl Query {
+    fn sample_for(&self, partition: &PartitionSample) -> Option<LeaderSample> {
+        let client = client_of(partition).and_then(|client| self.clients.get(&client)?.clone());
+        let lag = self.lags.get(&partition.measured_at())?.clone()?;
+        Some(LeaderSample { log: self.log.clone()?, lag, client: client.map(Box::new) })
+    }
+}
+
+fn publish_causes(
+    broker: &Broker,
+    histories: &mut BTreeMap<StrBytes, GroupHistory>,
+    groups: &mut [GroupSample],
+) {
+    let (now_ms, wall_ms) = (broker.clock().monotonic_ms(), broker.clock().wall_ms());
+    // A group without a history can only be found inactive, so the most active groups get theirs first.
+    groups.order_by_key(|group| Reverse((group.members > 0, group.last_commit_ms)));
+    let (mut before, mut room) = (std::mem::take(histories), HISTORIES_MAX);
+    let mut causes = BTreeMap::new();
+    for group in &*groups {
+        let mut history = before.remove(&group.id).unwrap_or_default();
+        let findings = history.observe(group, now_ms, wall_ms);
+        if !findings.is_empty() {
+            causes.insert(group.id.clone(), findings);
+        }
+        if let Some(left) = room.checked_sub(1 + group.partitions.len()) {
+            room = left;
+            histories.insert(group.id.clone(), history);
+        }
+    }
+    broker.lag().causes.store(Arc::new(causes));
+}
+
+fn publish_lag(broker: &Broker, image: &MetadataImage, groups: &[GroupSample]) {
+    let mut lags: Vec<GroupLags> = groups.iter().filter_map(group_lags).collect();
+    // An incomplete total would look as if the consumers had caught up.
+    let is_complete = are_groups_loaded(broker, image) && !lags.iter().any(|it| it.is_partial);
+    let total = lags.iter().map(total_lag).fold(0, i64::saturating_add);
+    lags.sort_by_cached_key(|group| Reverse(total_lag(group)));
+    lags.truncate(RESOURCES_MAX);
+    let mut history = broker.metrics().load.write();
+    (history.groups, history.lag) = (lags, is_complete.then_some(total));
+}
+
+/// Returns whether every group has a coordinator, and this broker has loaded its own groups.
+fn are_groups_loaded(broker: &Broker, image: &MetadataImage) -> bool {
+    let (_, loading) = broker.groups().partitions();
+    let has_leaders = image
+        .topics
+        .by_name(OFFSETS_TOPIC)
+        .is_none_or(|topic| topic.partitions().all(|partition| partition.leader.is_some()));
+    has_leaders && loading == 0 && !broker.connectivity().is_isolated()
+}
+
+fn total_lag(group: &GroupLags) -> i64 {
+    group.topics.iter().map(|(_, lag)| *lag).fold(0, i64::saturating_add)
+}
+
+/// Sums the lag by topic. Returns `None` if the group has no offsets.
+fn group_lags(group: &GroupSample) -> Option<GroupLags> {
+    let mut lags = GroupLags { group: group.id.clone(), ..GroupLags::default() };
+    let mut topics: BTreeMap<&StrBytes, (i64, i64, bool)> = BTreeMap::new();
+    for ((topic, _), partition) in &group.partitions {
+        if partition.committed.is_none() && !group.is_share {
+            continue;
+        }
+        let (records, time_ms, is_exact) = topics.entry(topic).or_insert((0, 0, true));
+        lags.is_partial |= partition.leader.is_none();
+        *records = records.saturating_add(partition.records().unwrap_or(0));
+        let known_ms = partition.leader.as_ref().map(|it| it.lag.time_ms).filter(|ms| *ms >= 0);
+        *is_exact &= known_ms.is_some();
+        *time_ms = known_ms.unwrap_or(0).max(*time_ms);
+    }
+    for (topic, (records, time_ms, is_exact)) in topics {
+        // A lower bound keeps the alert firing, but 0 would claim that the group has caught up.
+        if is_exact || time_ms > 0 {
+            lags.time_lags.push((topic.clone(), time_ms));
+        }
+        lags.topics.push((topic.clone(), records));
+    }
+    (!lags.topics.is_empty()).then_some(lags)
+}
