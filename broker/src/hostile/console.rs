@@ -65,6 +65,8 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "POST /api/topics/orders/delete-records\n\n{\"offsets\":{\"0\":0}}",
         "POST /api/topics/orders/partitions\n\n{\"count\":3,\"dry_run\":true}",
         "GET /api/topics/orders/records?from=0&key=k&header=a%3Db&where=a.0%3E%3D1",
+        "GET /api/topics/orders/records?undecodable=true&where=%24timestamp%3E2026-12-17",
+        "POST /api/topics/orders/resend\n\n{\"offsets\":\"0:0-1,1:0\",\"to\":\"orders\",\"dry_run\":true}",
         "GET /api/topics/orders/configs",
         "GET /api/topics/orders/records?from=@1&partition=0&limit=5&search=%C3%A9",
         "GET /api/topics/orders/records?from=0",

@@ -11,7 +11,7 @@ use super::{FetchError, SchemaRef, SchemaResponse};
 /// The number of subjects that are listed. Any number of topics can share a schema.
 const VERSIONS_MAX: usize = 10;
 
-/// What a registry knows about a schema. It is displayed as `7 (AVRO, orders-value version 3)`.
+/// The type and the subjects of a registered schema. It is displayed as `7 (AVRO, orders-value version 3)`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Registration {
     /// The ID or GUID.
@@ -51,14 +51,24 @@ impl Registration {
             Some(number) => get_json(source, &format!("schemas/ids/{number}/versions"))?,
             None => None,
         };
-        let (own, others): (Vec<_>, Vec<_>) = versions.into_iter().flatten().partition(|entry| {
-            matches!(entry.subject.strip_prefix(topic), Some("-key" | "-value"))
-        });
+        let (own, others): (Vec<_>, Vec<_>) =
+            versions.into_iter().flatten().partition(|entry| entry.is_of(topic));
         Ok(Self {
             id: id.to_string(),
             format: response.schema_type.unwrap_or_else(|| "AVRO".to_owned()),
             versions: own.into_iter().chain(others).take(VERSIONS_MAX).collect(),
         })
+    }
+
+    /// Removes the versions of all subjects other than `TOPIC-key` and `TOPIC-value`.
+    pub fn retain_topic(&mut self, topic: &str) {
+        self.versions.retain(|entry| entry.is_of(topic));
+    }
+}
+
+impl Version {
+    fn is_of(&self, topic: &str) -> bool {
+        matches!(self.subject.strip_prefix(topic), Some("-key" | "-value"))
     }
 }
 

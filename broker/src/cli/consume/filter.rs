@@ -72,7 +72,7 @@ impl DecodeArgs {
         }
     }
 
-    /// Returns whether the user has asked for decoding with schemas.
+    /// Returns whether an option requests decoding with schemas.
     pub(super) fn requests_schemas(&self) -> bool {
         self.schema
             || self.registry.is_some()

@@ -1,4 +1,4 @@
-//! Decodes records and applies the filters. Whatever may make the selection wrong is reported on stderr.
+//! Decodes records and applies the filters. Problems that may make the selection incomplete are reported on stderr.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -33,9 +33,9 @@ const SHOWN_OFFSETS_BYTES: usize = 60;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ResendArgs {
-    /// The topic that has the records, such as a dead letter topic. They stay in it.
+    /// The topic that has the records, such as a dead-letter topic. They stay in it.
     topic: String,
-    /// Send the records to this topic [default: the topic and partition in their dead letter headers].
+    /// Send the records to this topic [default: the topic and partition in their dead-letter headers].
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
     /// Select exactly these records, as in 0:5,0:7-9,1:2.

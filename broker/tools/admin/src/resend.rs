@@ -55,7 +55,7 @@ pub struct Unsendable {
     pub offsets: Selection,
 }
 
-/// What happened to each record of a plan's targets.
+/// The result of sending a plan. Each record of its targets is in one of the three selections.
 #[derive(Debug, Default, Serialize)]
 pub struct Outcome {
     pub sent: Selection,
@@ -71,7 +71,7 @@ pub struct Outcome {
 enum Problem {
     #[error("there is no committed record at this offset")]
     NoRecord,
-    #[error("the record has no dead letter headers that name a topic; choose the target topic")]
+    #[error("the record has no dead-letter headers that name a topic; choose the target topic")]
     NoOrigin,
     #[error("the dead letter has no copy of the record, and topic {0} no longer has the original")]
     NoOriginal(String),

@@ -69,6 +69,8 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "record-query.js",
     SCRIPT "records.js",
     SCRIPT "produce.js",
+    SCRIPT "resend.js",
+    SCRIPT "skip-record.js",
 ];
 
 /// Unmodified third-party files. `vendor/README.md` records their origin.

@@ -16,6 +16,7 @@ declare namespace Api {
     mirrors: { mirrors: Mirror[] };
     subjects: Counts & { subjects: Subject[]; enabled: boolean };
     subject: SubjectVersion;
+    schema: { id: string; type: string; versions: { subject: string; version: number }[]; built_in: boolean };
     "tiered-storage": { status: TierStatus | null };
     topics: Counts & { topics: Topic[]; details: boolean };
     /** This is not a pattern, because it would also match the longer paths. */
@@ -50,6 +51,8 @@ declare namespace Api {
     [path: `${"topics" | "brokers"}/${string}/configs`]: null;
     [path: `${"topics" | "brokers"}/${string}/configs/check`]: string[];
     "group/reset-offsets": OffsetChange[];
+    "group/skip-record": Skip;
+    [path: `topics/${string}/resend`]: Resend;
     "group/delete": null;
     users: null;
     "users/password": null;
@@ -374,36 +377,6 @@ declare namespace Api {
     read_only: boolean;
     documentation: string | null;
     readable: string | null;
-  }
-
-  /** Text if the bytes are UTF-8, and otherwise base64. */
-  type Content = { text: string; base64?: undefined } | { text?: undefined; base64: string };
-  /** A key, a value or a header value. */
-  type Payload = Content & { size: number; truncated: boolean; decoded?: Payload; decode_error?: string };
-  /** Bytes in the format of `barnabas consume -o json`. */
-  type Bytes = string | { base64: string };
-
-  interface TopicRecord<Field = Payload> {
-    partition: number;
-    offset: number;
-    timestamp: number;
-    key: Field | null;
-    value: Field | null;
-    headers: [name: string, value: Field | null][];
-    note?: string;
-  }
-
-  interface RecordPage {
-    records: TopicRecord[];
-    before: string;
-    after: string;
-    scanned: number;
-    skipped: number;
-    leaderless: number[];
-    last: boolean;
-    remaining: number;
-    open_transactions: { partition: number; offset: number; hidden: number }[];
-    filter_warning?: string;
   }
 
   interface PlannedDeletion {

@@ -106,7 +106,8 @@ type Table<Row> = { element: HTMLElement; setRows: (rows: Row[]) => void };
 type TableState = { search: string; sort?: string; from: number };
 
 /** The names of the checkboxes in all dialogs. */
-type CheckboxName = "prefixed" | "deny" | "tombstone" | "encode" | "allow_fewer_racks" | "allow_fewer_replicas";
+type CheckboxName =
+  "prefixed" | "deny" | "tombstone" | "encode" | "and_earlier" | "allow_fewer_racks" | "allow_fewer_replicas";
 type FormValues = Record<string, string> & Record<CheckboxName, boolean>;
 
 /** A field of a dialog. */
@@ -150,12 +151,24 @@ interface DialogOptions<Result> {
 }
 
 /** A record whose key, value and headers are not truncated. */
-type FullRecord = Api.TopicRecord<Api.Content>;
-type ProduceCopy = ((record: FullRecord) => void) | null;
+type FullRecord = Api.TopicRecord<Api.Content> & {
+  key_document?: JsonDocument;
+  value_document?: JsonDocument;
+  is_undecodable?: boolean;
+};
+/** A decoded key or value, and the schema that encodes it. */
+type JsonDocument = { schema: Api.SchemaRef; json: string };
+
+/** The actions in the details of a record. Each is null if the user may not perform it. */
+interface RecordActions {
+  produceCopy: ((record: FullRecord) => void) | null;
+  resend: ((record: Api.TopicRecord) => void) | null;
+}
 
 /** The query of the record browser, which record-query.js describes. */
 type RecordQuery = Record<"from" | "partition" | "search" | "key" | `${"key" | "value" | "header"}_format`, string> & {
   header: string[];
   where: string[];
+  undecodable: boolean;
   uncommitted: boolean;
 };

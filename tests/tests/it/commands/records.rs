@@ -234,6 +234,9 @@ pub(crate) fn registry() -> String {
             assert!(lines.any(|line| line.unwrap().is_empty()));
             let body = match request.split(' ').nth(1).unwrap() {
                 "/schemas/ids/7" => r#"{"schema":"[\"null\",\"long\"]"}"#,
+                "/schemas/ids/7/versions" => {
+                    r#"[{"subject":"hidden-value","version":1},{"subject":"readings-value","version":2}]"#
+                }
                 "/schemas/ids/8" => r#"{"schema":"{}","schemaType":"JSON"}"#,
                 "/schemas/ids/10" => {
                     r#"{"schema":"{\"type\":\"record\",\"name\":\"L\",\"fields\":[{\"name\":\"to\",\"type\":\"string\"}]}"}"#

@@ -216,3 +216,17 @@ fn browses_records_groups_and_errors() {
     broker.stop();
     browser.assert_accessible();
 }
+
+#[test]
+fn an_external_registry_reveals_only_the_subjects_of_a_visible_topic() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = Node::new()
+        .with("barnabas.http.listeners", &format!("http://{address}"))
+        .with("barnabas.http.registry.url", &registry());
+    let broker = node.start();
+    let _ = create_topic(&mut Client::connect(&broker.bootstrap()), "readings", 1, &[]);
+    let schema = |topic: &str| get_json(&address, &format!("/api/schema?id=7&topic={topic}"));
+    let expected = serde_json::json!([{"subject": "readings-value", "version": 2}]);
+    assert_eq!(schema("readings")["versions"], expected);
+    assert!(schema("hidden")["error"].is_string());
+}

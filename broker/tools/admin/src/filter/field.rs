@@ -52,7 +52,7 @@ pub struct FieldCondition {
     report: Arc<Mutex<ConditionReport>>,
 }
 
-/// What one record shows about a condition. A later variant overrides the earlier ones.
+/// The result of applying a condition to one record. A later variant overrides the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Evidence {

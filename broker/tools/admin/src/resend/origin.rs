@@ -30,7 +30,7 @@ const CONVENTIONS: [Convention; 5] = [
     },
 ];
 
-/// The place where a dead letter failed.
+/// The position of the record that became a dead letter.
 #[derive(Debug)]
 pub(super) struct Origin {
     pub(super) topic: String,
@@ -39,7 +39,8 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// Returns the origin of a dead letter, and removes what was added to the original. Returns `None` for other records.
+    /// Returns the origin of a dead letter, and removes the headers and the key that were added to the original.
+    /// Returns `None` for other records.
     ///
     /// A record that has failed several times has several sets of headers. Only the last set is used and removed.
     pub(super) fn take(record: &mut ExactRecord) -> Option<Self> {

@@ -1,7 +1,6 @@
 //! Sends selected records, such as dead letters, back to their topic.
 
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -10,21 +9,19 @@ use broker_admin::resend::{self, Outcome, Plan, Selection};
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
+use super::write::PRODUCE_TIMEOUT;
 use crate::HttpState;
 use crate::user::{ConsoleUser, Editor};
 
 /// The offsets of this many records always fit into a request body.
 const RECORDS_MAX: usize = 1000;
 
-/// The time for which a partition without progress is retried.
-const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
-
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResendRequest {
     /// Such as `0:5,0:7-9`.
     offsets: String,
-    /// Defaults to the topic in the dead letter headers of each record.
+    /// Defaults to the topic in the dead-letter headers of each record.
     to: Option<String>,
     #[serde(default)]
     dry_run: bool,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Query, State};
 use broker_admin::schemas::{self, SubjectVersion};
+use broker_client::topic::Topic;
 use broker_schema::{Registration, SchemaRef};
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
@@ -57,7 +58,12 @@ pub(super) async fn schema(
 ) -> Result<Json<RecordSchema>, ApiError> {
     let schema = SchemaRef::try_from(serde_json::Value::String(id))
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
-    let registration = cache.for_user(&user).registration(schema, topic).await?;
+    let mut registration = cache.for_user(&user).registration(schema, topic.clone()).await?;
+    // An external registry does not know the user, and its subjects would reveal the names of all topics.
+    if !cache.is_built_in() {
+        Topic::find(&user.cluster, &topic).await?;
+        registration.retain_topic(&topic);
+    }
     Ok(Json(RecordSchema { registration, built_in: cache.is_built_in() }))
 }
 

@@ -25,7 +25,7 @@ use crate::schemas::Schemas;
 use crate::user::{ConsoleUser, Editor};
 
 /// The total time for producing the record, including retries.
-const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Serialize)]
 pub(super) struct ProducedRecord {

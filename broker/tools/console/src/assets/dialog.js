@@ -110,7 +110,11 @@ export function openFormDialog(
     // The fields are locked, so that the submitted values are the ones that were previewed.
     submitButton.disabled = fieldSet.disabled = true;
     try {
-      if (preview && needsPreview) return showStep((await preview(values)) ?? "");
+      if (preview && needsPreview) {
+        showStep((await preview(values)) ?? "");
+        // The command may depend on the result of the preview.
+        return onInput();
+      }
       const warning = !isWarningShown && (await warn?.(values));
       if (warning) return showStep(warning);
       const result = await onSubmit(values);

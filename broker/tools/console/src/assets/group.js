@@ -10,6 +10,7 @@ import { causeBadge, formatLag, formatTimeLag, groupStateBadge } from "./groups.
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { openResetOffsetsDialog } from "./reset-offsets.js";
+import { openSkipDialog } from "./skip-record.js";
 import { dataTable } from "./table.js";
 
 /** @typedef {{time: number, lag: number | null}} Sample */
@@ -267,6 +268,8 @@ export async function groupView({ main, session, signal, onError }, name) {
     empty: "The group has no active members.",
   });
   const resetButton = h("button", { disabled: true, onclick: () => reset(null) }, "Reset offsets…");
+  const skip = () => group && openSkipDialog(group, () => refresh().catch(onError));
+  const skipButton = h("button", { disabled: true, onclick: skip }, "Skip a record…");
   const deleteOffsets = () => group && openDeleteOffsetsDialog(group, () => refresh().catch(onError));
   const offsetsButton = h("button", { disabled: true, onclick: deleteOffsets }, "Delete offsets…");
   const deleteButton = h(
@@ -282,6 +285,7 @@ export async function groupView({ main, session, signal, onError }, name) {
     samples.push({ time: Date.now(), lag: offline > 0 ? null : group.lag.lag });
     if (samples.length > LAG_SAMPLES_MAX) samples.shift();
     resetButton.disabled = deleteButton.disabled = false;
+    skipButton.disabled = group.type === "share";
     offsetsButton.disabled = partitions.length === 0;
     render(state, groupStateBadge(group.state));
     render(
@@ -325,7 +329,12 @@ export async function groupView({ main, session, signal, onError }, name) {
       parent: PARENT,
       badges: state,
       command: `barnabas group describe ${shellOperand(name)}`,
-      actions: [may("Read") && resetButton, may("Delete") && offsetsButton, may("Delete") && deleteButton],
+      actions: [
+        may("Read") && resetButton,
+        may("Read") && skipButton,
+        may("Delete") && offsetsButton,
+        may("Delete") && deleteButton,
+      ],
     }),
     body,
   );

@@ -8,3 +8,10 @@ export const groupUrl = (name) => `#/groups/${encodeURIComponent(name)}`;
 
 /** @param {number} id */
 export const brokerUrl = (id) => `#/brokers/${id}`;
+
+/**
+ * @param {string} subject
+ * @param {Record<string, string>} [query]
+ */
+export const subjectUrl = (subject, query) =>
+  `#/schemas/${encodeURIComponent(subject)}${query ? `?${new URLSearchParams(query)}` : ""}`;

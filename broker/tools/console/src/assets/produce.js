@@ -3,6 +3,7 @@
 import { post } from "./api.js";
 import { openFormDialog } from "./dialog.js";
 import { shellArguments, shellQuote } from "./dom.js";
+import { formatJson } from "./format.js";
 import { isBinary, toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
@@ -27,12 +28,28 @@ const fieldText = (content) =>
 const headerLine = ({ key, value }) =>
   (value === null ? fieldText(key) : `${fieldText(key)}=${fieldText(value)}`).replaceAll("\n", "\\n");
 
+/** @param {FullRecord | null} template */
+const originalRecord = (template) => (template ? toJsonRecord(template) : { key: null, value: "", headers: [] });
+
 /**
- * Returns the record that the form describes. Unedited fields and header lines keep the exact bytes of `original`.
- * @param {FormValues} values
- * @param {JsonRecord} original
+ * Returns the initial text of a field. Data with a schema is edited as JSON.
+ * @param {FullRecord | null} template
+ * @param {"key" | "value"} name
  */
-function readRecord(values, original) {
+function initialText(template, name) {
+  const json = template?.[`${name}_document`]?.json;
+  if (json === undefined) return fieldText(originalRecord(template)[name]);
+  return (name === "value" && formatJson(json)?.textContent) || json;
+}
+
+/**
+ * Returns the record that the form describes. Unedited fields and header lines keep the exact bytes of `template`, and
+ * an edited field keeps its schema.
+ * @param {FormValues} values
+ * @param {FullRecord | null} template
+ */
+function readRecord(values, template) {
+  const original = originalRecord(template);
   const unused = [...original.headers];
   /** @param {string} line */
   const header = (line) => {
@@ -45,10 +62,16 @@ function readRecord(values, original) {
     return { key, value };
   };
   /** @param {"key" | "value"} name */
-  const isUnedited = (name) => values[name] === fieldText(original[name]);
+  const keepsBytes = (name) =>
+    values[name] === initialText(template, name) && !(values.encode && template?.[`${name}_document`]);
+  /** @param {"key" | "value"} name */
+  const schema = (name) =>
+    values[name] && !values.encode && !keepsBytes(name) ? template?.[`${name}_document`]?.schema : undefined;
   return {
-    key: isUnedited("key") ? original.key : values.key || null,
-    value: values.tombstone ? null : isUnedited("value") ? (original.value ?? "") : values.value,
+    key: keepsBytes("key") ? original.key : values.key || null,
+    value: values.tombstone ? null : keepsBytes("value") ? (original.value ?? "") : values.value,
+    key_schema: schema("key"),
+    value_schema: schema("value"),
     headers: values.headers
       .split("\n")
       .filter((line) => line.trim())
@@ -58,14 +81,15 @@ function readRecord(values, original) {
 
 /**
  * @param {string} topic
- * @param {JsonRecord} record
+ * @param {ReturnType<typeof readRecord>} record
  * @param {FormValues} values
  * @param {number | null} partition
  */
 function produceCommand(topic, record, { encode }, partition) {
+  const hasSchema = record.key_schema !== undefined || record.value_schema !== undefined;
   /** @param {unknown[]} options */
   const command = (options) =>
-    `barnabas produce ${shellArguments(topic, [partition !== null && `-p ${partition}`, encode && "--schema", ...options])}`;
+    `barnabas produce ${shellArguments(topic, [partition !== null && `-p ${partition}`, (encode || hasSchema) && "--schema", ...options])}`;
   // Shells differ in how echo treats backslashes, and a leading hyphen would start an option.
   /**
    * @param {unknown} text
@@ -74,7 +98,7 @@ function produceCommand(topic, record, { encode }, partition) {
   const isPlain = (text) => typeof text === "string" && /^[^-]/.test(text) && !/[\\\0-\x1f]/.test(text);
   const { key, value, headers } = record;
   const json = JSON.stringify(record);
-  if (json.length > COMMAND_LENGTH_MAX) return `${command(["--from-json"])} FILE`;
+  if (hasSchema || json.length > COMMAND_LENGTH_MAX) return `${command(["--from-json"])} FILE`;
   if (
     !isPlain(value) ||
     (key !== null && !isPlain(key)) ||
@@ -98,11 +122,13 @@ function produceCommand(topic, record, { encode }, partition) {
  * @param {() => void} onProduced
  */
 export function openProduceDialog(topic, template, onProduced) {
-  const original = template ? toJsonRecord(template) : { key: null, value: "", headers: [] };
+  const original = originalRecord(template);
+  /** @param {JsonDocument | undefined} decoded */
+  const schemaHint = (decoded) => decoded && `If you edit this JSON, it is encoded with schema ${decoded.schema}.`;
   // Clients hash keys differently, so only the original's partition is known to hold its key.
   /** @param {FormValues} values */
   const partitionOf = ({ partition, key }) =>
-    partition !== "" ? Number(partition) : template && key === fieldText(original.key) ? template.partition : null;
+    partition !== "" ? Number(partition) : template && key === initialText(template, "key") ? template.partition : null;
   openFormDialog(
     `Produce to ${topic}`,
     [
@@ -111,7 +137,8 @@ export function openProduceDialog(topic, template, onProduced) {
         label: "Key",
         type: "textarea",
         rows: 1,
-        value: fieldText(original.key),
+        value: initialText(template, "key"),
+        hint: schemaHint(template?.key_document),
         placeholder: original.key === "" ? "Empty key" : "No key",
       },
       {
@@ -119,7 +146,10 @@ export function openProduceDialog(topic, template, onProduced) {
         label: "Value",
         type: "textarea",
         rows: 7,
-        value: fieldText(original.value),
+        value: initialText(template, "value"),
+        hint: template?.is_undecodable
+          ? "The original cannot be decoded. To replace it, enter JSON and encode it with the topic's latest schemas."
+          : schemaHint(template?.value_document),
         autofocus: true,
         when: ({ tombstone }) => !tombstone,
       },
@@ -148,10 +178,10 @@ export function openProduceDialog(topic, template, onProduced) {
     {
       submitLabel: "Produce",
       wide: true,
-      toCommand: (values) => produceCommand(topic, readRecord(values, original), values, partitionOf(values)),
+      toCommand: (values) => produceCommand(topic, readRecord(values, template), values, partitionOf(values)),
       onSubmit: async (values) => {
         const position = await post(`${topicPath(topic)}/records`, {
-          ...readRecord(values, original),
+          ...readRecord(values, template),
           encode: values.encode,
           partition: partitionOf(values),
         });

@@ -5,6 +5,7 @@
 //   partition                   is empty for all partitions.
 //   search, key, header, where  the filters, in the syntax of the options of `barnabas consume`. The last two are lists.
 //   *_format                    the formats of keys, values and headers. They are empty for "auto".
+//   undecodable                 selects the records that cannot be decoded.
 //   uncommitted                 includes the records of open and aborted transactions.
 
 import { get } from "./api.js";
@@ -29,6 +30,9 @@ const FORMATS = Object.entries({
   schema: "schema",
 });
 
+// From the weakest to the strongest, like `Evidence` in the node.
+const EVIDENCE = ["none", "not_json", "missing", "null", "mismatch", "compared", "unordered"];
+
 // The browser holds an export in memory until it is complete.
 const EXPORT_RECORDS_MAX = 100_000;
 const EXPORT_BYTES_MAX = 256 << 20;
@@ -43,11 +47,33 @@ export const readQuery = (params) =>
     from: params.get("from") ?? "end",
     header: params.getAll("header").filter(Boolean),
     where: params.getAll("where").filter(Boolean),
+    undecodable: params.get("undecodable") === "true",
     uncommitted: params.get("uncommitted") === "true",
   });
 
 /** @param {RecordQuery} query */
-export const hasFilter = (query) => FILTERS.some((name) => query[name].length > 0);
+export const hasFilter = (query) => query.undecodable || FILTERS.some((name) => query[name].length > 0);
+
+/** Collects the evidence on whether the field conditions work, from all pages of a query. */
+export class ConditionReports {
+  /** @type {Api.ConditionReport[]} */
+  #strongest = [];
+
+  /** @param {Api.RecordPage} page */
+  add(page) {
+    page.conditions?.forEach((report, index) => {
+      if (EVIDENCE.indexOf(report.evidence) > EVIDENCE.indexOf(this.#strongest[index]?.evidence))
+        this.#strongest[index] = report;
+    });
+  }
+
+  /** A sentence for each condition that does not work. */
+  get problems() {
+    return this.#strongest
+      .map(({ problem }) => problem && `${problem[0].toUpperCase()}${problem.slice(1)}`)
+      .filter(Boolean);
+  }
+}
 
 /**
  * Returns one page of a query. An empty `cursor` selects the first page.
@@ -60,6 +86,27 @@ export const fetchPage = (topic, query, cursor, signal) =>
   get(`${topicPath(topic)}/records/page`, query, signal, undefined, cursor);
 
 /**
+ * Returns the command line options that select the records of a query. `newest` is the position that replaces "end".
+ * @param {RecordQuery} query
+ * @param {string} newest
+ */
+export function queryOptions(query, newest) {
+  const { from, partition } = query;
+  // --zone would also apply to the times in conditions, which are in UTC.
+  const isTime = from.startsWith("@") && !(isLocalTime() && query.where.length > 0);
+  const start = from === "end" ? newest : isTime ? formatTime(Number(from.slice(1))).replace(" ", "T") : from;
+  return [
+    `--from ${shellQuote(start)}`,
+    isTime && isLocalTime() && "--zone local",
+    partition && `--partition ${shellQuote(partition)}`,
+    ...[...FILTERS, ...FORMAT_PARAMS].flatMap((name) =>
+      [query[name]].flat().map((text) => text && `--${name.replace("_", "-")} ${shellQuote(text)}`),
+    ),
+    query.undecodable && "--undecodable",
+  ];
+}
+
+/**
  * Returns the command that reads the records of a query. Without a filter, "end" stands for the last `count` records.
  * @param {string} topic
  * @param {RecordQuery} query
@@ -67,21 +114,9 @@ export const fetchPage = (topic, query, cursor, signal) =>
  * @param {string} [extra] Further options.
  */
 export function consumeCommand(topic, query, count = 50, extra = "") {
-  const { from, partition } = query;
-  const isTime = from.startsWith("@");
   // A search in the console can scan back to the start of the log, so the equivalent command starts there.
   const newest = hasFilter(query) ? "start" : `-${count}`;
-  const start = from === "end" ? newest : isTime ? formatTime(Number(from.slice(1))).replace(" ", "T") : from;
-  const options = [
-    `--from ${shellQuote(start)}`,
-    isTime && isLocalTime() && "--zone local",
-    partition && `--partition ${shellQuote(partition)}`,
-    ...[...FILTERS, ...FORMAT_PARAMS].flatMap((name) =>
-      [query[name]].flat().map((text) => text && `--${name.replace("_", "-")} ${shellQuote(text)}`),
-    ),
-    query.uncommitted && "--uncommitted",
-    extra,
-  ];
+  const options = [...queryOptions(query, newest), query.uncommitted && "--uncommitted", extra];
   return `barnabas consume ${shellArguments(topic, options)}`;
 }
 
@@ -202,6 +237,7 @@ export function queryControls(query, onChange) {
           (format) => onChange({ [name]: format }),
         );
       }),
+      checkbox("Only undecodable", query.undecodable, (undecodable) => onChange({ undecodable })),
       checkbox("Show uncommitted", query.uncommitted, (uncommitted) => onChange({ uncommitted })),
     ],
     showPosition,
@@ -224,6 +260,7 @@ async function exportLines(topic, query, count, signal, onProgress) {
   let filterWarning;
   let [cursor, hasHidden] = [{}, false];
   let [bytes, scanned] = [0, 0];
+  const conditions = new ConditionReports();
   for (let isLast = false; !isLast && lines.length < count; ) {
     const limit = Math.min(EXPORT_PAGE_RECORDS, count - lines.length);
     const page = await fetchPage(topic, { ...query, limit }, cursor, signal);
@@ -247,12 +284,13 @@ async function exportLines(topic, query, count, signal, onProgress) {
       lines.push(line);
     }
     scanned += page.scanned;
+    conditions.add(page);
     filterWarning ??= page.filter_warning;
     onProgress(`${formatCount(lines.length, "record")} exported, ${formatCount(scanned, "record")} scanned…`);
     hasHidden ||= page.open_transactions.length > 0;
     [cursor, isLast] = [isBackward ? { backward: page.before } : { forward: page.after }, page.last];
   }
-  return { lines: isBackward ? lines.reverse() : lines, filterWarning, hasHidden };
+  return { lines: isBackward ? lines.reverse() : lines, filterWarning, hasHidden, problems: conditions.problems };
 }
 
 /**
@@ -290,7 +328,7 @@ export function openExportDialog(topic, query, viewSignal) {
           ? `${consumeCommand(topic, query, count || 1, "-o json")} | tail -n ${count || 1} > ${shellQuote(fileName)}`
           : `${consumeCommand(topic, query, count || 1, `-o json -n ${count || 1}`)} > ${shellQuote(fileName)}`,
       onSubmit: async ({ count }) => {
-        const { lines, filterWarning, hasHidden } = await exportLines(
+        const { lines, filterWarning, hasHidden, problems } = await exportLines(
           topic,
           query,
           Number(count),
@@ -302,6 +340,7 @@ export function openExportDialog(topic, query, viewSignal) {
         let warning = filterWarning
           ? ` Matches may be missing, because some records could not be decoded: ${filterWarning}`
           : "";
+        for (const problem of problems) warning += ` ${problem}.`;
         if (hasHidden) warning += " Open transactions hide further records.";
         if (lines.length === 0) throw new Error(`There are no records to export.${warning}`);
         const url = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));

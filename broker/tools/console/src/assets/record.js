@@ -2,16 +2,19 @@
 //
 // A payload is a key, a value or a header value, in the form that the API returns.
 
-import { getBytes } from "./api.js";
+import { get, getBytes } from "./api.js";
 import { badge } from "./components.js";
-import { h } from "./dom.js";
+import { h, render } from "./dom.js";
 import { formatJson, formatSize, formatTime, fromBase64, hexDump } from "./format.js";
+import { subjectUrl } from "./links.js";
 import { topicPath } from "./topic-actions.js";
 
 // A larger key or value is fetched only when the user clicks "Show all".
 const AUTO_FETCH_BYTES_MAX = 256_000;
 // A larger key or value can only be downloaded, because rendering it would freeze the browser.
 const DISPLAY_BYTES_MAX = 2_000_000;
+
+const SCHEMA_TIMEOUT_MS = 10_000;
 
 const PREVIEW_LENGTH = 300;
 // If the first match is further from the start, a preview keeps only the start and the text just before the match.
@@ -140,6 +143,7 @@ function payloadPreview(payload, pattern) {
  */
 function payloadCell(topic, payload, pattern, format) {
   const fields = topic.startsWith("__") && payload?.decoded?.text?.match(INTERNAL_ENVELOPE)?.[1];
+  // A binary key often looks like a schema ID by chance, so the caller passes no format for an automatic key.
   return [
     format && payload?.decode_error ? [badge("not decoded", "warning", payload.decode_error), " "] : null,
     payloadPreview(fields ? { text: fields } : payload, pattern),
@@ -207,6 +211,31 @@ function payloadDetails(label, payload, pattern, path) {
 }
 
 /**
+ * Returns a line that names the schema of a key or value, and adds its type and subjects once they are loaded.
+ * @param {string} topic
+ * @param {Api.Payload | null} payload
+ */
+function schemaLine(topic, payload) {
+  if (payload?.schema === undefined) return null;
+  const [id, message] = String(payload.schema).split(":");
+  const details = h("span", {});
+  // The request is not retried for long, because nothing else would end it.
+  get("schema", { id, topic }, AbortSignal.timeout(SCHEMA_TIMEOUT_MS)).then(
+    ({ type, versions, built_in }) =>
+      render(
+        details,
+        ` · ${type}`,
+        versions.map(({ subject, version }) => {
+          const label = `${subject} version ${version}`;
+          return [" · ", built_in ? h("a", { href: subjectUrl(subject, { version: String(version) }) }, label) : label];
+        }),
+      ),
+    (error) => render(details, ` · ${error.status === 404 ? "not found in the registry" : error.message}`),
+  );
+  return h("p", { class: "muted" }, `Schema ${id}`, message ? ` · message ${message}` : null, details);
+}
+
+/**
  * Returns whether `fetchFullRecord` can complete the record. The API cannot return the rest of a truncated header.
  * @param {Api.TopicRecord} record
  */
@@ -243,6 +272,26 @@ export async function fetchFullRecord(topic, query, record) {
 }
 
 /**
+ * Like `fetchFullRecord`, but also completes the JSON of a key or value that has a schema.
+ * @param {string} topic
+ * @param {RecordQuery} query
+ * @param {Api.TopicRecord} record
+ */
+async function fetchTemplate(topic, query, record) {
+  const template = await fetchFullRecord(topic, query, record);
+  template.is_undecodable = record.value?.schema !== undefined && !record.value.decoded;
+  for (const part of /** @type {const} */ (["key", "value"])) {
+    const { schema, decoded } = record[part] ?? {};
+    if (schema === undefined || !decoded) continue;
+    const json = decoded.truncated
+      ? new TextDecoder().decode(await getBytes(payloadPath(topic, query, record, part, true)))
+      : (decoded.text ?? "");
+    template[`${part}_document`] = { schema, json };
+  }
+  return template;
+}
+
+/**
  * Returns the key, value and headers of a complete record in the format of `barnabas consume -o json`.
  * @param {FullRecord} record
  */
@@ -264,29 +313,45 @@ export function toJsonRecord({ key, value, headers }) {
 export const wideRow = (className, ...children) => h("tr", { class: className }, h("td", { colspan: 5 }, children));
 
 /**
+ * Returns the headers, the key and the value of a record, with their schemas.
  * @param {string} topic
  * @param {RecordQuery} query
  * @param {Api.TopicRecord} record
- * @param {ProduceCopy} produceCopy
+ * @returns {Child}
  */
-function detailsRow(topic, query, record, produceCopy) {
+export function recordDetails(topic, query, record) {
   const pattern = searchPattern(query.search);
   /** @param {"key" | "value"} part */
   const path = (part) => payloadPath(topic, query, record, part, Boolean(record[part]?.decoded));
-  const errorMessage = h("p", { class: "error", role: "alert" });
-  const copy = () =>
-    fetchFullRecord(topic, query, record).then(produceCopy, (error) => {
-      errorMessage.textContent = error.message;
-    });
-  return wideRow(
-    "details",
+  return [
     record.note ? h("p", { class: "critical" }, record.note) : null,
     record.headers.map(([name, value]) =>
       payloadDetails(["Header ", highlight(h("span", {}, name), pattern)], value, pattern),
     ),
     payloadDetails("Key", record.key, pattern, path("key")),
+    schemaLine(topic, record.key),
     payloadDetails("Value", record.value, pattern, path("value")),
-    produceCopy && isRetrievable(record) ? h("button", { onclick: copy }, "Produce a copy…") : null,
+    schemaLine(topic, record.value),
+  ];
+}
+
+/**
+ * @param {string} topic
+ * @param {RecordQuery} query
+ * @param {Api.TopicRecord} record
+ * @param {RecordActions} actions
+ */
+function detailsRow(topic, query, record, { produceCopy, resend }) {
+  const errorMessage = h("p", { class: "error", role: "alert" });
+  const copy = () =>
+    fetchTemplate(topic, query, record).then(produceCopy, (error) => {
+      errorMessage.textContent = error.message;
+    });
+  return wideRow(
+    "details",
+    recordDetails(topic, query, record),
+    produceCopy && isRetrievable(record) ? [h("button", { onclick: copy }, "Produce a copy…"), " "] : null,
+    resend ? h("button", { onclick: () => resend(record) }, "Resend this record…") : null,
     errorMessage,
   );
 }
@@ -308,13 +373,13 @@ function matchingHeader(record, pattern) {
 }
 
 /**
- * Returns the row of a record. `produceCopy` is null in read-only mode.
+ * Returns the row of a record.
  * @param {string} topic
  * @param {RecordQuery} query
  * @param {Api.TopicRecord} record
- * @param {ProduceCopy} produceCopy
+ * @param {RecordActions} actions
  */
-export function recordRow(topic, query, record, produceCopy) {
+export function recordRow(topic, query, record, actions) {
   const pattern = searchPattern(query.search);
   const keySize = (record.key?.decoded ?? record.key)?.size ?? 0;
   const element = h(
@@ -334,13 +399,13 @@ export function recordRow(topic, query, record, produceCopy) {
       matchingHeader(record, pattern),
       record.note && record.value === null
         ? h("span", { class: "critical" }, record.note)
-        : payloadCell(topic, record.value, pattern, query.value_format),
+        : payloadCell(topic, record.value, pattern, query.value_format || "auto"),
     ),
   );
   const toggleDetails = () => {
     const next = element.nextElementSibling;
     if (next?.classList.contains("details")) next.remove();
-    else element.after(detailsRow(topic, query, record, produceCopy));
+    else element.after(detailsRow(topic, query, record, actions));
   };
   element.addEventListener("click", toggleDetails);
   element.addEventListener("keydown", (event) => event.key === "Enter" && toggleDetails());

@@ -6,7 +6,16 @@ import { formatCount, formatNumber, timeZoneName } from "./format.js";
 import { sleep, whenVisible } from "./polling.js";
 import { openProduceDialog } from "./produce.js";
 import { recordRow, wideRow } from "./record.js";
-import { consumeCommand, fetchPage, hasFilter, openExportDialog, queryControls, readQuery } from "./record-query.js";
+import {
+  ConditionReports,
+  consumeCommand,
+  fetchPage,
+  hasFilter,
+  openExportDialog,
+  queryControls,
+  readQuery,
+} from "./record-query.js";
+import { openResendDialog } from "./resend.js";
 import { mirrorInUrl } from "./table.js";
 
 const LIVE_INTERVAL_MS = 1000;
@@ -55,6 +64,7 @@ class RecordList {
   leaderless = [];
   /** @type {string | null | undefined} */
   filterWarning = null;
+  conditions = new ConditionReports();
   /** @type {Failure | null} */
   error = null;
   /**
@@ -69,16 +79,16 @@ class RecordList {
    * `onUpdate` runs after each change of the properties.
    * @param {string} topic
    * @param {RecordQuery} query
-   * @param {{signal: AbortSignal, produceCopy: ProduceCopy, onUpdate: () => void}} options
+   * @param {{signal: AbortSignal, actions: RecordActions, onUpdate: () => void}} options
    */
-  constructor(topic, query, { signal, produceCopy, onUpdate }) {
+  constructor(topic, query, { signal, actions, onUpdate }) {
     this.topic = topic;
     this.query = query;
     this.signal = signal;
     this.onUpdate = onUpdate;
     this.isNewestFirst = query.from === "end";
     /** @param {Api.TopicRecord} record */
-    this.toRow = (record) => recordRow(topic, query, record, produceCopy);
+    this.toRow = (record) => recordRow(topic, query, record, actions);
   }
 
   /**
@@ -121,6 +131,7 @@ class RecordList {
     this.leaderless = page.leaderless;
     this.openTransactions = page.open_transactions;
     this.filterWarning ??= page.filter_warning;
+    this.conditions.add(page);
     return page;
   }
 
@@ -246,6 +257,7 @@ class RecordList {
         `Some records could not be decoded and were searched as raw bytes, so matches may be missing: ${this.filterWarning}`,
       ],
     ];
+    for (const problem of this.conditions.problems) warnings.push(["warning", problem]);
     return warnings.filter(Boolean);
   }
 }
@@ -254,7 +266,7 @@ class RecordList {
  * @param {TopicContext} context
  * @param {string} topic
  */
-export async function recordsTab({ container, may, signal, query: params, onError, onChange }, topic) {
+export async function recordsTab({ container, may, session, signal, query: params, onError, onChange }, topic) {
   const query = readQuery(params);
   let isLive = params.get("live") === "true" && query.from === "end";
   /** @type {RecordList} */
@@ -296,11 +308,7 @@ export async function recordsTab({ container, may, signal, query: params, onErro
     list?.stop("loading");
     list?.stop("tailing");
     list?.element.remove();
-    list = new RecordList(
-      topic,
-      { ...query },
-      { signal, produceCopy: may("Write") ? produce : null, onUpdate: showState },
-    );
+    list = new RecordList(topic, { ...query }, { signal, actions, onUpdate: showState });
     table.append(list.element);
     return list.load(list.isNewestFirst, () => isLive && list.tail());
   };
@@ -326,6 +334,11 @@ export async function recordsTab({ container, may, signal, query: params, onErro
       onChange();
       if (!isLive && list.after !== null) list.load(false);
     });
+
+  /** @param {Api.TopicRecord | null} record */
+  const resend = (record) => openResendDialog(topic, { ...query }, record, signal);
+  // Resending needs the Write permission on the target topics, which are not known yet.
+  const actions = { produceCopy: may("Write") ? produce : null, resend: session.writable ? resend : null };
 
   const controls = queryControls(query, applyQuery);
   const [status, command, warnings] = [
@@ -364,6 +377,7 @@ export async function recordsTab({ container, may, signal, query: params, onErro
         "div",
         { class: "header-actions" },
         exportButton,
+        actions.resend ? h("button", { onclick: () => resend(null) }, "Resend…") : null,
         may("Write") ? h("button", { class: "primary", onclick: () => produce(null) }, "Produce…") : null,
       ),
     ),

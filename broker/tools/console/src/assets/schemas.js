@@ -3,17 +3,11 @@
 import { get } from "./api.js";
 import { badge, pageHeader, properties, section, select } from "./components.js";
 import { h, render, shellArguments } from "./dom.js";
+import { subjectUrl } from "./links.js";
 import { paginatedList } from "./list.js";
 
 // The comparison of two versions needs one table cell for each pair of lines.
 const DIFF_CELLS_MAX = 16_000_000;
-
-/**
- * @param {string} subject
- * @param {Record<string, string>} [query]
- */
-const subjectUrl = (subject, query) =>
-  `#/schemas/${encodeURIComponent(subject)}${query ? `?${new URLSearchParams(query)}` : ""}`;
 
 /**
  * Returns the lines of both texts, of which those outside a longest common subsequence are marked.

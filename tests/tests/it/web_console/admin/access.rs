@@ -22,10 +22,12 @@ fn requests() -> Vec<(&'static str, Value, &'static str)> {
     let quota = json!({ "entity": { "user": "alice" }, "values": { "request_percentage": 1 } });
     let hanging = json!({ "topic": "stuck", "partition": 0, "producer_id": 0, "start_offset": 0 });
     let abort = json!({ "transactional_id": "writer", "started_ms": 1 });
+    let skip = json!({ "group": "billing", "topic": "orders", "partition": 0, "offset": 0 });
     vec![
         ("GET /api/group?group=billing", Value::Null, GROUP),
         ("POST /api/group/delete", json!({ "group": "billing" }), GROUP),
         ("POST /api/group/reset-offsets", json!({ "group": "billing", "to": "end" }), GROUP),
+        ("POST /api/group/skip-record", skip, GROUP),
         ("GET /api/users", Value::Null, DESCRIBE),
         ("POST /api/users", user.clone(), DESCRIBE),
         ("POST /api/users/password", user, DESCRIBE),
@@ -64,6 +66,7 @@ fn topic_requests() -> Vec<(&'static str, Value, &'static str)> {
         ("POST /api/topics/orders/delete-records", json!({ "offsets": { "0": 1 } })),
         ("POST /api/topics/orders/partitions", json!({ "count": 3 })),
         ("POST /api/topics/orders/records", json!({ "value": "order" })),
+        ("POST /api/topics/orders/resend", json!({ "offsets": "0:0", "to": "orders" })),
         ("POST /api/topics/orders/delete", Value::Null),
     ];
     requests.into_iter().map(|(line, body)| (line, body, "authoriz")).collect()
