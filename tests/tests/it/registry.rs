@@ -3,6 +3,7 @@
 mod access;
 mod api;
 mod authentication;
+mod bad_records;
 mod cluster;
 mod compatibility;
 mod copy;
