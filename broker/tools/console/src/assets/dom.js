@@ -89,10 +89,13 @@ export function render(parent, ...children) {
 
   /** @param {Node | null | undefined} node */
   const find = (node) => (node ? successor(node, parent, previous) : undefined);
-  /** @type {Element | undefined} */ for (const { element, left, top } of scrolled) find(element)?.scrollTo(left, top);
+  for (const { element, left, top } of scrolled) {
+    const next = find(element);
+    if (next instanceof Element) next.scrollTo(left, top);
+  }
   dialogOpener = find(dialogOpener);
-  if (focused !== document.activeElement)
-    /** @type {HTMLElement | undefined} */ (find(focused))?.focus({ preventScroll: true });
+  const nextFocused = focused !== document.activeElement && find(focused);
+  if (nextFocused instanceof HTMLElement) nextFocused.focus({ preventScroll: true });
   const [anchor, end] = [find(anchorNode), find(focusNode)];
   if (!isSelected || !anchorNode || !focusNode || !anchor || !end) return;
   /** @type {(offset: number, from: Node, to: Node) => number} */
