@@ -9,6 +9,7 @@ mod overview;
 mod record_search;
 mod records;
 mod reference;
+mod tables;
 mod topics;
 
 use std::io::{Read as _, Write as _};
