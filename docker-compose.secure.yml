@@ -11,12 +11,16 @@
 # The web console is at https://localhost:9644, and your browser warns about it unless it trusts that CA. The other two
 # nodes serve it on ports 9645 and 9646, also inside their containers, because the session cookie is named after the port.
 # The schema registry is at https://localhost:8081, and on ports 8082 and 8083. It accepts the same users and passwords.
+#
+# Prometheus is at http://localhost:9090, with the alert rules of packaging/monitoring. It has no login, so only this host
+# and the nodes can reach it.
 x-node: &node
   # The certificates service builds this image.
   image: barnabas:latest
   pull_policy: never
   stop_grace_period: 10s
   restart: unless-stopped
+  networks: [default, monitoring]
   depends_on:
     certificates:
       condition: service_completed_successfully
@@ -42,8 +46,6 @@ x-environment: &environment
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:admin;User:CN=node
   BARNABAS_REGISTRY_LISTENERS: https://:8081
-  # /metrics would show the names of topics and groups without authentication.
-  BARNABAS_HTTP_METRICS_ENABLE: "false"
   # Applies only if the user has never existed in the cluster. Change the password with kafka-configs.sh.
   BARNABAS_ADD_SCRAM: SCRAM-SHA-512=[name=admin,password=${ADMIN_PASSWORD:?is the password of the first user}]
 
@@ -54,6 +56,41 @@ services:
     image: barnabas:latest
     command: certificate /var/lib/barnabas/node.pem localhost barnabas-1 barnabas-2 barnabas-3
     volumes: ["secrets:/var/lib/barnabas"]
+
+  # Creates the user prometheus, which may only describe the cluster. Its random password and the CA certificate get their
+  # own volume, because the node certificate belongs to a super user.
+  prometheus-user:
+    image: barnabas:latest
+    pull_policy: never
+    depends_on:
+      barnabas-1:
+        condition: service_healthy
+    entrypoint: [bash, -ec]
+    command:
+      - |
+        cd /var/lib/barnabas
+        [ -s password ] || head -c 24 /dev/urandom | base64 >password
+        install -m 644 /secrets/ca.pem .
+        barnabas apply - --yes --bootstrap barnabas-1:19093 \
+          --tls-ca ca.pem --tls-cert /secrets/node.pem --tls-key /secrets/node.pem <<END
+        users: [{name: prometheus, password_file: password}]
+        acls: [{principal: User:prometheus, resource: cluster, operations: [Describe]}]
+        END
+    volumes: ["prometheus-secrets:/var/lib/barnabas", "secrets:/secrets:ro"]
+
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    restart: unless-stopped
+    depends_on:
+      prometheus-user:
+        condition: service_completed_successfully
+    networks: [monitoring]
+    ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
+    volumes:
+      - ./packaging/monitoring/prometheus.secure.yml:/etc/prometheus/prometheus.yml:ro
+      - ./packaging/monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - prometheus-secrets:/secrets:ro
+      - prometheus-data:/prometheus
 
   barnabas-1:
     <<: *node
@@ -94,8 +131,13 @@ services:
       BARNABAS_HTTP_LISTENERS: https://:9646
     volumes: ["data-3:/var/lib/barnabas", "secrets:/secrets:ro"]
 
+networks:
+  monitoring:
+
 volumes:
   secrets:
+  prometheus-secrets:
+  prometheus-data:
   data-1:
   data-2:
   data-3:
