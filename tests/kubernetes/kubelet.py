@@ -227,12 +227,12 @@ class Pod:
         enter = ["nsenter", f"--target={self.pid}", "--net", "--mount", "--pid", "--root", "--wd"]
         return run(*enter, *self.as_container_user(), *command.split(), **options)
 
-    def get(self, port_name, path, timeout):
+    def get(self, port_name, path, timeout, headers=None):
         """Returns the status and the body of an HTTP response, or None and the error."""
         [port] = [port["containerPort"] for port in self.container["ports"] if port["name"] == port_name]
         connection = http.client.HTTPConnection(self.address, port, timeout=timeout)
         try:
-            connection.request("GET", path)
+            connection.request("GET", path, headers=headers or {})
             response = connection.getresponse()
             return response.status, response.read().decode()
         except (OSError, http.client.HTTPException) as error:

@@ -1,5 +1,6 @@
 """The scenarios for the Helm chart. Start one with tests/kubernetes/run."""
 
+import base64
 import http.client
 import json
 import re
@@ -170,6 +171,15 @@ def invalid_values():
     assert_contains(template(values), r' a="b\\"\r\nc"' + "\n", " d=1000000,2\n", ";User:\\u00e9\n")
     assert "namespace: 123" not in run("helm", "template", "barnabas", CHART, "--namespace=123")
     assert_contains(template({"podMonitor": {"enabled": True}}), "kind: PodMonitor", "- port: http")
+    monitored = {"sasl": {"enabled": True}, "podMonitor": {"enabled": True}}
+    assert_contains(template(monitored, fails=True), "Set podMonitor.passwordSecret")
+    assert "basicAuth" not in template(monitored | {"config": {"barnabas.http.metrics.public": True}})
+    monitor = {"podMonitor": {"enabled": True, "passwordSecret": {"name": "a", "key": "b"}}}
+    assert_contains(template(monitor, fails=True), "no listener accepts a password")
+    lines = ['password: {"key":"b","name":"a"}', "username: barnabas-metrics", '"principal": "User:barnabas-metrics"']
+    assert_contains(template(monitored | monitor), *lines)
+    assert_contains(template({"policies": [{"name": "a", "rules": {"partitions": 1}}]}), '"policies": [')
+    assert '"policies"' not in template({"topics": [{"name": "a"}]})
     tier = {"url": "s3://kafka/a", "region": "eu-west-1", "existingSecret": "bucket"}
     lines = [" barnabas.tier.url=s3://kafka/a\n", " barnabas.tier.region=eu-west-1\n", 'secretRef: {name: "bucket"}']
     assert_contains(template({"tier": tier}), *lines)
@@ -352,7 +362,9 @@ def security():
     store_certificate(days=300)
     pod.update_volume(next(volume for volume in pod.spec["volumes"] if volume["name"] == "tls"))
     renewed = r"(?m)^barnabas_certificate_days_left\S* (299|300)"
-    wait_for("the new certificate", lambda: re.search(renewed, pod.get("http", "/metrics", 30)[1]))
+    assert pod.get("http", "/metrics", 30)[0] == 401
+    basic = {"Authorization": "Basic " + base64.b64encode(f"admin:{original['admin-password']}".encode()).decode()}
+    wait_for("the new certificate", lambda: re.search(renewed, pod.get("http", "/metrics", 30, basic)[1]))
 
     release.deploy(*values, "tls.keystoreKey=")
     load.verify()

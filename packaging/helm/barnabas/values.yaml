@@ -37,8 +37,9 @@ topics: []
 users: []
 acls: []
 quotas: []
+policies: []
 apply:
-  # Deletes the other ACLs of the principals that the lists name.
+  # Deletes the other ACLs of the principals that the lists name, and the other policies unless that list is empty.
   prune: false
   # Allows config changes that delete records, such as a lower retention.
   allowDataLoss: false
@@ -200,6 +201,9 @@ podMonitor:
   # Creates a PodMonitor for the Prometheus Operator.
   enabled: false
   interval: 30s
+  # The password of the user barnabas-metrics, as {name: SECRET, key: ENTRY}. It is required if a listener authenticates.
+  # The chart creates that user with the Describe permission on the cluster.
+  passwordSecret: {}
   # The labels that the podMonitorSelector of your Prometheus requires.
   labels: {}
 

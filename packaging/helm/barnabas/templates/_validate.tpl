@@ -133,6 +133,15 @@
 {{- if and $policy.enabled $ingress.enabled (not $policy.console) -}}
   {{- fail "The NetworkPolicy would block the Ingress. Add the ingress controller to networkPolicy.console." -}}
 {{- end -}}
+{{- if .Values.podMonitor.enabled -}}
+  {{- $acceptsPasswords := or .Values.sasl.enabled (and (include "barnabas.hasSasl" .) (not .Values.external.tls.clientCaSecret)) -}}
+  {{- $isPublic := get .Values.config "barnabas.http.metrics.public" | toString | lower | eq "true" -}}
+  {{- if and .Values.podMonitor.passwordSecret (not $acceptsPasswords) -}}
+    {{- fail "podMonitor.passwordSecret has no effect, because no listener accepts a password alone. Set sasl.enabled=true, or remove it." -}}
+  {{- else if and (or (include "barnabas.authenticates" .) $oidc.issuerUrl) (not .Values.podMonitor.passwordSecret) (not $isPublic) -}}
+    {{- fail "Prometheus could not read the metrics, because they require authentication. Set podMonitor.passwordSecret on a cluster with SASL, or barnabas.http.metrics.public=true in config." -}}
+  {{- end -}}
+{{- end -}}
 {{- if and $policy.enabled .Values.podMonitor.enabled (not $policy.metrics) -}}
   {{- fail "The NetworkPolicy would block Prometheus. Add it to networkPolicy.metrics." -}}
 {{- end -}}
@@ -229,6 +238,9 @@
 {{- include "barnabas.requireKeys" (list $ .Values.console.oidc.existingSecret (list "client-secret") "Add it, or change console.oidc.existingSecret.") -}}
 {{- range .Values.users -}}
   {{- include "barnabas.requireKeys" (list $ .passwordSecret.name (list .passwordSecret.key) (printf "Add it, or change the passwordSecret of %s." .name)) -}}
+{{- end -}}
+{{- with .Values.podMonitor.passwordSecret -}}
+  {{- include "barnabas.requireKeys" (list $ .name (list .key) "Add it, or change podMonitor.passwordSecret.") -}}
 {{- end -}}
 {{- if .Values.sasl.existingSecret -}}
   {{- include "barnabas.requireKeys" (list $ .Values.sasl.existingSecret (list "admin-password" "node-password") "Add it, or change sasl.existingSecret.") -}}

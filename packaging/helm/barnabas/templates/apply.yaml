@@ -1,12 +1,20 @@
-{{- if or .Values.topics .Values.users .Values.acls .Values.quotas -}}
+{{- $allUsers := .Values.users | default list }}{{ $acls := .Values.acls | default list -}}
+{{- with and .Values.podMonitor.enabled .Values.podMonitor.passwordSecret -}}
+  {{- $allUsers = append $allUsers (dict "name" "barnabas-metrics" "passwordSecret" .) -}}
+  {{- $acls = append $acls (dict "principal" "User:barnabas-metrics" "resource" "cluster" "operations" (list "Describe")) -}}
+{{- end -}}
+{{- if or .Values.topics $allUsers $acls .Values.quotas .Values.policies -}}
 {{- $name := include "barnabas.name" . -}}
 {{- /* The Job connects like a node, because the password of admin and the mechanisms for clients can change. */ -}}
 {{- $listener := first (include "barnabas.listeners" . | fromJson).broker -}}
 {{- $hosts := list }}{{ $users := list -}}
 {{- range until (int .Values.replicas) }}{{ $hosts = append $hosts (printf "%s-%d.%s" $name . (include "barnabas.podDomain" $)) }}{{ end -}}
-{{- range $i, $user := .Values.users -}}
+{{- range $i, $user := $allUsers -}}
   {{- $users = append $users (set (omit $user "passwordSecret") "password_env" (print "USER_PASSWORD_" $i)) -}}
-{{- end }}
+{{- end -}}
+{{- $file := merge (dict "users" $users "acls" $acls) (pick .Values "topics" "quotas") -}}
+{{- /* With apply.prune, an empty list would remove all policies. */ -}}
+{{- with .Values.policies }}{{ $_ := set $file "policies" . }}{{ end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -16,7 +24,7 @@ metadata:
   labels: {{- include "barnabas.labels" . | nindent 4 }}
 data:
   {{- /* toYaml would write large integers with an exponent. */}}
-  resources.json: | {{- set (pick .Values "topics" "acls" "quotas") "users" $users | toPrettyJson | nindent 4 }}
+  resources.json: | {{- toPrettyJson $file | nindent 4 }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -104,7 +112,7 @@ spec:
             - name: BARNABAS_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: node-password}}
             {{- end }}
-            {{- range $i, $user := .Values.users }}
+            {{- range $i, $user := $allUsers }}
             - name: USER_PASSWORD_{{ $i }}
               valueFrom: {secretKeyRef: {{ toJson $user.passwordSecret }}}
             {{- end }}

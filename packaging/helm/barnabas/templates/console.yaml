@@ -47,7 +47,7 @@ spec:
     - host: {{ quote $ingress.host }}
       http:
         paths:
-          {{- /* These paths name topics and groups without authentication. */}}
+          {{- /* These paths can name topics and groups without a login. */}}
           {{- range list "/metrics" "/readyz" }}
           - {path: {{ . }}, pathType: Prefix, backend: {service: {name: {{ $name }}-blocked, port: {name: http}}}}
           {{- end }}
