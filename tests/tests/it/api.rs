@@ -33,6 +33,7 @@ mod describe_configs;
 mod describe_delegation_token;
 mod describe_groups;
 mod describe_lag;
+mod describe_lag_causes;
 mod describe_load;
 mod describe_log_dirs;
 mod describe_producers;

@@ -42,7 +42,7 @@ fn start_with_consoles(properties: &[(&str, &str)]) -> (Cluster, String) {
 }
 
 /// Sends a GET request and returns the JSON body of the response, which may describe an error.
-fn get_json(address: &str, path: &str) -> serde_json::Value {
+pub(crate) fn get_json(address: &str, path: &str) -> serde_json::Value {
     let response = http_request(address, &format!("GET {path}"), "Host: localhost");
     serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
 }

@@ -90,3 +90,29 @@ fn summarize_inactive(groups: &[(Option<i64>, &str)]) -> Option<Finding> {
     );
     Some(Finding::advice(Check::Groups, message))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inactive_groups_are_one_finding_and_unknown_causes_are_none() {
+        let group = |name: String, cause: &str, idle_ms| {
+            let cause = LagCause {
+                cause: cause.to_owned(),
+                is_problem: false,
+                partition: "t-0".to_owned(),
+                partitions: 1,
+                message: String::new(),
+                steps: Vec::new(),
+                idle_ms,
+            };
+            (name, vec![cause])
+        };
+        let idle = (0..300).map(|n| group(format!("g{n}"), "inactive", Some((300 - n) * 60_000)));
+        let groups = idle.chain([group("rare".to_owned(), "unknown", None)]).collect();
+        let message = "300 groups with lag are inactive, most recently g299 (for 60 s), g298 (for 2 min), \
+                       g297 (for 3 min); if an application should be running, see barnabas group describe g299";
+        assert_eq!(evaluate(&groups), [Finding::advice(Check::Groups, message)]);
+    }
+}

@@ -1,0 +1,189 @@
+//! DescribeLagCauses, and the causes of lag in the CLI, the web console and the metrics.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use protocol_codec::messages::describe_lag_causes::{LagCause, Request};
+use protocol_codec::messages::{create_acls, fetch};
+use serde_json::Value;
+use tests::client::Client;
+use tests::clock::Clock;
+use tests::cluster::{Cluster, wait_until};
+use tests::coordinator::{GROUP_KEY_TYPE, wait_for_coordinator};
+use tests::environment::{barnabas_binary, workspace};
+use tests::member::Member;
+use tests::metrics::{scrape, value};
+use tests::ports::free_port;
+use tests::process::Process;
+use tests::secured::Secured;
+use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
+use tests::tool::output_of;
+use tests::topics::create_topic;
+use tests::transactions::Producer;
+
+use super::describe_load::{GROUP, TOPIC, allow_describe};
+use crate::commands::{run_cli, run_cli_until};
+use crate::web_console::{commit, get_json, produce};
+
+/// The groups of `incidents.py` whose lag is a problem, with the cause.
+const INCIDENTS: [(&str, &str); 8] = [
+    ("blocked", "blocked"),
+    ("crashing", "stuck"),
+    ("rebalancing", "rebalancing"),
+    ("slow", "slow"),
+    ("stuck", "stuck"),
+    ("stuck-848", "stuck"),
+    ("throttled", "throttled"),
+    ("unassigned", "unassigned"),
+];
+
+fn causes(client: &mut Client) -> Vec<LagCause> {
+    client.call(0, &Request::default()).causes
+}
+
+fn describe(bootstrap: &str, group: &str) -> Value {
+    serde_json::from_str(&run_cli(bootstrap, &format!("group describe {group} --json")).ok()).unwrap()
+}
+
+/// Runs a suggested command with further arguments, and returns its output.
+fn run_step(bootstrap: &str, step: &Value, arguments: &str) -> String {
+    let command = step["command"].as_str().unwrap().replacen("barnabas", "\"$0\"", 1);
+    let script = format!("{command} -b {bootstrap} {arguments}");
+    output_of(Command::new("bash").args(["-c", &script]).arg(barnabas_binary()), "").ok()
+}
+
+#[test]
+#[ignore = "needs Python; run ./test full"]
+fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
+    let mut python = Command::new(workspace().join("tests/clients/run"));
+    let _ = output_of(python.env("PROGRAM", "incidents.py").arg("confluent-kafka"), "").ok();
+    // The other two coordinators have no HTTP listener.
+    let (mut cluster, http) = (Cluster::new(&[]), format!("127.0.0.1:{}", free_port()));
+    cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    let at = &cluster.bootstrap();
+    let _ = run_cli(at, "quota set --client throttled --consume 500").ok();
+    let applications = Process::start("incidents", python.arg(at));
+
+    let expected = INCIDENTS.map(|(group, cause)| format!("{group}: {cause}"));
+    let mut missing = BTreeSet::from(expected.clone());
+    wait_until("the console has shown every incident", || {
+        for problem in get_json(&http, "/api/overview")["group_problems"].as_array()? {
+            let [group, cause] = ["group", "cause"].map(|key| problem[key].as_str().unwrap());
+            let found = format!("{group}: {cause}");
+            assert!(expected.contains(&found), "{found}\n{}", describe(at, group));
+            if missing.remove(&found) {
+                println!("{found} is shown, and {missing:?} are still missing");
+            }
+        }
+        missing.is_empty().then_some(())
+    });
+    let doctor = run_cli_until(at, "doctor", "1 group with lag is inactive: stopped (for ");
+    for group in ["healthy", "uncommitted", "assigned", "rare"] {
+        assert!(!doctor.contains(&format!("group {group} ")), "{doctor}");
+    }
+    assert!(doctor.contains("group stuck lags on stuck-0 (stuck)"), "{doctor}");
+    let _ = run_cli_until(at, "group describe rare", "rare-0 (unknown)");
+
+    let stuck = describe(at, "stuck");
+    let partitions = &stuck["topics"][0]["partitions"];
+    assert_eq!((&partitions[0]["cause"], &partitions[1]["cause"]), (&"stuck".into(), &Value::Null));
+    let steps = &stuck["causes"][0]["steps"];
+    assert!(run_step(at, &steps[0], "").starts_with("0@20 "));
+    let _ = run_step(at, &describe(at, "blocked")["causes"][0]["steps"][1], "--yes");
+    wait_until("the group is no longer blocked", || {
+        describe(at, "blocked")["causes"].is_null().then_some(())
+    });
+    drop(applications);
+    let _ = run_cli_until(at, "group describe stuck", "Empty");
+    let _ = run_step(at, &steps[1], "--yes");
+    assert_eq!(describe(at, "stuck")["topics"][0]["partitions"][0]["committed_offset"], 21);
+}
+
+#[test]
+#[ignore = "needs a minute; run ./test full"]
+fn share_group_is_stuck_and_a_transactional_id_needs_its_own_permission() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let node = secured.node();
+    let broker = node.start();
+    let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
+    let [mut admin, mut alice] = ["admin", "alice"].map(connect);
+    let creations =
+        vec![allow_describe("alice", TOPIC, "orders"), allow_describe("alice", GROUP, "billing")];
+    let _ = admin.call(3, &create_acls::Request { creations });
+    for topic in ["orders", "jobs"] {
+        let _ = create_topic(&mut admin, topic, 1, &[("retention.ms", "-1")]);
+    }
+    produce(&mut admin, "jobs", &["a", "b", "c"]);
+    start_from_earliest(&mut admin, "jobs");
+    let mut worker = ShareMember::join(&mut admin, connect("admin"), "jobs", 0);
+    let _ = worker.get(Acknowledge::Accept);
+
+    let mut producer = Producer::start(&mut admin, "writer");
+    producer = producer.init_with_timeout(&mut admin, 4, 900_000).unwrap();
+    assert_eq!(producer.add_partition(&mut admin, 3, "orders"), 0);
+    assert_eq!(producer.append(&mut admin, 9, "orders", &[(0, b"open".to_vec())]), 0);
+    wait_for_coordinator(&mut admin, GROUP_KEY_TYPE, "billing");
+    let mut member = Member::new("billing", "m", "orders");
+    let partitions = vec![fetch::FetchPartition { partition_max_bytes: 1, ..Default::default() }];
+    let topics = vec![fetch::FetchTopic { topic: "orders".into(), partitions, ..Default::default() }];
+    let read = fetch::Request {
+        isolation_level: 1,
+        min_bytes: 1,
+        max_wait_ms: 1_000,
+        topics,
+        ..Default::default()
+    };
+    let all = wait_until("both groups have a cause", || {
+        worker.heartbeat(&mut admin);
+        let _ = member.heartbeat(&mut admin);
+        let _ = admin.call(12, &read);
+        Some(causes(&mut admin)).filter(|causes| causes.len() == 2)
+    });
+    assert_eq!([&*all[0].cause, &*all[1].cause], ["blocked", "stuck"]);
+    assert!(all[0].message.ends_with("transactional ID writer"), "{all:?}");
+    let visible = causes(&mut alice);
+    assert_eq!(visible.iter().map(|it| &*it.cause).collect::<Vec<_>>(), ["blocked"]);
+    assert!(!format!("{visible:?}").contains("writer"), "{visible:?}");
+    broker.stop();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn idle_groups_are_inactive_and_visible_only_with_permission() {
+    let (secured, clock) = (Secured::new("SASL_PLAINTEXT").with_authorizer(), Clock::new());
+    let (runner, http) = (clock.runner(), format!("127.0.0.1:{}", free_port()));
+    let node = (secured.node().run_by(&runner.iter().map(String::as_str).collect::<Vec<_>>()))
+        .with("barnabas.http.listeners", &format!("http://{http}"))
+        .with("barnabas.http.metrics.public", "true");
+    let broker = node.start();
+    let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
+    let [mut admin, mut alice, mut bob] = ["admin", "alice", "bob"].map(connect);
+    let creations = vec![
+        allow_describe("alice", TOPIC, "orders"),
+        allow_describe("alice", GROUP, "billing"),
+        allow_describe("bob", GROUP, "billing"),
+    ];
+    let _ = admin.call(3, &create_acls::Request { creations });
+    let _ = create_topic(&mut admin, "orders", 1, &[]);
+    produce(&mut admin, "orders", &["a"]);
+    for (group, offset) in [("audit", 0), ("billing", 0), ("finished", 1)] {
+        commit(&mut admin, group, offset);
+    }
+    clock.set(3_600);
+
+    let all = wait_until("both groups have a cause", || {
+        Some(causes(&mut admin)).filter(|causes| causes.len() == 2)
+    });
+    for cause in &all {
+        assert!(&*cause.cause == "inactive" && !cause.is_problem, "{cause:?}");
+        assert!(cause.idle_ms >= 3_600_000, "{cause:?}");
+    }
+    assert_eq!(causes(&mut alice).iter().map(|it| &*it.group_id).collect::<Vec<_>>(), ["billing"]);
+    assert_eq!(causes(&mut bob), []);
+    let labels = r#"{consumergroup="audit",topic="orders",cause="inactive"}"#;
+    let sample = format!("barnabas_consumergroup_lagging_partitions{labels}");
+    assert_eq!(value(&scrape(&http), &sample), Some(1.0));
+    broker.stop();
+}
