@@ -42,7 +42,8 @@ fn causes(client: &mut Client) -> Vec<LagCause> {
 }
 
 fn describe(bootstrap: &str, group: &str) -> Value {
-    serde_json::from_str(&run_cli(bootstrap, &format!("group describe {group} --json")).ok()).unwrap()
+    serde_json::from_str(&run_cli(bootstrap, &format!("group describe {group} --json")).ok())
+        .unwrap()
 }
 
 /// Runs a suggested command with further arguments, and returns its output.
@@ -127,7 +128,8 @@ fn share_group_is_stuck_and_a_transactional_id_needs_its_own_permission() {
     wait_for_coordinator(&mut admin, GROUP_KEY_TYPE, "billing");
     let mut member = Member::new("billing", "m", "orders");
     let partitions = vec![fetch::FetchPartition { partition_max_bytes: 1, ..Default::default() }];
-    let topics = vec![fetch::FetchTopic { topic: "orders".into(), partitions, ..Default::default() }];
+    let topics =
+        vec![fetch::FetchTopic { topic: "orders".into(), partitions, ..Default::default() }];
     let read = fetch::Request {
         isolation_level: 1,
         min_bytes: 1,

@@ -25,7 +25,11 @@ pub(super) const TOPIC: i8 = 2;
 pub(super) const GROUP: i8 = 3;
 const CLUSTER: i8 = 4;
 
-pub(super) fn allow_describe(user: &str, resource_type: i8, name: &str) -> create_acls::AclCreation {
+pub(super) fn allow_describe(
+    user: &str,
+    resource_type: i8,
+    name: &str,
+) -> create_acls::AclCreation {
     create_acls::AclCreation {
         resource_type,
         resource_name: name.into(),
