@@ -43,6 +43,21 @@ fn every_record_is_accepted_once_or_sent_to_the_dlq() {
     drop(hanging);
 }
 
+/// The program fails if a record is out of order, or if two consumers process one key at the same time.
+#[test]
+#[ignore = "needs Java; run ./test full"]
+fn java_consumers_retry_records_in_key_order() {
+    let node = Node::new();
+    let _broker = node.start();
+    for compression in ["none", "zstd"] {
+        let mut program = java(&kafka_tools(), "KeyOrder.java");
+        program.args([&node.bootstrap(), compression, &format!("compression={compression}")]);
+        program.args(["consumers=6", "records=3000", "keys=100", "work=1", "fail=10"]);
+        let output = output_of(&mut program, "").ok();
+        assert!(output.contains("records in order: 3000\n"), "{output}");
+    }
+}
+
 #[test]
 #[ignore = "needs kcat; run ./test full"]
 fn dlq_write_waits_for_an_offline_topic() {
