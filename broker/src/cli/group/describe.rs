@@ -40,16 +40,20 @@ struct GroupDetails {
     /// For a share group, where it starts in a newly subscribed topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     auto_offset_reset: Option<String>,
+    /// For a share group, whether it delivers the records of each key in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_order: Option<bool>,
 }
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
+const KEY_ORDER: &str = "barnabas.share.key.order.enable";
 
 /// Returns `None` if this is not a share group or the user may not describe its configs.
-async fn auto_offset_reset(cluster: &Cluster, group: &GroupDescription) -> Option<String> {
+async fn share_config(cluster: &Cluster, group: &GroupDescription, key: &str) -> Option<String> {
     if group.kind != Some(GroupKind::Share) {
         return None;
     }
-    configs::value(cluster, &ConfigTarget::Group(group.group.clone()), OFFSET_RESET).await
+    configs::value(cluster, &ConfigTarget::Group(group.group.clone()), key).await
 }
 
 impl DescribeArgs {
@@ -63,8 +67,10 @@ impl DescribeArgs {
             }
             groups::add_causes(&cluster, &mut lag).await?;
             let GroupLag { lag, time_lag_ms, topics, causes, .. } = lag;
-            let auto_offset_reset = auto_offset_reset(&cluster, &group).await;
-            Ok(GroupDetails { group, lag, time_lag_ms, topics, causes, auto_offset_reset })
+            let auto_offset_reset = share_config(&cluster, &group, OFFSET_RESET).await;
+            let key_order = share_config(&cluster, &group, KEY_ORDER).await;
+            let key_order = key_order.map(|value| value.eq_ignore_ascii_case("true"));
+            Ok(GroupDetails { group, lag, time_lag_ms, topics, causes, auto_offset_reset, key_order })
         })?;
         self.output.show(&described)
     }
@@ -87,6 +93,9 @@ impl Printable for GroupDetails {
                 "The group starts at the end of each topic ({OFFSET_RESET}=latest). Use `barnabas \
                  group seek` to read older records."
             );
+        }
+        if self.key_order == Some(true) {
+            let _ = writeln!(out, "The records of each key are delivered in order ({KEY_ORDER}=true).");
         }
         if !self.group.members.is_empty() {
             out.push('\n');

@@ -182,6 +182,12 @@ function configTable(configs) {
 }
 
 /** @param {Api.Group} group */
+function isKeyOrdered({ type, configs }) {
+  const config = configs?.find(({ name }) => name === "barnabas.share.key.order.enable");
+  return type === "share" && config?.value?.toLowerCase() === "true";
+}
+
+/** @param {Api.Group} group */
 function openDeleteDialog(group) {
   const name = group.group;
   const preview = () => {
@@ -302,7 +308,7 @@ export async function groupView({ main, session, signal, onError }, name) {
         statTile("Topics", formatNumber(group.lag.topics.length), {
           detail: formatCount(partitions.length, "partition"),
         }),
-        statTile("Type", group.type ?? NO_VALUE),
+        statTile("Type", group.type ?? NO_VALUE, { detail: isKeyOrdered(group) ? "In key order" : "" }),
       ),
     );
     partitionTable.setRows(partitions);
