@@ -1,6 +1,7 @@
 //! Share groups with the Java share consumer: a comparison with Apache Kafka, and a stress test with failing consumers
 //! and brokers.
 
+use crate::commands::run_cli;
 use crate::differential::compare_with_kafka;
 use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic};
@@ -41,6 +42,43 @@ fn every_record_is_accepted_once_or_sent_to_the_dlq() {
     assert_eq!(outcome, "lost 0, twice 0", "{}", workload.output());
     println!("{}", workload.wait_for_line(", dead letters "));
     drop(hanging);
+}
+
+/// The hot key leaves enough ranges for the packed encoding of the state.
+#[test]
+fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
+    let node = Node::new();
+    let (broker, bootstrap) = (node.start(), &node.bootstrap());
+    let client = &mut Client::connect(bootstrap);
+    create_topic(client, "jobs", 1, &[]);
+    start_from_earliest(client, "jobs");
+    let _ = run_cli(bootstrap, "config set --group jobs barnabas.share.key.order.enable=true").ok();
+    let record = |index| Record::new(index).key(if index % 2 == 0 { 0 } else { index });
+    PartitionClient::new(bootstrap, "jobs").write(&(0..600).map(record).collect::<Vec<_>>());
+    let offsets = |response: share_fetch::Response| -> Vec<i64> {
+        let ranges = &response.responses[0].partitions[0].acquired_records;
+        ranges.iter().flat_map(|range| range.first_offset..=range.last_offset).collect()
+    };
+    let mut slow = ShareMember::join(client, Client::connect(bootstrap), "jobs", 0);
+    assert_eq!(offsets(slow.get(Acknowledge::Accept)), [0, 1]);
+    let mut fast = ShareMember::join(client, Client::connect(bootstrap), "jobs", 1);
+    let mut others = Vec::new();
+    while others.len() < 299 {
+        others.extend(offsets(fast.get(Acknowledge::Accept)));
+    }
+    assert!(others.into_iter().eq((3..600).step_by(2)));
+    fast.leave(client);
+    let described = run_cli(bootstrap, "group describe jobs").ok();
+    assert!(described.contains("The records of each key are delivered in order"), "{described}");
+
+    broker.kill();
+    let _broker = node.start();
+    let client = &mut Client::connect(bootstrap);
+    let mut member = ShareMember::join(client, Client::connect(bootstrap), "jobs", 2);
+    assert_eq!(offsets(member.get(Acknowledge::Release)), [0]);
+    assert_eq!(offsets(member.get(Acknowledge::Accept)), [0]);
+    assert_eq!(offsets(member.get(Acknowledge::Accept)), [1]);
+    assert_eq!(offsets(member.get(Acknowledge::Accept)), [2]);
 }
 
 /// The program fails if a record is out of order, or if two consumers process one key at the same time.

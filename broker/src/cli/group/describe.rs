@@ -70,7 +70,15 @@ impl DescribeArgs {
             let auto_offset_reset = share_config(&cluster, &group, OFFSET_RESET).await;
             let key_order = share_config(&cluster, &group, KEY_ORDER).await;
             let key_order = key_order.map(|value| value.eq_ignore_ascii_case("true"));
-            Ok(GroupDetails { group, lag, time_lag_ms, topics, causes, auto_offset_reset, key_order })
+            Ok(GroupDetails {
+                group,
+                lag,
+                time_lag_ms,
+                topics,
+                causes,
+                auto_offset_reset,
+                key_order,
+            })
         })?;
         self.output.show(&described)
     }
@@ -95,7 +103,8 @@ impl Printable for GroupDetails {
             );
         }
         if self.key_order == Some(true) {
-            let _ = writeln!(out, "The records of each key are delivered in order ({KEY_ORDER}=true).");
+            let _ =
+                writeln!(out, "The records of each key are delivered in order ({KEY_ORDER}=true).");
         }
         if !self.group.members.is_empty() {
             out.push('\n');

@@ -24,7 +24,9 @@ fn main() {
     let node = Node::new();
     let mut broker = node.start();
     let (pid, mut baseline) = (broker.process().pid(), None);
-    println!("| consumers | records/s | speedup | records/s of the hot key | bytes fetched per record byte | broker CPU µs/record |");
+    println!(
+        "| consumers | records/s | speedup | records/s of the hot key | bytes fetched per record byte | broker CPU µs/record |"
+    );
     println!("|---|---|---|---|---|---|");
     for (index, (name, options)) in RUNS.into_iter().enumerate() {
         let mut program = java(&kafka_tools(), "KeyOrder.java");
