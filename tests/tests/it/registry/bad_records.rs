@@ -222,13 +222,14 @@ fn a_dead_letter_without_a_copy_is_read_from_its_topic() {
 }
 
 #[test]
-#[ignore = "needs Chromium; run ./test full"]
+#[ignore = "needs Chromium and Python; run ./test full"]
 fn the_console_finds_corrects_skips_and_resends_records() {
     let (_node, broker, registry, address) = start_with_console();
     write_orders(&broker, &registry);
     import(&broker, "dead", &[dead_letter("__connect.errors.", ("orders", 0), "again")]);
     commit(&mut Client::connect(&broker.bootstrap()), "billing", 2);
     let mut browser = Browser::open(&format!("http://{address}/"));
+    browser.record_views();
     browser.run(
         "location.hash = '#/topics/orders/records?where=amuont=1'; await having('.notice', 'no scanned record has');
          location.hash = '#/topics/orders/records?undecodable=true'; await having('[role=status]', '2 records found');
@@ -246,4 +247,5 @@ fn the_console_finds_corrects_skips_and_resends_records() {
     );
     let added = run(&broker, "consume orders --from 4", "").ok();
     assert_eq!(added, "{\"amount\":\"95.54\",\"created\":\"2026-12-17T10:00:00Z\"}\nagain\n");
+    browser.assert_accessible();
 }
