@@ -68,7 +68,7 @@ fn check_format_hints(browser: &mut Browser) {
          location.hash = '#/topics/keyed/records?key_format=uuid'; await having('.record', 'not decoded');",
     );
     let key = browser.run(
-        "location.hash = '#/topics/__consumer_offsets'; return (await having('.long-key', 'orders')).textContent;",
+        "location.hash = '#/topics/__consumer_offsets'; return (await having('.long-key', 'partition')).textContent;",
     );
     assert_eq!(key, r#"{"group":"billing","topic":"orders","partition":0}"#);
 }
