@@ -238,7 +238,7 @@ async fn fetch(
     }
     let session_time = lookup.context.session_time();
     let max_wait = max_wait(request).min(session_time);
-    let deadline = Instant::now() + max_wait;
+    let mut deadline = Instant::now() + max_wait;
     if let Some(results) = try_acquire(lookup, request, member, partitions) {
         return Ok(results);
     }
@@ -250,6 +250,12 @@ async fn fetch(
     for key in partitions {
         if let Ok(leader) = lookup.leader(&member.group, *key) {
             leader.register(&waiter);
+            if lookup.is_key_ordered
+                && let Some(limit) =
+                    leader.wait_limit(lookup.broker.clock().monotonic_ms(), &member.id)
+            {
+                deadline = deadline.min(Instant::now() + limit);
+            }
         }
     }
     loop {

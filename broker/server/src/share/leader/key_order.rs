@@ -3,6 +3,7 @@
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_coordinator::share::partition::acquire::LogBatch;
 use broker_coordinator::share::partition::key_order::{KeyHash, KeyScan, WindowUsage};
@@ -48,6 +49,13 @@ impl ShareLeader {
     pub fn window_usage(&self) -> Option<WindowUsage> {
         let LeaderStage::Serving(serving) = &*self.stage.lock() else { return None };
         serving.partition.window_usage()
+    }
+
+    /// Returns the longest time for which a fetch of `member` should wait, or `None` unless it blocks keys.
+    pub fn wait_limit(&self, now_ms: i64, member: &str) -> Option<Duration> {
+        let LeaderStage::Serving(serving) = &*self.stage.lock() else { return None };
+        let limit_ms = serving.partition.wait_limit_ms(now_ms, member)?;
+        Some(Duration::from_millis(limit_ms.unsigned_abs()))
     }
 
     /// Acquires the member's share of the records whose keys are free. The caller holds the read lock.

@@ -75,8 +75,12 @@ async fn key_order_is_enabled_and_disabled_with_records_in_flight() {
         tokio::task::yield_now().await;
     }
     assert_eq!(a.get(9, &[(0, 1, RELEASE)]).await, [(0, 0, 2)]);
+    // A new session lists its partition without records. The member holds a record, so the fetch must not wait.
+    a.epoch = 0;
+    assert_eq!(a.get(9, &[]).await, []);
     let disable = configure(&client, GROUP, &[(ORDERED.0, "false")]);
-    assert_eq!(tokio::join!(a.get(9, &[]), disable).0, [(1, 1, 2), (2, 3, 1)]);
+    let mut b = Member::new(&node, "b", topic_id);
+    assert_eq!(tokio::join!(b.get(9, &[]), disable).0, [(1, 1, 2), (2, 3, 1)]);
     node.stop().await;
 }
 

@@ -26,6 +26,15 @@ pub const WINDOW_RECORDS: usize = 16_384;
 /// The window while the broker lacks the memory for a full one.
 const SMALL_WINDOW_RECORDS: usize = 128;
 
+/// The shortest queue that counts as a hot key.
+const HOT_RECORDS_MIN: usize = 16;
+
+/// The time for which a member that has acquired a record of a hot key is expected to take the next one.
+const RESERVATION_MS: i64 = 1_000;
+
+/// The wait of a member that has just acquired records. It is the lowest fetch wait that franz-go allows.
+const WAIT_MS_MIN: i64 = 10;
+
 /// The keys of a part of the log.
 #[derive(Debug, Default)]
 pub struct KeyScan {
@@ -60,11 +69,30 @@ pub(super) struct KeyOrder {
     awaits_empty: bool,
     /// The state write in flight.
     pub(super) writing: Option<PersistedState>,
-    /// The members that share the ready records, with the time of their last fetch.
-    pub(super) members: BTreeMap<Arc<str>, i64>,
+    /// The members that share the ready records.
+    pub(super) members: BTreeMap<Arc<str>, Member>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Member {
+    fetched_ms: i64,
+    /// The time of its last acquisition, and the offset in it that had the longest queue.
+    acquired: Option<(i64, i64)>,
+    /// The time until which busy members leave hot keys to this one, because its last acquisition had one.
+    reserved_until_ms: i64,
 }
 
 impl KeyOrder {
+    /// Returns the size of the largest fetch that may contain the record at `offset`. The members need `len / members`
+    /// record times for all records, and a queue takes no longer if each of its records is in a fetch of this size.
+    fn fetch_size(&self, offset: i64) -> usize {
+        (self.queues.len() / self.members.len().max(1) / self.queues.queue_len(offset)).max(1)
+    }
+
+    fn is_hot(&self, offset: i64) -> bool {
+        self.queues.queue_len(offset) >= HOT_RECORDS_MIN && self.fetch_size(offset) == 1
+    }
+
     /// Makes the held records in `first..=last` ready if they are available at `now_ms`.
     pub(super) fn offer(
         &mut self,
@@ -132,8 +160,8 @@ impl SharePartition {
     pub fn begin_fetch(&mut self, now_ms: i64, member: &Arc<str>, has_memory: bool) {
         let Some(order) = &mut self.order else { return };
         let since_ms = now_ms.saturating_sub(self.config.lock_ms);
-        order.members.retain(|_, fetched_ms| *fetched_ms >= since_ms);
-        order.members.insert(Arc::clone(member), now_ms);
+        order.members.retain(|_, member| member.fetched_ms >= since_ms);
+        order.members.entry(Arc::clone(member)).or_default().fetched_ms = now_ms;
         order.window = if has_memory { WINDOW_RECORDS } else { SMALL_WINDOW_RECORDS };
     }
 
@@ -200,6 +228,21 @@ impl SharePartition {
         free.take(if is_paused { 0 } else { self.free_locks(order) })
     }
 
+    /// Returns the time and an offset of a member's last acquisition, unless it has acknowledged that record.
+    fn held_by(&self, member: &str) -> Option<(i64, i64)> {
+        let acquired = self.order.as_ref()?.members.get(member)?.acquired?;
+        self.records.get(acquired.1)?.state.is_held_by(member).then_some(acquired)
+    }
+
+    /// Returns the longest time in ms for which a member's fetch should wait, or `None` if there is no limit.
+    ///
+    /// A client that fetches while it processes records cannot acknowledge them until it has the response, and their
+    /// keys stay blocked. The limit grows with the processing time, so that slow records cause few empty fetches.
+    pub fn wait_limit_ms(&self, now_ms: i64, member: &str) -> Option<i64> {
+        let (acquired_ms, _) = self.held_by(member)?;
+        Some(((now_ms - acquired_ms) / 4).max(WAIT_MS_MIN))
+    }
+
     /// Returns the offsets that a member should acquire, in increasing order. The oldest records come first, which
     /// favors the keys that are furthest behind.
     ///
@@ -208,19 +251,28 @@ impl SharePartition {
     pub fn select(&self, now_ms: i64, request: &AcquireRequest) -> Vec<i64> {
         let Some(order) = self.order.as_deref() else { return Vec::new() };
         let (queues, members) = (&order.queues, order.members.len().max(1));
+        // A client that prefetches would process a record of a hot key only after the records that it holds.
+        let held = self.held_by(&request.member);
+        if members > 1 && held.is_some_and(|(_, offset)| order.is_hot(offset)) {
+            return Vec::new();
+        }
+        let leaves_hot = held.is_some()
+            && order.members.iter().any(|(id, member)| {
+                now_ms < member.reserved_until_ms && self.held_by(id).is_none()
+            });
         let share = queues.ready().len().min(self.free_locks(order)).div_ceil(members);
         let mut limit = share.min(usize::try_from(request.records_max).unwrap_or(0));
         let mut selected = Vec::new();
         for offset in self.acquirable(order, now_ms) {
+            if leaves_hot && order.is_hot(offset) {
+                continue;
+            }
             let deliveries = self.records.get(offset).map_or(0, |record| record.deliveries);
             if request.has_others && self.config.isolates(deliveries.saturating_add(1)) {
                 break;
             }
-            // The members need `len / members` record times for all records. A queue takes no longer than that if
-            // each of its records is in a set of this size.
-            let set_size = queues.len() / members / queues.queue_len(offset);
             let may_be_poison = deliveries >= throttle_threshold(&self.config);
-            limit = limit.min(if may_be_poison { 1 } else { set_size.max(1) });
+            limit = limit.min(if may_be_poison { 1 } else { order.fetch_size(offset) });
             if selected.len() >= limit {
                 break;
             }
@@ -261,6 +313,14 @@ impl SharePartition {
                 }
                 _ => acquired.push(Acquired { first: offset, last: offset, deliveries }),
             }
+        }
+        if let Some(order) = self.order.as_deref_mut()
+            && let Some(&offset) = found.iter().max_by_key(|at| order.queues.queue_len(**at))
+        {
+            let reserved_until_ms = now_ms + if order.is_hot(offset) { RESERVATION_MS } else { 0 };
+            let acquired = Some((now_ms, offset));
+            let state = Member { fetched_ms: now_ms, acquired, reserved_until_ms };
+            order.members.insert(Arc::clone(member), state);
         }
         self.advance_start();
         acquired

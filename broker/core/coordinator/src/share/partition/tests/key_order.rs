@@ -146,6 +146,9 @@ fn members_share_the_records_and_a_hot_key_is_delivered_alone() {
         queue.fetch(&member.to_string(), 0);
     }
     assert_eq!(queue.fetch("0", 500), [0]);
+    assert!(queue.fetch("0", 500).is_empty(), "the member is reserved for the hot key");
+    let limits = [0, 400].map(|now_ms| queue.partition.wait_limit_ms(now_ms, "0"));
+    assert_eq!((limits, queue.partition.wait_limit_ms(0, "1")), ([Some(10), Some(100)], None));
     let mut others = queue.fetch("1", 500);
     assert_eq!(others.len(), 100);
 
@@ -165,6 +168,19 @@ fn members_share_the_records_and_a_hot_key_is_delivered_alone() {
     assert!(queue.partition.key_bytes() < 2 << 20);
     queue.complete("0", &[0], AckType::Accept);
     assert_eq!(queue.fetch("1", 500), [3]);
+}
+
+#[test]
+fn a_busy_member_leaves_a_hot_key_to_the_member_that_had_it() {
+    let mut queue = Queue::of(
+        SharePartitionConfig { lock_ms: 5_000, ..ORDERED },
+        &("b".to_owned() + &"a".repeat(30)),
+    );
+    assert_eq!((queue.fetch("busy", 1), queue.fetch("idle", 9)), (vec![0], vec![1]));
+    queue.complete("idle", &[1], AckType::Accept);
+    assert!(queue.fetch("busy", 9).is_empty());
+    queue.advance(1_000);
+    assert_eq!(queue.fetch("busy", 9), [2], "the other member has not returned");
 }
 
 #[test]
