@@ -207,7 +207,7 @@ fn a_streams_group_skips_nothing_and_kafkas_tools_read_the_offsets() {
     assert!(has_row, "{described}");
     drop(application);
 
-    // The partition counts, whose record type Kafka does not know, precede the start offset.
+    // The partition counts, whose record type Kafka does not know, precede the initial offset.
     let start = r#""group":"idle","topic":"orders","partition":1"#;
     let log = node.data().join("__consumer_offsets-0/00000000000000000000.log");
     let dumped =

@@ -3,7 +3,7 @@
 //! Up to version 7 a request has one group, at the top level. From version 8 it has several. From version 10 topics are
 //! identified by id. The ids are resolved here: in the request, and in the response if all topics were requested.
 
-mod start_offsets;
+mod initial_offsets;
 
 use std::collections::{HashMap, HashSet};
 
@@ -105,7 +105,7 @@ async fn fetch_authorized(
 async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResponseGroup> {
     let unstable = ErrorCode::UnstableOffsetCommit.code();
     let mut fetched = broker.groups().offset_fetch(groups).await;
-    start_offsets::resolve(broker, &mut fetched).await;
+    initial_offsets::resolve(broker, &mut fetched).await;
     let responses: Vec<_> = fetched.into_iter().map(|(response, _)| response).collect();
     for group in &responses {
         let blocked = group.topics.iter().find_map(|topic| {

@@ -59,7 +59,7 @@ fn each_kind_of_group_is_counted() {
         ("consumer_group_count{state=\"Empty\"}", 0.0),
         ("group_count{protocol=\"streams\"}", 1.0),
         ("share_group_count{state=\"Stable\"}", 1.0),
-        // Two are the start offsets of the streams group in its new repartition topic.
+        // Two are the initial offsets of the streams group in its new repartition topic.
         ("offset_count", 4.0),
         ("offset_commit_count", 3.0),
     ] {

@@ -19,7 +19,7 @@ use super::described::GroupDescription;
 use super::event::{ClientInfo, Event, GroupResponse, JoinRequest, OffsetFetch, Token, TxnCommit};
 use super::offsets;
 use super::offsets::copy::{Comparison, CopyMode};
-use super::offsets::new_partitions::StartOffsets;
+use super::offsets::new_partitions::InitialOffsets;
 use crate::runtime::owned::owned_str;
 use crate::runtime::{Reply, await_reply};
 
@@ -217,11 +217,11 @@ impl GroupCoordinator {
     }
 
     /// Handles OffsetFetch. Returns one result per group, in request order, with the named
-    /// partitions that are at their start offset.
+    /// partitions that are at their initial offset.
     pub async fn offset_fetch(
         &self,
         groups: Vec<OffsetFetch>,
-    ) -> Vec<(offset_fetch::OffsetFetchResponseGroup, StartOffsets)> {
+    ) -> Vec<(offset_fetch::OffsetFetchResponseGroup, InitialOffsets)> {
         let mut waiters = Vec::with_capacity(groups.len());
         for group in groups {
             let group_id = group.group_id.clone();
@@ -231,14 +231,14 @@ impl GroupCoordinator {
         let mut responses = Vec::with_capacity(waiters.len());
         for (group_id, waiter) in waiters {
             responses.push(match await_reply(waiter).await {
-                Ok(GroupResponse::OffsetFetch(response, starts)) => (response, starts),
+                Ok(GroupResponse::OffsetFetch(response, initial)) => (response, initial),
                 other => {
                     // Consumers before 3.9 do not retry OffsetFetch after COORDINATOR_NOT_AVAILABLE.
                     let error = match reply_error(other) {
                         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
                         error => error,
                     };
-                    (offsets::fetch::error_response(&group_id, error), StartOffsets::new())
+                    (offsets::fetch::error_response(&group_id, error), InitialOffsets::new())
                 }
             });
         }

@@ -20,7 +20,7 @@ use super::background_task::{BackgroundTask, TaskResult};
 use super::consumer::heartbeat::ConsumerHeartbeat;
 use super::kind::Group;
 use super::offsets::copy::{Comparison, CopyMode};
-use super::offsets::new_partitions::StartOffsets;
+use super::offsets::new_partitions::InitialOffsets;
 use super::record::GroupRecord;
 use super::share;
 use super::share::group::StatePartitions;
@@ -191,7 +191,7 @@ pub enum GroupResponse {
     Copied(Result<Comparison, ErrorCode>),
     /// The caller must verify the transaction with its coordinator and then retry with this guard.
     Unverified(VerificationGuard),
-    OffsetFetch(offset_fetch::OffsetFetchResponseGroup, StartOffsets),
+    OffsetFetch(offset_fetch::OffsetFetchResponseGroup, InitialOffsets),
     OffsetDelete(offset_delete::Response),
     DescribeGroups(Vec<describe_groups::DescribedGroup>),
     ListGroups(Vec<list_groups::ListedGroup>),

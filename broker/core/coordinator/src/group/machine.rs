@@ -212,7 +212,7 @@ impl StateMachine for GroupMachine {
     fn on_time(&mut self, now: Now) -> Outcome {
         let (mut out, mut counts_all) = (Outcome::default(), false);
         while let Some(timer) = self.timers.pop_due(now.ms) {
-            // The cleanup retries what a pending offset or the memory limit has prevented.
+            // The cleanup retries the updates that a pending offset or the memory limit has prevented.
             counts_all |= matches!(timer, TimerKey::PartitionCounts | TimerKey::Cleanup);
             let before = out.records.len();
             let is_replayed = timer.is_replayed_when_written(&self.groups);

@@ -46,8 +46,8 @@ pub(crate) struct CommittedOffset {
     pub(crate) topic_id: Uuid,
     /// Whether the offset was [copied](copy) from another cluster, and not committed by a client of this one.
     pub(super) is_copied: bool,
-    /// Whether this is the start offset of a [new partition](new_partitions), and not a client's commit.
-    is_start: bool,
+    /// Whether this is the initial offset of a [new partition](new_partitions), and not a client's commit.
+    is_initial: bool,
     /// The offset that was last copied for this partition, or [`INVALID_OFFSET`].
     last_copy: i64,
     /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
@@ -65,7 +65,7 @@ impl CommittedOffset {
             expire_timestamp_ms: record.expire_timestamp,
             topic_id: record.topic_id,
             is_copied: record.barnabas_copied,
-            is_start: record.barnabas_start,
+            is_initial: record.barnabas_initial,
             last_copy: if record.barnabas_copied {
                 record.offset
             } else {
@@ -75,9 +75,9 @@ impl CommittedOffset {
         }
     }
 
-    /// Returns when a client of this cluster committed the offset, or `None` for a copy or a start offset.
+    /// Returns when a client of this cluster committed the offset, or `None` for a copy or an initial offset.
     pub(crate) fn client_commit_ms(&self) -> Option<i64> {
-        (!self.is_copied && !self.is_start).then_some(self.commit_timestamp_ms)
+        (!self.is_copied && !self.is_initial).then_some(self.commit_timestamp_ms)
     }
 
     /// Returns whether the offset belongs to this topic ID, or either ID is unknown. An offset of a deleted topic does

@@ -1,8 +1,8 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them.
 //!
 //! A key starts with an `int16` record type: 0 and 1 are offsets, 2 is a classic group, and 3 and above belong to
-//! KIP-848 style groups, except for our own type 10000. A value starts with its `int16` schema version. A record without a value is a tombstone.
-//! Unknown types from later releases are skipped.
+//! KIP-848 style groups, except for our own type 10000, a partition count. A value starts with its `int16` schema version.
+//! A record without a value is a tombstone. Unknown types from later releases are skipped.
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;

@@ -47,8 +47,8 @@ pub(super) fn offset(metadata: &str) -> Size {
     Size::retained(128 + metadata.len().max(64))
 }
 
-/// Returns the size of the start offsets for `count` new partitions of a topic.
-pub(super) fn start_offsets(topic: &str, count: usize) -> Size {
+/// Returns the size of the initial offsets for `count` new partitions of a topic.
+pub(super) fn initial_offsets(topic: &str, count: usize) -> Size {
     let offsets: Size = std::iter::repeat_n(offset(""), count).sum();
     if count == 0 { offsets } else { offset_topic(topic) + offsets }
 }

@@ -161,11 +161,11 @@ impl GroupMachine {
             Err(error) => offsets::fetch::error_response(&request.group_id, error),
         };
         // Only a request that names its partitions can come from a consumer that is about to fetch them.
-        let starts = request
+        let initial = request
             .topics
             .is_some()
             .then(|| self.consumed_topics(&request.group_id).complete(&mut response));
-        GroupResponse::OffsetFetch(response, starts.unwrap_or_default())
+        GroupResponse::OffsetFetch(response, initial.unwrap_or_default())
     }
 
     pub(crate) fn consumed_topics<'a>(&'a self, group_id: &'a StrBytes) -> ConsumedTopics<'a> {

@@ -2,9 +2,9 @@
 //! `auto.offset.reset=latest` would skip the records that arrive before the consumer notices the partition.
 //!
 //! A record stores the partition count of each topic to which a group subscribes, or for which it has offsets. When the
-//! topic has more partitions, the coordinator commits a *start offset* of 0 for each, and then stores the new count. Until
+//! topic has more partitions, the coordinator commits an *initial offset* of 0 for each, and then stores the new count. Until
 //! then, OffsetFetch derives the same offsets from the old count, so the result does not depend on when the coordinator
-//! learns of the partitions. A start offset is never written twice, so its deletion or expiration is final.
+//! learns of the partitions. An initial offset is never written twice, so its deletion or expiration is final.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,8 @@ use crate::group::record::GroupRecord;
 use crate::group::size;
 use crate::runtime::budget::Size;
 
-/// The topic names and partitions for which an OffsetFetch response has a start offset instead of a client's commit.
-pub type StartOffsets = BTreeSet<(StrBytes, i32)>;
+/// The topic names and partitions for which an OffsetFetch response has an initial offset instead of a client's commit.
+pub type InitialOffsets = BTreeSet<(StrBytes, i32)>;
 
 /// The topics that one group consumes.
 pub(crate) struct ConsumedTopics<'a> {
@@ -56,7 +56,7 @@ impl<'a> ConsumedTopics<'a> {
         names.chain(pending).chain(self.subscribed.iter().copied()).collect()
     }
 
-    /// Returns the lowest partition that gets a start offset, whether or not it exists yet. Returns `None` if the group
+    /// Returns the lowest partition that gets an initial offset, whether or not it exists yet. Returns `None` if the group
     /// does not consume the whole topic, because it would then have lag that it never consumes.
     pub(crate) fn first_new_partition(&self, name: &StrBytes) -> Option<i32> {
         let stored = self.offsets.partition_count(self.group_id, name)?;
@@ -82,29 +82,29 @@ impl<'a> ConsumedTopics<'a> {
         consumes_all.then_some(stored.count)
     }
 
-    /// Adds the start offsets that are not written yet to a response, and returns all its start offsets.
-    pub(crate) fn complete(&self, response: &mut OffsetFetchResponseGroup) -> StartOffsets {
-        let mut starts = StartOffsets::new();
+    /// Adds the initial offsets that are not written yet to a response, and returns all its initial offsets.
+    pub(crate) fn complete(&self, response: &mut OffsetFetchResponseGroup) -> InitialOffsets {
+        let mut initial = InitialOffsets::new();
         for topic in &mut response.topics {
             let first_new = self.first_new_partition(&topic.name);
             let committed = self.offsets.group(self.group_id).and_then(|it| it.get(&topic.name));
             for entry in topic.partitions.iter_mut().filter(|entry| entry.error_code == 0) {
                 let index = entry.partition_index;
                 let offset = committed.and_then(|partitions| partitions.get(&index));
-                let is_start = match offset.filter(|offset| offset.is_for(topic.topic_id)) {
-                    Some(offset) => offset.is_start,
+                let is_initial = match offset.filter(|offset| offset.is_for(topic.topic_id)) {
+                    Some(offset) => offset.is_initial,
                     None => first_new.is_some_and(|first| index >= first),
                 };
-                if is_start {
+                if is_initial {
                     entry.committed_offset = 0;
-                    starts.insert((topic.name.clone(), index));
+                    initial.insert((topic.name.clone(), index));
                 }
             }
         }
-        starts
+        initial
     }
 
-    /// Writes the start offsets and the partition count of a topic, or deletes a count that is no longer needed.
+    /// Writes the initial offsets and the partition count of a topic, or deletes a count that is no longer needed.
     ///
     /// `deleted` is the highest partition whose offset has just been deleted. If the memory limit rejects the records, the
     /// previous count remains valid.
@@ -129,15 +129,15 @@ impl<'a> ConsumedTopics<'a> {
             return;
         }
         let (mut records, mut growth, mut is_complete) = (Vec::new(), Size::ZERO, true);
-        // With the old count, the deleted offset would return as a start offset.
+        // With the old count, the deleted offset would return as an initial offset.
         let forgets = !is_subscribed && kept.is_some_and(|kept| deleted >= Some(kept.count));
         match self.first_new_partition(name) {
             _ if forgets => {}
             Some(first) => {
-                is_complete = self.start_records(ctx, name, first, &mut records);
-                growth = size::start_offsets(name, records.len());
+                is_complete = self.initial_records(ctx, name, first, &mut records);
+                growth = size::initial_offsets(name, records.len());
             }
-            // The group gets its start offsets if it later consumes the whole topic.
+            // The group gets its initial offsets if it later consumes the whole topic.
             None if kept.is_some() => return,
             None => {}
         }
@@ -152,9 +152,9 @@ impl<'a> ConsumedTopics<'a> {
         }
     }
 
-    /// Appends a start offset for each partition from `first` on that has no offset. Returns `false` if a partition has
-    /// only a pending offset, because it needs a start offset if the transaction aborts.
-    fn start_records(
+    /// Appends an initial offset for each partition from `first` on that has no offset. Returns `false` if a partition has
+    /// only a pending offset, because it needs an initial offset if the transaction aborts.
+    fn initial_records(
         &self,
         ctx: &Context<'_>,
         name: &StrBytes,
@@ -163,13 +163,13 @@ impl<'a> ConsumedTopics<'a> {
     ) -> bool {
         let PartitionCountValue { topic_id, count } = self.current(name);
         let committed: BTreeSet<i32> = self.committed(name, topic_id).map(|it| it.0).collect();
-        // The start offsets must not extend the retention of the group's offsets.
+        // The initial offsets must not extend the retention of the group's offsets.
         let newest_ms = self.committed(name, topic_id).map(|it| it.1.commit_timestamp_ms).max();
         let value = OffsetCommitValue {
             commit_timestamp: newest_ms.unwrap_or(ctx.now.wall_ms),
             topic_id,
-            barnabas_start: true,
-            // A start offset is no progress in this cluster, so a mirror may replace it.
+            barnabas_initial: true,
+            // An initial offset is no progress in this cluster, so a mirror may replace it.
             barnabas_last_copy: 0,
             ..OffsetCommitValue::default()
         };

@@ -12,7 +12,7 @@ use crate::run::report::count;
 
 const NO_OFFSET: i64 = -1;
 
-/// The offset of the first commit. Lower ones are the start offsets of new partitions.
+/// The offset of the first commit. Lower ones are the initial offsets of new partitions.
 const FIRST_OFFSET: i64 = 1 << 40;
 
 /// The partitions that a member has received in one epoch or generation.
@@ -79,7 +79,7 @@ impl History {
         let first_accepted = self.0.iter().filter_map(|commit| commit.accepted).min();
         if first_accepted.is_some() && first_accepted < added {
             count("checked offsets of new partitions");
-            // A response with all offsets omits the partition until its start offset is written.
+            // A response with all offsets omits the partition until its initial offset is written.
             if offset == Some(NO_OFFSET) {
                 return Err(format!("auto.offset.reset applies to the new partition {index}"));
             }

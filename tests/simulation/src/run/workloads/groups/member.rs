@@ -216,7 +216,7 @@ pub(super) async fn fetch_offsets(
         first_error(partitions.map(|it| it.error_code).chain([response.groups[0].error_code]))
     };
     let response = coordinator.call(9, &request, code).await?;
-    // A streams group also has start offsets for its repartition topic.
+    // A streams group also has initial offsets for its repartition topic.
     let topics = response.groups[0].topics.iter().filter(|it| it.name == topic_name());
     let partitions = topics.flat_map(|it| &it.partitions);
     Ok(partitions.map(|it| (it.partition_index, it.committed_offset)).collect())

@@ -137,7 +137,7 @@ fn mirror(machine: &mut GroupMachine, partitions: i32, state: MirrorState) -> us
 }
 
 #[test]
-fn start_offsets_wait_for_the_promotion_and_are_no_progress() {
+fn initial_offsets_wait_for_the_promotion_and_are_no_progress() {
     let config = GroupConfig { commits_new_partitions: true, ..GroupConfig::default() };
     let mut machine = GroupMachine::new(Arc::new(config));
     mirror(&mut machine, 1, MirrorState::Mirroring);

@@ -1,4 +1,4 @@
-//! Resolves the start offsets of new partitions, which the coordinator returns as 0, to the log start offsets.
+//! Resolves the initial offsets of new partitions, which the coordinator returns as 0, to the log start offsets.
 //!
 //! Retention or DeleteRecords may have removed offset 0. The consumer would then apply `auto.offset.reset`, and skip the
 //! remaining records too. Offset 0 is correct in all other cases, so it is returned if a lookup fails.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
-use broker_coordinator::group::offsets::new_partitions::StartOffsets;
+use broker_coordinator::group::offsets::new_partitions::InitialOffsets;
 use broker_replication::inter_broker::send_to_leader;
 use controller::command::Barrier;
 use futures_util::future::join_all;
@@ -24,18 +24,18 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A ListOffsets version that all brokers support.
 const VERSION: i16 = 9;
 
-/// Replaces the start offsets in the responses. A partition that is known not to exist gets -1, as in Kafka.
+/// Replaces the initial offsets in the responses. A partition that is known not to exist gets -1, as in Kafka.
 pub(super) async fn resolve(
     broker: &Broker,
-    fetched: &mut [(OffsetFetchResponseGroup, StartOffsets)],
+    fetched: &mut [(OffsetFetchResponseGroup, InitialOffsets)],
 ) {
-    let all: StartOffsets = fetched.iter().flat_map(|(_, starts)| starts).cloned().collect();
+    let all: InitialOffsets = fetched.iter().flat_map(|(_, initial)| initial).cloned().collect();
     let offsets = look_up(broker, all).await;
-    for (group, starts) in fetched.iter_mut().filter(|(_, starts)| !starts.is_empty()) {
+    for (group, initial) in fetched.iter_mut().filter(|(_, initial)| !initial.is_empty()) {
         for topic in &mut group.topics {
             for entry in &mut topic.partitions {
                 let key = (topic.name.clone(), entry.partition_index);
-                if let Some(offset) = offsets.get(&key).filter(|_| starts.contains(&key)) {
+                if let Some(offset) = offsets.get(&key).filter(|_| initial.contains(&key)) {
                     entry.committed_offset = *offset;
                 }
             }
@@ -43,7 +43,7 @@ pub(super) async fn resolve(
     }
 }
 
-async fn look_up(broker: &Broker, partitions: StartOffsets) -> BTreeMap<(StrBytes, i32), i64> {
+async fn look_up(broker: &Broker, partitions: InitialOffsets) -> BTreeMap<(StrBytes, i32), i64> {
     let find = |(topic, index): &(StrBytes, i32)| {
         broker.image().topics.by_name(topic)?.partition(*index).map(|partition| partition.leader)
     };
