@@ -35,6 +35,9 @@ export const formatSize = orNoValue((bytes) => {
 export const formatRate = orNoValue((perSecond) => `${formatCompact(perSecond)}/s`);
 export const formatByteRate = orNoValue((bytesPerSecond) => `${formatSize(bytesPerSecond)}/s`);
 
+/** @param {string} text */
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
 /** @param {Api.PartitionName} name */
 export const partitionName = ({ topic, partition }) => `${topic}-${partition}`;
 

@@ -5,7 +5,15 @@ import { timeChart } from "./charts.js";
 import { badge, emptyState, notice, pageHeader, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { commandButton, h, render, shellOperand, shellQuote } from "./dom.js";
-import { formatCompact, formatCount, formatDuration, formatNumber, NO_VALUE, partitionName } from "./format.js";
+import {
+  capitalize,
+  formatCompact,
+  formatCount,
+  formatDuration,
+  formatNumber,
+  NO_VALUE,
+  partitionName,
+} from "./format.js";
 import { causeBadge, formatLag, formatTimeLag, groupStateBadge } from "./groups.js";
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
@@ -56,9 +64,6 @@ function partitionRows(group) {
     partitions.map((row) => ({ ...row, topic, consumer: consumer(row), problem: isProblem(row) })),
   );
 }
-
-/** @param {string} text */
-const capitalize = (text) => text[0].toUpperCase() + text.slice(1);
 
 /**
  * Explains one cause of the lag, with the commands for the next steps.

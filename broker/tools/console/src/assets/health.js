@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { notice } from "./components.js";
 import { byId, h, render } from "./dom.js";
-import { formatCount } from "./format.js";
+import { capitalize, formatCount } from "./format.js";
 import { groupUrl } from "./links.js";
 import { poll, sleep } from "./polling.js";
 
@@ -46,7 +46,7 @@ function listPartitions(names, total) {
 function firstOf(summary, [first, ...others]) {
   if (!first) return null;
   const more = others.length > 0 ? " Run barnabas doctor to see the other problems." : "";
-  return ["warning", summary, `${first[0].toUpperCase()}${first.slice(1)}.${more}`];
+  return ["warning", summary, `${capitalize(first)}.${more}`];
 }
 
 /**

@@ -3,7 +3,7 @@
 import { connectionStatus, get, post } from "./api.js";
 import { notice } from "./components.js";
 import { byId, h, render } from "./dom.js";
-import { formatDuration, isLocalTime, setLocalTime, timeZoneName } from "./format.js";
+import { capitalize, formatDuration, isLocalTime, setLocalTime, timeZoneName } from "./format.js";
 import { healthIndicator, monitorHealth } from "./health.js";
 import { icon } from "./icons.js";
 import { loginPanel, restoreLocation } from "./login.js";
@@ -83,8 +83,6 @@ let healthController = new AbortController();
 /** @type {number | undefined} */
 let staleTimer;
 
-/** @param {string} text */
-const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 const hasAccess = () => session !== null && (session.login === "none" || session.user !== null);
 const openSearch = () => hasAccess() && openSearchDialog(PAGES.map(({ name, link }) => [name, link]));
 

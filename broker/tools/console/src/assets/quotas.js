@@ -3,7 +3,7 @@
 import { post } from "./api.js";
 import { openFormDialog } from "./dialog.js";
 import { h, render, shellQuote } from "./dom.js";
-import { formatByteRate } from "./format.js";
+import { capitalize, formatByteRate } from "./format.js";
 import { paginatedList } from "./list.js";
 
 /** @typedef {{key: string, label: string, unit: string, option: string, factor?: number, isForIp?: boolean}} Limit */
@@ -119,7 +119,7 @@ export function openQuotaDialog(quota, onChange) {
   /** @type {(entry: [string, string[]]) => Field} */
   const entityField = ([type, [label]]) => ({
     name: type,
-    label: label[0].toUpperCase() + label.slice(1),
+    label: capitalize(label),
     placeholder: "Empty or <default> sets the default",
     when: ({ scope }) => scope.split(",").includes(type),
   });

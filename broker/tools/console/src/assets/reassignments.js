@@ -4,7 +4,15 @@ import { get, post } from "./api.js";
 import { badge, notice, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { h, render, shellArguments } from "./dom.js";
-import { formatCount, formatDuration, formatNumber, formatSize, NO_VALUE, partitionName } from "./format.js";
+import {
+  capitalize,
+  formatCount,
+  formatDuration,
+  formatNumber,
+  formatSize,
+  NO_VALUE,
+  partitionName,
+} from "./format.js";
 import { topicUrl } from "./links.js";
 import { openReassignDialog, replicaChange } from "./plans.js";
 import { poll } from "./polling.js";
@@ -15,7 +23,7 @@ const CANCEL_EFFECT =
   "A partition keeps its current replicas, and the data that was copied to a new replica is deleted.";
 
 /** @param {string} text */
-const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
+const sentence = (text) => `${capitalize(text)}.`;
 
 /** @param {Api.Move | Api.Balancer} progress */
 const timeLeft = ({ remaining_ms: remaining }) =>

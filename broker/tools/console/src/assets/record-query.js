@@ -12,7 +12,15 @@ import { get } from "./api.js";
 import { checkbox, select } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { h, shellArguments, shellQuote } from "./dom.js";
-import { formatCount, formatSize, formatTime, isLocalTime, parseTimeInput, timeZoneName } from "./format.js";
+import {
+  capitalize,
+  formatCount,
+  formatSize,
+  formatTime,
+  isLocalTime,
+  parseTimeInput,
+  timeZoneName,
+} from "./format.js";
 import { fetchFullRecord, isRetrievable, toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
@@ -69,9 +77,7 @@ export class ConditionReports {
 
   /** A sentence for each condition that does not work. */
   get problems() {
-    return this.#strongest
-      .map(({ problem }) => problem && `${problem[0].toUpperCase()}${problem.slice(1)}`)
-      .filter(Boolean);
+    return this.#strongest.map(({ problem }) => problem && capitalize(problem)).filter(Boolean);
   }
 }
 
