@@ -313,6 +313,12 @@ impl TopicsImage {
         self.partition_count
     }
 
+    /// Returns whether no topic or partition has been created or deleted since `earlier`.
+    pub fn has_same_partitions(&self, earlier: &Self) -> bool {
+        // A topic never loses partitions, so the total reveals any growth.
+        self.partition_count == earlier.partition_count && self.by_name == earlier.by_name
+    }
+
     /// Returns an existing topic whose name collides with `name`. Metric names replace '.' with '_'.
     pub fn colliding(&self, name: &str) -> Option<&Arc<str>> {
         if !has_collision_chars(name) {

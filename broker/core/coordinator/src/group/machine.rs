@@ -72,6 +72,8 @@ pub struct GroupMachine {
     verifications: Verifications,
     timers: Timers,
     charges: Charges,
+    /// The value of [`GroupConfig::commits_new_partitions`] at the last metadata change.
+    was_counting: bool,
 }
 
 impl StateMachine for GroupMachine {
@@ -97,6 +99,7 @@ impl StateMachine for GroupMachine {
             producers: ProducerCache::default(),
             verifications: Verifications::default(),
             timers: Timers::default(),
+            was_counting: false,
         }
     }
 
@@ -156,11 +159,18 @@ impl StateMachine for GroupMachine {
         if image.last_applied < self.image.last_applied {
             return;
         }
+        // Counting visits the topics of all groups, and most changes concern only leaders, ISRs or tiered storage.
+        if self.was_counting != self.config.commits_new_partitions
+            || !image.topics.has_same_partitions(&self.image.topics)
+            || image.mirrors.topics != self.image.mirrors.topics
+        {
+            self.schedule_counting(now);
+        }
+        self.was_counting = self.config.commits_new_partitions;
         self.image = Arc::clone(image);
         if self.groups.values().any(|group| group.classic().is_none()) {
             self.timers.set(TimerKey::Refresh, now.ms);
         }
-        self.schedule_counting(now);
     }
 
     /// Starts a full session timeout for every loaded member.

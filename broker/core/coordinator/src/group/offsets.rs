@@ -126,7 +126,8 @@ impl Offsets {
                 + offsets.values().map(|offset| size::offset(&offset.metadata)).sum()
         });
         let counts = self.partition_counts.get(group_id).into_iter().flatten();
-        let committed = committed.chain(counts.map(|(topic, _)| size::partition_count(topic)));
+        let counts = counts.map(|(topic, _)| size::partition_count(group_id, topic));
+        let committed = committed.chain(counts);
         committed.chain(self.pending_of(group_id).map(|key| self.pending_size(key))).sum()
     }
 
@@ -157,7 +158,8 @@ impl Offsets {
         if counts.is_empty() {
             self.partition_counts.remove(&key.group);
         }
-        let size = |exists| if exists { size::partition_count(&key.topic) } else { Size::ZERO };
+        let each = size::partition_count(&key.group, &key.topic);
+        let size = |exists| if exists { each } else { Size::ZERO };
         self.resize(&key.group, size(before.is_some()), size(value.is_some()));
     }
 

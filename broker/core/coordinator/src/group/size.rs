@@ -47,15 +47,17 @@ pub(super) fn offset(metadata: &str) -> Size {
     Size::retained(128 + metadata.len().max(64))
 }
 
-/// Returns the size of the initial offsets for `count` new partitions of a topic.
-pub(super) fn initial_offsets(topic: &str, count: usize) -> Size {
-    let offsets: Size = std::iter::repeat_n(offset(""), count).sum();
+/// Returns the size of the initial offsets for `count` new partitions of a topic, and of the group ID in their records.
+pub(super) fn initial_offsets(group_id: &str, topic: &str, count: usize) -> Size {
+    let each = offset("") + Size::retained(group_id.len());
+    let offsets: Size = std::iter::repeat_n(each, count).sum();
     if count == 0 { offsets } else { offset_topic(topic) + offsets }
 }
 
-/// Returns the size of the partition count that a group stores for a topic.
-pub(super) fn partition_count(topic: &str) -> Size {
-    Size::retained(256 + topic.len())
+/// Returns the size of the partition count that a group stores for a topic. It covers the record or its tombstone, which
+/// no request is charged for, and which one event can write for all topics of all groups.
+pub(super) fn partition_count(group_id: &str, topic: &str) -> Size {
+    Size::retained(256 + group_id.len() + topic.len())
 }
 
 /// Returns the size of an offset in an open transaction. It covers the size after the commit, which cannot be rejected.

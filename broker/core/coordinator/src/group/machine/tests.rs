@@ -8,6 +8,7 @@ mod consumers;
 mod copying;
 mod lost_records;
 mod migrations;
+mod new_partitions;
 mod property;
 mod replica;
 mod revocations;

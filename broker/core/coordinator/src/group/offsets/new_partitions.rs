@@ -23,6 +23,10 @@ use crate::group::record::GroupRecord;
 use crate::group::size;
 use crate::runtime::budget::Size;
 
+/// A group with more subscribed topics stores no count for those that do not exist. A few bytes of a request can name one,
+/// and each would cost a record.
+const SUBSCRIBED_TOPICS_MAX: usize = 1_000;
+
 /// The topic names and partitions for which an OffsetFetch response has an initial offset instead of a client's commit.
 pub type InitialOffsets = BTreeSet<(StrBytes, i32)>;
 
@@ -111,8 +115,13 @@ impl<'a> ConsumedTopics<'a> {
     pub(crate) fn update(&self, ctx: &mut Context<'_>, name: &StrBytes, deleted: Option<i32>) {
         let stored = self.offsets.partition_count(self.group_id, name);
         let (current, is_subscribed) = (self.current(name), self.subscribed.contains(name));
-        if !is_subscribed && stored.is_some() && self.group.is_some_and(Group::is_joining) {
+        let is_enabled = ctx.config.commits_new_partitions;
+        let is_joining = self.group.is_some_and(Group::is_joining);
+        if is_enabled && !is_subscribed && stored.is_some() && is_joining {
             // The subscriptions of the joining members are not known yet.
+            return;
+        }
+        if current.count == 0 && stored.is_none() && self.subscribed.len() > SUBSCRIBED_TOPICS_MAX {
             return;
         }
         let has_offsets = || {
@@ -120,7 +129,7 @@ impl<'a> ConsumedTopics<'a> {
                 || self.offsets.pending_of(self.group_id).any(|(_, topic, _)| topic == name)
         };
         let is_consumed = is_subscribed || (current.count > 0 && has_offsets());
-        if !is_consumed || !ctx.config.commits_new_partitions || name.len() > TOPIC_NAME_BYTES_MAX {
+        if !is_consumed || !is_enabled || name.len() > TOPIC_NAME_BYTES_MAX {
             ctx.out.records.extend(stored.map(|_| self.count_record(name, None)));
             return;
         }
@@ -135,7 +144,7 @@ impl<'a> ConsumedTopics<'a> {
             _ if forgets => {}
             Some(first) => {
                 is_complete = self.initial_records(ctx, name, first, &mut records);
-                growth = size::initial_offsets(name, records.len());
+                growth = size::initial_offsets(self.group_id, name, records.len());
             }
             // The group gets its initial offsets if it later consumes the whole topic.
             None if kept.is_some() => return,
@@ -144,7 +153,7 @@ impl<'a> ConsumedTopics<'a> {
         if is_complete {
             records.push(self.count_record(name, Some(current)));
         }
-        growth += stored.map_or_else(|| size::partition_count(name), |_| Size::ZERO);
+        growth += stored.map_or_else(|| size::partition_count(self.group_id, name), |_| Size::ZERO);
         if records.iter().all(|record| ctx.record_fits(record))
             && ctx.charges.admit(self.group_id, growth).is_ok()
         {
@@ -163,8 +172,9 @@ impl<'a> ConsumedTopics<'a> {
     ) -> bool {
         let PartitionCountValue { topic_id, count } = self.current(name);
         let committed: BTreeSet<i32> = self.committed(name, topic_id).map(|it| it.0).collect();
-        // The initial offsets must not extend the retention of the group's offsets.
-        let newest_ms = self.committed(name, topic_id).map(|it| it.1.commit_timestamp_ms).max();
+        // The initial offsets must not extend the retention of the group's commits.
+        let commits = self.committed(name, topic_id).filter(|it| !it.1.is_initial);
+        let newest_ms = commits.map(|it| it.1.commit_timestamp_ms).max();
         let value = OffsetCommitValue {
             commit_timestamp: newest_ms.unwrap_or(ctx.now.wall_ms),
             topic_id,

@@ -1,0 +1,88 @@
+//! The limits of initial offsets and partition counts. `scripts/new_partitions.txt` covers their ordinary use.
+
+use std::sync::Arc;
+
+use super::NOW;
+use super::script::{World, topics};
+use crate::group::GroupConfig;
+use crate::group::machine::GroupMachine;
+use crate::runtime::StateMachine;
+use crate::runtime::budget::StateBudget;
+
+fn config() -> GroupConfig {
+    GroupConfig { commits_new_partitions: true, ..GroupConfig::default() }
+}
+
+/// Starts a member of `t` whose session outlasts the test.
+fn running() -> World {
+    let mut world = World::with(GroupConfig { session_timeout_ms_max: i32::MAX, ..config() });
+    for line in ["topics t:1", "join v=3 session=99000000", "time 3000", "sync c-1 assign=c-1:A"] {
+        world.run(line);
+    }
+    world
+}
+
+fn offset(world: &mut World, partition: &str) -> String {
+    let fetched = world.run(&format!("fetch {partition}"));
+    fetched.split_whitespace().nth(4).unwrap().to_owned()
+}
+
+#[test]
+fn a_running_group_that_never_commits_keeps_each_initial_offset_for_an_hour() {
+    let mut world = running();
+    for line in ["topics t:2", "time 3000000", "topics t:3"] {
+        world.run(line);
+    }
+    assert_eq!([offset(&mut world, "t-1"), offset(&mut world, "t-2")], ["0", "0"]);
+    world.run("time 1300000");
+    assert_eq!([offset(&mut world, "t-1"), offset(&mut world, "t-2")], ["-1", "0"]);
+    world.run("time 3000000");
+    assert_eq!([offset(&mut world, "t-1"), offset(&mut world, "t-2")], ["-1", "-1"]);
+}
+
+#[test]
+fn a_group_that_has_committed_or_stopped_keeps_its_initial_offsets() {
+    for event in ["commit t-0 member=c-1 gen=1", "leave c-1"] {
+        let mut world = running();
+        for line in ["topics t:2", event, "time 7200000"] {
+            world.run(line);
+        }
+        assert_eq!(offset(&mut world, "t-1"), "0", "{event}");
+    }
+}
+
+#[test]
+fn a_huge_subscription_has_counts_only_for_existing_topics() {
+    for (missing, counts) in [(999, 1_000), (1_000, 1)] {
+        let mut world = World::with(config());
+        world.run("topics t:1");
+        let names: Vec<String> = (0..missing).map(|index| format!("x{index}")).collect();
+        let shown = world.run(&format!("join v=3 protocols=range:t+{}", names.join("+")));
+        assert_eq!(shown.matches("write count").count(), counts);
+    }
+}
+
+#[test]
+fn the_memory_limit_covers_the_group_id_in_each_record() {
+    let budget = Arc::new(StateBudget::new(4 << 20, Arc::default()));
+    let mut world = World::with(GroupConfig { budget, ..config() });
+    let (id, names) = ("g".repeat(30_000), (0..500).map(|index| format!("x{index}")));
+    let names = names.collect::<Vec<_>>().join("+");
+    let shown = world.run(&format!("join v=3 group={id} protocols=range:{names}"));
+    assert!((1..200).contains(&shown.matches("write count").count()));
+}
+
+#[test]
+fn only_a_change_of_the_partitions_visits_all_groups() {
+    let mut machine = GroupMachine::new(Arc::new(config()));
+    machine.group_entry(&"g".into());
+    machine.on_loaded(NOW);
+    let is_visited_after = |topic: &str| {
+        machine.on_metadata(NOW, &topics(&[topic.to_owned()]));
+        let is_due = machine.next_deadline() == Some(NOW.ms);
+        machine.on_time(NOW);
+        is_due
+    };
+    let visited = ["t:1", "t:1", "t:2", "t:2:120", "t:2:120"].map(is_visited_after);
+    assert_eq!(visited, [true, false, true, true, false]);
+}
