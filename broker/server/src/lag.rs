@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,6 +16,7 @@ use broker_replication::{Partition, ReplicaManager};
 use broker_tier::Tier;
 use futures_util::future::join_all;
 use node_common::blocking;
+use node_common::client_load::truncate_id;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_lag::{
     ClientState, LagClient, LagQuery, LagResult, LogState, OffsetLag, Request, Response,
@@ -120,6 +122,8 @@ struct RemoteSearch {
 pub(crate) struct LagMeter {
     /// The last findings for the groups that this broker coordinates, by group ID.
     pub(crate) causes: ArcSwap<BTreeMap<StrBytes, Vec<Finding>>>,
+    /// The monotonic time from which `causes` count as incomplete, unless a round measures all groups before then.
+    pub(crate) complete_until_ms: AtomicI64,
     replicas: Arc<ReplicaManager>,
     tier: Option<Arc<Tier>>,
     node: Arc<NodeContext>,
@@ -133,6 +137,7 @@ impl LagMeter {
     pub(crate) fn new(transactions: Arc<TransactionContext>, tier: Option<Arc<Tier>>) -> Self {
         Self {
             causes: ArcSwap::default(),
+            complete_until_ms: AtomicI64::new(i64::MAX),
             replicas: transactions.replicas.clone(),
             tier,
             node: transactions.node.clone(),
@@ -326,7 +331,9 @@ impl LedLog {
         if let Some(BlockedPartition { transaction, waited, .. }) = held.iter().find(is_own) {
             state.blocked_ms = i64::try_from(waited.as_millis()).unwrap_or(i64::MAX);
             state.is_hanging = transaction.transactional_id.is_none();
-            state.transactional_id.clone_from(&transaction.transactional_id);
+            // The response and the messages repeat the ID for each partition, and a truncated one would be useless.
+            let id = transaction.transactional_id.as_ref();
+            state.transactional_id = id.filter(|id| truncate_id(id).len() == id.len()).cloned();
         }
         state
     }

@@ -44,6 +44,8 @@ pub struct GroupSample {
     /// The time of the last commit of a client. The offsets that a mirror has copied do not count.
     pub last_commit_ms: Option<i64>,
     pub has_copied_offsets: bool,
+    /// The size of the assignments that were decoded for the sample.
+    pub assignment_bytes: usize,
     /// The existing partitions that have a committed offset or an owner.
     pub partitions: BTreeMap<PartitionKey, PartitionSample>,
 }
@@ -70,6 +72,7 @@ pub struct PartitionSample {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Owner {
     pub member_id: StrBytes,
+    /// It is truncated, because the request to a leader repeats it for each partition.
     pub client_id: StrBytes,
     /// The IP address.
     pub host: StrBytes,

@@ -1,6 +1,7 @@
 //! DescribeLagCauses: returns the last findings of the lag monitor, for the groups and topics that the client may describe.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use broker_coordinator::lag::{Cause, Finding, Guard, Step};
 use broker_security::context::RequestContext;
@@ -53,7 +54,9 @@ pub(crate) async fn handle(
             }
         }
     }
-    Response { causes, ..Default::default() }
+    let complete_until_ms = broker.lag().complete_until_ms.load(Ordering::Relaxed);
+    let is_incomplete = broker.clock().monotonic_ms() >= complete_until_ms;
+    Response { is_incomplete, causes, ..Default::default() }
 }
 
 fn partition(finding: &Finding) -> CausePartition {

@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,6 +32,12 @@ use crate::share::persister;
 
 /// The next round is delayed by one interval per this number of partitions, which bounds the CPU usage.
 const PARTITIONS_PER_INTERVAL: usize = 5_000;
+
+/// This many bytes of assignments count as one partition. A client can fill an assignment with any partition numbers.
+const ASSIGNMENT_BYTES_PER_PARTITION: usize = 256;
+
+/// The causes are incomplete if no round has measured all groups for this time plus two rounds. A failover is shorter.
+const INCOMPLETE_AFTER_MS: i64 = 25_000;
 
 /// The lag is measured at least once a minute.
 const INTERVALS_MAX: usize = 12;
@@ -59,7 +66,15 @@ type Queries = BTreeMap<PartitionKey, Query>;
 
 /// Starts the task, which ends with the node.
 pub(super) fn start(broker: &Arc<Broker>) {
+    mark_complete(broker, 1);
     spawn(run(Arc::downgrade(broker), broker.clock()));
+}
+
+/// Records that all groups have been measured. The next round starts after `intervals`.
+fn mark_complete(broker: &Broker, intervals: usize) {
+    let rounds_ms = 2 * SAMPLE_INTERVAL_MS * i64::try_from(intervals).unwrap_or(1);
+    let until_ms = broker.clock().monotonic_ms() + INCOMPLETE_AFTER_MS + rounds_ms;
+    broker.lag().complete_until_ms.store(until_ms, Ordering::Relaxed);
 }
 
 async fn run(broker: Weak<Broker>, clock: Clock) {
@@ -75,10 +90,14 @@ async fn run(broker: Weak<Broker>, clock: Clock) {
         let Some(broker) = broker.upgrade().filter(|it| !it.node().is_draining()) else { return };
         let partitions = Box::pin(round(&broker, &mut histories, intervals > 1)).await;
         intervals = (1 + partitions / PARTITIONS_PER_INTERVAL).min(INTERVALS_MAX);
+        let is_complete = broker.metrics().load.read().lag.is_some();
+        if is_complete {
+            mark_complete(&broker, intervals);
+        }
     }
 }
 
-/// Runs one round, and returns the number of partitions in it, summed over the groups.
+/// Runs one round, and returns its cost as a number of partitions, summed over the groups.
 async fn round(
     broker: &Broker,
     histories: &mut BTreeMap<StrBytes, GroupHistory>,
@@ -113,7 +132,10 @@ async fn round(
         publish_lag(broker, &image, &groups);
         publish_causes(broker, histories, &mut groups);
     });
-    groups.iter().map(|group| group.partitions.len()).sum()
+    let cost = |group: &GroupSample| {
+        group.partitions.len() + group.assignment_bytes / ASSIGNMENT_BYTES_PER_PARTITION
+    };
+    groups.iter().map(cost).sum()
 }
 
 /// Adds the start offsets of share groups, and removes their partitions that have none yet.

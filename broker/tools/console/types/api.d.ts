@@ -146,6 +146,7 @@ declare namespace Api {
     mirror_problems: string[];
     group_problems: { group: string; cause: string }[];
     group_problem_count: number;
+    group_errors: string[];
     topics: number;
     traffic: Traffic | null;
   }

@@ -14,6 +14,12 @@ use crate::sort::OrderBy as _;
 /// A longer client ID is truncated at a character boundary.
 pub const CLIENT_ID_BYTES_MAX: usize = 256;
 
+/// Returns the start of a name that a client has chosen, with at most [`CLIENT_ID_BYTES_MAX`] bytes.
+#[inline]
+pub fn truncate_id(id: &str) -> &str {
+    id.get(..id.floor_char_boundary(CLIENT_ID_BYTES_MAX)).unwrap_or_default()
+}
+
 /// The software of a row whose connections report different names or versions.
 const SEVERAL: &str = "(several)";
 

@@ -147,3 +147,23 @@ fn every_view_reports_health_and_staleness() {
     browser.assert_no_page_errors();
     browser.assert_accessible();
 }
+
+#[test]
+#[ignore = "needs 40 seconds; run ./test full"]
+fn groups_that_cannot_be_measured_are_not_healthy() {
+    let (mut cluster, address) = start_with_consoles(&[("offsets.topic.num.partitions", "3")]);
+    let bootstrap = cluster.bootstrap_of(1);
+    create_lagging_group(&cluster, &mut Client::connect(&bootstrap));
+    let errors = || get_json(&address, "/api/overview")["group_errors"].clone();
+    wait_until("all groups are checked", || (errors() == json!([])).then_some(()));
+    let leader = if cluster.coordinator("billing", -1) == 2 { 3 } else { 2 };
+    cluster.stop(leader);
+    let reason = "cannot measure the lag of some groups";
+    wait_until("the overview has the reason", || {
+        errors().to_string().contains(reason).then_some(())
+    });
+    assert!(get_json(&address, "/api/groups")["warnings"].to_string().contains(reason));
+    assert!(get_json(&address, "/api/doctor")["not_checked"].to_string().contains(reason));
+    cluster.launch(leader);
+    wait_until("all groups are checked again", || (errors() == json!([])).then_some(()));
+}

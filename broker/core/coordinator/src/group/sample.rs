@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use controller::MetadataImage;
+use node_common::client_load::truncate_id;
 use protocol_codec::data::{ConsumerProtocolAssignment, decode_with_version};
 
 use super::kind::Group;
@@ -75,12 +76,13 @@ fn add_owners(
 ) {
     // Version 0 describes the groups of all types in the same format.
     for member in describe::describe(config, image, Some(group), group.id(), 0).members {
+        sample.assignment_bytes += member.member_assignment.len();
         let assignment =
             decode_with_version::<ConsumerProtocolAssignment>(member.member_assignment);
         let Ok((assignment, _)) = assignment else { continue };
         let owner = Arc::new(Owner {
             member_id: member.member_id,
-            client_id: member.client_id,
+            client_id: truncate_id(&member.client_id).into(),
             host: member.client_host.trim_start_matches('/').into(),
         });
         for topic in assignment.assigned_partitions {

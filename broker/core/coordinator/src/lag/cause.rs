@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use node_common::client_load::truncate_id;
 use node_common::shell;
 use node_common::units::age;
 use protocol_codec::StrBytes;
@@ -209,6 +210,12 @@ pub(super) fn inactive(group: &GroupSample, idle_ms: Option<i64>) -> Diagnosis {
     Diagnosis { idle_ms, ..Diagnosis::new(Cause::Inactive, message, Vec::new()) }
 }
 
+/// Quotes a name for a message. It is truncated, because it can have 32 KiB and each partition has its own message.
+fn shown(name: &str) -> String {
+    let start = truncate_id(name);
+    shell::quote(start) + if start.len() < name.len() { "..." } else { "" }
+}
+
 impl Evidence<'_> {
     fn crash_loop(&self, leader: &LeaderSample) -> Option<Diagnosis> {
         let (stall, restarts) = (&self.stall, self.activity.restarts);
@@ -282,7 +289,7 @@ impl Evidence<'_> {
             && stall.fetch_stalled_ms == 0;
         let is_repeated = stall.rebalances >= REBALANCES_MIN && activity.has_just_rebalanced;
         let mut message = if is_stalled && activity.rebalancing_ms >= EVIDENCE_MS {
-            let awaited = group.awaited_member.as_ref().map(|id| shell::quote(id));
+            let awaited = group.awaited_member.as_ref().map(|id| shown(id));
             let awaited = awaited.map(|id| format!(", and waits for member {id} to rejoin"));
             let duration = age(activity.rebalancing_ms);
             format!("the group has been rebalancing for {duration}{}", awaited.unwrap_or_default())
@@ -312,10 +319,7 @@ impl Evidence<'_> {
             return Some(Diagnosis::new(Cause::Unassigned, message.to_owned(), Vec::new()));
         }
         let topic = shell::option("--topic", &self.key.0);
-        let command = format!(
-            "barnabas group delete-offsets {}",
-            shell::operand_with(&self.group.id, &topic)
-        );
+        let purpose = "to remove the offsets if the group no longer needs the topic";
         let unused_ms =
             self.group.last_commit_ms.unwrap_or(0).saturating_sub(self.sample.commit_ms);
         Some(Diagnosis {
@@ -323,7 +327,7 @@ impl Evidence<'_> {
             ..Diagnosis::new(
                 Cause::Unassigned,
                 format!("no member subscribes to topic {}", self.key.0),
-                vec![("to remove the offsets if the group no longer needs the topic", command)],
+                self.group_step(purpose, "delete-offsets", &topic).into_iter().collect(),
             )
         })
     }
@@ -340,7 +344,7 @@ impl Evidence<'_> {
             is_problem: self.sample.records() > Some(stall.initial_backlog),
             restricted: Some(Restricted {
                 guard: Guard::Cluster,
-                message: format!(", whose principal is {}", shell::quote(&client.principal)),
+                message: format!(", whose principal is {}", shown(&client.principal)),
                 step: ("to show the clients", "barnabas client list".to_owned()),
             }),
             ..Diagnosis::new(Cause::Throttled, message, steps)
@@ -392,9 +396,11 @@ impl Evidence<'_> {
         if committed.is_some() && !self.group.is_share {
             let options =
                 format!("{} --offset {offset}", shell::option("--topic", &self.selector()));
-            let skip =
-                format!("barnabas group skip {}", shell::operand_with(&self.group.id, &options));
-            steps.push(("to skip it after stopping the consumers", skip));
+            steps.extend(self.group_step(
+                "to skip it after stopping the consumers",
+                "skip",
+                &options,
+            ));
         }
         Diagnosis::new(Cause::Stuck, message, steps)
     }
@@ -449,8 +455,16 @@ impl Evidence<'_> {
     fn consumer(&self) -> String {
         self.sample.owner.as_ref().map_or_else(
             || "the consumer".to_owned(),
-            |it| format!("client {} at {}", shell::quote(&it.client_id), it.host),
+            |it| format!("client {} at {}", shown(&it.client_id), it.host),
         )
+    }
+
+    /// Returns a `barnabas group` command, or `None` if the group ID is too long to repeat for each partition.
+    fn group_step(&self, purpose: &'static str, command: &str, options: &str) -> Option<Step> {
+        let id: &str = &self.group.id;
+        (truncate_id(id).len() == id.len()).then(|| {
+            (purpose, format!("barnabas group {command} {}", shell::operand_with(id, options)))
+        })
     }
 
     /// Returns the partition in the syntax of the CLI.

@@ -454,3 +454,17 @@ fn stopped_applications_and_mirrored_groups_are_inactive() {
     world.shows(Cause::Inactive, "a mirror has copied its offsets", World::keep_up);
     assert!(world.commands().is_empty());
 }
+
+#[test]
+fn long_names_are_not_repeated_for_each_partition() {
+    let long = "\x01".repeat(30_000);
+    let size = |world: &World| format!("{:?}", world.findings[0].diagnosis).len();
+    let mut world = World::healthy(1);
+    world.group.id = long.as_str().into();
+    world.shows(Cause::Stuck, "usually commits", World::hang);
+    assert!(size(&world) < 2_000);
+    (world.group.is_rebalancing, world.group.awaited_member) = (true, Some(long.into()));
+    world.run(60, World::hang);
+    assert!(world.findings[0].diagnosis.message.contains("'... to rejoin"));
+    assert!(size(&world) < 2_000);
+}

@@ -3,6 +3,7 @@
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::IpAddr;
 
+use node_common::client_load::truncate_id;
 use parking_lot::Mutex;
 
 /// The number of connections that a partition remembers. A new one replaces the oldest.
@@ -18,7 +19,7 @@ pub struct LastRead {
 #[derive(Debug)]
 struct Reader {
     connection: u64,
-    /// The hash of the client ID and the address.
+    /// The hash of the truncated client ID and the address.
     client: u64,
     last: Option<LastRead>,
 }
@@ -51,6 +52,6 @@ impl Readers {
 
 fn hash((client_id, address): (&str, IpAddr)) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (client_id, address.to_canonical()).hash(&mut hasher);
+    (truncate_id(client_id), address.to_canonical()).hash(&mut hasher);
     hasher.finish()
 }

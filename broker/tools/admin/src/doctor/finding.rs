@@ -33,6 +33,8 @@ pub enum Check {
     Clocks,
     Addresses,
     Groups,
+    /// The lag of applications, which does not make the cluster unhealthy.
+    Lag,
     Limits,
     Balancer,
     Tier,
@@ -89,9 +91,11 @@ impl Report {
         self.not_checked.extend(other.not_checked);
     }
 
-    /// Returns the number of findings with the level `Problem`.
+    /// Returns the number of findings with the level `Problem`, except for [`Check::Lag`]. Any client can cause lag, so
+    /// it must not block a script that waits for a healthy cluster.
     pub fn problems(&self) -> usize {
-        self.findings.iter().filter(|finding| finding.level == Level::Problem).count()
+        let counts = |it: &&Finding| it.level == Level::Problem && it.check != Check::Lag;
+        self.findings.iter().filter(counts).count()
     }
 }
 
@@ -122,6 +126,7 @@ impl From<Check> for &'static str {
             Check::Clocks => "clocks",
             Check::Addresses => "addresses",
             Check::Groups => "groups",
+            Check::Lag => "lag",
             Check::Limits => "limits",
             Check::Balancer => "balancer",
             Check::Tier => "tier",

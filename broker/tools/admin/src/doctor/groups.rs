@@ -67,7 +67,7 @@ fn finding(group: &str, cause: &LagCause) -> Finding {
         message.extend(["; ", &step.purpose, ", run ", &step.command]);
     }
     let level = if cause.is_problem { Level::Problem } else { Level::Advice };
-    Finding { level, check: Check::Groups, message }
+    Finding { level, check: Check::Lag, message }
 }
 
 /// Summarizes inactive groups, which are ordered by their idle time.
@@ -88,7 +88,7 @@ fn summarize_inactive(groups: &[(Option<i64>, &str)]) -> Option<Finding> {
         named.join(", "),
         shell::operand(latest)
     );
-    Some(Finding::advice(Check::Groups, message))
+    Some(Finding::advice(Check::Lag, message))
 }
 
 #[cfg(test)]
@@ -113,6 +113,6 @@ mod tests {
         let groups = idle.chain([group("rare".to_owned(), "unknown", None)]).collect();
         let message = "300 groups with lag are inactive, most recently g299 (for 60 s), g298 (for 2 min), \
                        g297 (for 3 min); if an application should be running, see barnabas group describe g299";
-        assert_eq!(evaluate(&groups), [Finding::advice(Check::Groups, message)]);
+        assert_eq!(evaluate(&groups), [Finding::advice(Check::Lag, message)]);
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use broker_client::cluster::{BrokerErrors, Cluster, ClusterError, CoordinatorKeyType, SendTo};
 use node_common::shell;
-use protocol_codec::TopicPartition;
 use protocol_codec::messages::describe_lag_causes::{self, Request};
+use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 
 use super::GroupLag;
@@ -76,7 +76,8 @@ impl LagCause {
     }
 }
 
-/// Returns one entry per group and cause, for all groups that the user may describe, and the brokers that failed.
+/// Returns one entry per group and cause, for all groups that the user may describe, and the brokers whose causes
+/// are missing or incomplete.
 pub async fn causes(cluster: &Cluster, problems_only: bool) -> (GroupCauses, BrokerErrors) {
     let request = Request { group_ids: None, problems_only };
     let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
@@ -89,6 +90,12 @@ pub async fn causes(cluster: &Cluster, problems_only: bool) -> (GroupCauses, Bro
                     let group = entries.first().map(|entry| entry.group_id.to_string());
                     groups
                         .extend(group.map(|it| (it, entries.iter().map(LagCause::new).collect())));
+                }
+                if response.is_incomplete {
+                    let message = "it cannot measure the lag of some groups, because a partition leader or a \
+                                   coordinator is unavailable; run barnabas cluster status";
+                    let (code, message) = (ErrorCode::LeaderNotAvailable, Some(message.to_owned()));
+                    errors.insert(broker, ClusterError::Rejected { code, message });
                 }
             }
             Err(error) => errors.extend([(broker, error)]),

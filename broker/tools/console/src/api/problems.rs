@@ -24,6 +24,8 @@ pub(super) struct Problems {
     mirror_problems: Vec<String>,
     group_problems: Vec<GroupProblem>,
     group_problem_count: usize,
+    /// The reasons why `group_problems` may be incomplete.
+    group_errors: Vec<String>,
 }
 
 /// A group and the most serious cause of its lag.
@@ -83,7 +85,9 @@ impl Problems {
 
     /// Adds the groups whose lag is a problem, among those that the user may describe.
     pub(super) async fn check_groups(&mut self, cluster: &Cluster) {
-        let (groups, _) = groups::causes(cluster, true).await;
+        let (groups, errors) = groups::causes(cluster, true).await;
+        let errors = errors.iter().map(|(id, error)| format!("broker {id}: {error}"));
+        self.group_errors = errors.take(LISTED_MAX).collect();
         self.group_problem_count = groups.len();
         let problems = groups.into_iter().filter_map(|(group, causes)| {
             Some(GroupProblem { group, cause: causes.into_iter().next()?.cause })

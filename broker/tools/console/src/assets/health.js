@@ -134,6 +134,7 @@ export function findProblems(cluster) {
       `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`,
     ],
     groupProblem(cluster),
+    firstOf("Some groups cannot be checked.", cluster.group_errors),
     firstOf("A limit is near.", cluster.limit_problems),
     firstOf("Delayed delivery needs attention.", cluster.delivery_problems),
     firstOf("Mirroring needs attention.", cluster.mirror_problems),
