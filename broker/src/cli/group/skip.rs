@@ -8,7 +8,7 @@ use broker_client::list_offsets::Isolation;
 use broker_schema::source::Source;
 use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded};
 use clap::Args;
-use node_common::shell;
+use node_common::{shell, terminal};
 use serde::Serialize;
 
 use super::require_inactive;
@@ -154,7 +154,9 @@ impl Printable for Preview {
             );
         }
         let mut lines = vec![format!("Offset {offset} of {topic}-{partition}:")];
-        lines.extend(self.record.iter().map(|(label, text)| format!("  {label:<10} {text}")));
+        for (label, text) in &self.record {
+            lines.push(format!("  {label:<10} {}", terminal::escape(text)));
+        }
         lines.push(format!("The group will resume at offset {} instead of {from}.", offset + 1));
         if self.skip.earlier_records > 0 {
             lines.push(format!(
@@ -165,7 +167,7 @@ impl Printable for Preview {
         }
         if self.skip.uncommitted_records > 0 {
             lines.push(format!(
-                "It also skips {} of aborted or open transactions. A consumer with isolation.level=read_uncommitted \
+                "It also skips {} of aborted transactions. A consumer with isolation.level=read_uncommitted \
                  may be stuck on one of them; name it with --offset.",
                 counted(self.skip.uncommitted_records, "record")
             ));

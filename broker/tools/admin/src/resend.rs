@@ -14,6 +14,7 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use controller::state::topic_name::{TOPIC_NAME_LENGTH_MAX, invalid_reason};
 use node_common::clock::Clock;
 use node_common::internal_topics;
 use protocol_codec::records::{Compression, Header};
@@ -80,6 +81,13 @@ enum Problem {
          letter; unless the topic was recreated, resend the record from there"
     )]
     NewerOriginal(String),
+    #[error(
+        "the dead letter has no copy of the record, so it can only return to topic {0}; to copy the original to another \
+         topic, resend it from there"
+    )]
+    ForeignOriginal(String),
+    #[error("the dead-letter headers have an invalid topic name")]
+    InvalidOrigin,
     #[error("{0} is an internal topic")]
     Internal(String),
     #[error("topic {0} has no partition {1}")]
@@ -91,6 +99,8 @@ enum Problem {
 /// Reads the selected records and the originals of dead letters.
 struct Resolver<'a> {
     topic: &'a str,
+    /// The target topic that the user has chosen.
+    to: Option<&'a str>,
     selected: ExactReader,
     originals: ExactReader,
 }
@@ -99,9 +109,9 @@ struct Resolver<'a> {
 type Topics = BTreeMap<String, Result<(Topic, Partitioner), ClusterError>>;
 
 impl<'a> Resolver<'a> {
-    fn new(cluster: &Cluster, topic: &'a str) -> Self {
+    fn new(cluster: &Cluster, topic: &'a str, to: Option<&'a str>) -> Self {
         let reader = || ExactReader::new(cluster, Isolation::ReadCommitted);
-        Self { topic, selected: reader(), originals: reader() }
+        Self { topic, to, selected: reader(), originals: reader() }
     }
 
     /// Returns the record to send for a selected one, and its origin if that is a dead letter.
@@ -112,10 +122,19 @@ impl<'a> Resolver<'a> {
         let partition = TopicPartition::new(self.topic, partition);
         let mut record = self.selected.get(&partition, offset).await?.ok_or(Problem::NoRecord)?;
         let origin = Origin::take(&mut record);
-        if let Some(origin) = &origin
-            && record.key.is_none()
-            && record.value.is_none()
-        {
+        let has_copy = record.key.is_some() || record.value.is_some();
+        // A producer chooses the name, which would otherwise reach requests and messages at any length.
+        let is_invalid = |it: &Origin| {
+            it.topic.len() > TOPIC_NAME_LENGTH_MAX || invalid_reason(&it.topic).is_some()
+        };
+        if (self.to.is_none() || !has_copy) && origin.as_ref().is_some_and(is_invalid) {
+            return Err(Problem::InvalidOrigin);
+        }
+        if let Some(origin) = origin.as_ref().filter(|_| !has_copy) {
+            // Forged headers must not copy a record that only the user may read to a topic that their producer reads.
+            if self.to.is_some_and(|to| to != origin.topic) {
+                return Err(Problem::ForeignOriginal(origin.topic.clone()));
+            }
             let missing = || Problem::NoOriginal(origin.topic.clone());
             let (partition, offset) = origin.position().ok_or_else(missing)?;
             let original = self.originals.get(&partition, offset).await?.ok_or_else(missing)?;
@@ -132,11 +151,10 @@ impl<'a> Resolver<'a> {
         &mut self,
         cluster: &Cluster,
         position: (i32, i64),
-        to: Option<&str>,
         topics: &mut Topics,
     ) -> Result<(String, i32), Problem> {
         let (record, origin) = self.resolve(position).await?;
-        let (name, partition) = match (origin, to) {
+        let (name, partition) = match (origin, self.to) {
             (Some(origin), to) if to.is_none_or(|to| to == origin.topic) => {
                 (origin.topic, origin.partition)
             }
@@ -179,11 +197,11 @@ pub fn plan<'a>(
 ) -> ClusterFuture<'a, Plan> {
     Box::pin(async move {
         Topic::find(cluster, topic).await?;
-        let (mut resolver, mut topics) = (Resolver::new(cluster, topic), Topics::new());
+        let (mut resolver, mut topics) = (Resolver::new(cluster, topic, to), Topics::new());
         let mut targets: BTreeMap<(String, i32), Selection> = BTreeMap::new();
         let mut unsendable: BTreeMap<String, Selection> = BTreeMap::new();
         for &position in &selection.0 {
-            let offsets = match resolver.target(cluster, position, to, &mut topics).await {
+            let offsets = match resolver.target(cluster, position, &mut topics).await {
                 Ok(target) => targets.entry(target).or_default(),
                 Err(Problem::Cluster(error))
                     if error.is_transient() && !error.is_unknown_topic() =>
@@ -257,7 +275,7 @@ impl Plan {
         for target in targets {
             partitions.extend(target.offsets.0.iter().map(|&it| (it, target.partition)));
         }
-        let mut resolver = Resolver::new(cluster, &self.topic);
+        let mut resolver = Resolver::new(cluster, &self.topic, Some(name));
         let mut last_queued = None;
         let queueing = async {
             for (&position, &partition) in &partitions {

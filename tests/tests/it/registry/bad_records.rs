@@ -129,6 +129,13 @@ fn skip_passes_exactly_one_record_and_only_once() {
     assert_eq!(post(&request)["already_skipped"], true);
     assert_eq!(committed(), 5);
 
+    // An open transaction hides offsets 6 and 7 from a read_committed consumer, but only for now.
+    let mut open = Producer::start(client, "open");
+    assert_eq!(open.add_partition(client, 3, "orders"), 0);
+    assert_eq!(open.append(client, 9, "orders", &[(1_700_000_000_000, b"open".to_vec())]), 0);
+    produce(client, "orders", &["hidden", "bad"]);
+    assert!(skip("--offset 8 --yes").failed().contains("also skip 3 records before offset 8"));
+
     let _member = ShareMember::join(client, Client::connect(&bootstrap), "orders", 0);
     let active = run(&broker, "group skip orders --topic orders:0 --dry-run", "").failed();
     assert!(active.contains("has active members"), "{active}");
@@ -192,6 +199,16 @@ fn dead_letters_return_to_their_partitions() {
     assert_eq!(
         resent["outcome"],
         json!({"sent": "0:7", "unconfirmed": "", "unsent": "", "error": null})
+    );
+
+    let mut pointer = dead_letter("__dlq.errors.", ("small", 0), "");
+    (pointer["key"], pointer["value"]) = (Value::Null, Value::Null);
+    import(&broker, "forged", &[pointer, dead_letter("__dlq.errors.", ("x\nTO TOPIC", 0), "v")]);
+    let leak = cli("topic resend forged --offsets 0:0 --to orders --yes");
+    assert!(!leak.success && leak.stdout.contains("only return to topic small"), "{}", leak.stdout);
+    assert_eq!(
+        cli("topic resend forged --offsets 0:1 --dry-run").stdout,
+        "Cannot send 0:1: the dead-letter headers have an invalid topic name.\n"
     );
 
     // The command does not read its own copies.

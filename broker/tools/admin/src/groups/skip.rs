@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::{GroupDescription, GroupKind, commit, committed};
 use crate::browse::ExactReader;
-use crate::offsets::{Offsets, Position};
+use crate::offsets::{self, OffsetSpec, Offsets, Position};
 
 /// The number of records between the committed offset and the skipped record that are read to count them.
 const EARLIER_RECORDS_MAX: u64 = 100_000;
@@ -27,9 +27,10 @@ pub struct Skip {
     pub offset: i64,
     /// The group is already past the record, so nothing changes.
     pub already_skipped: bool,
-    /// The number of records from `resume_offset` up to the record, which are skipped too.
+    /// The number of records from `resume_offset` up to the record, which are skipped too. It includes all records
+    /// from the last stable offset on, because consumers may still receive them.
     pub earlier_records: u64,
-    /// Like `earlier_records`, for the records of aborted or open transactions.
+    /// Like `earlier_records`, for the records of aborted transactions.
     pub uncommitted_records: u64,
 }
 
@@ -80,7 +81,12 @@ impl Skip {
                 None => format!("{partition} has no record at or after offset {offset} to skip"),
             }));
         }
-        skip.earlier_records = count(&mut visible, partition, from, offset).await?;
+        let stable = offsets::find(cluster, one, OffsetSpec::CommittedEnd).await?;
+        let stable = stable.get(partition).map_or(from, |stable| from.max(*stable)).min(offset);
+        // The earlier reader may have fetched while the last stable offset was lower.
+        let mut visible = ExactReader::new(cluster, Isolation::ReadCommitted);
+        skip.earlier_records = count(&mut visible, partition, from, stable).await?
+            + count(&mut all, partition, stable, offset).await?;
         let total = count(&mut all, partition, from, offset).await?;
         skip.uncommitted_records = total.saturating_sub(skip.earlier_records);
         Ok(skip)

@@ -36,7 +36,7 @@ async function describeSkip(skip) {
     skip.uncommitted_records > 0 &&
       notice(
         "info",
-        `It also skips ${formatCount(skip.uncommitted_records, "record")} of aborted or open transactions. A consumer with isolation.level=read_uncommitted may be stuck on one of them.`,
+        `It also skips ${formatCount(skip.uncommitted_records, "record")} of aborted transactions. A consumer with isolation.level=read_uncommitted may be stuck on one of them.`,
       ),
     h("div", { class: "details" }, recordDetails(topic, query, record)),
   ];
