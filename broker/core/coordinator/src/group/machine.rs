@@ -159,7 +159,7 @@ impl StateMachine for GroupMachine {
         if image.last_applied < self.image.last_applied {
             return;
         }
-        // Counting visits the topics of all groups, and most changes concern only leaders, ISRs or tiered storage.
+        // Counting visits the topics of all groups, which a reassignment or a change of ACLs does not affect.
         if self.was_counting != self.config.commits_new_partitions
             || !image.topics.has_same_partitions(&self.image.topics)
             || image.mirrors.topics != self.image.mirrors.topics
