@@ -55,7 +55,7 @@ pub struct Diagnosis {
     pub idle_ms: Option<i64>,
 }
 
-/// A command and its purpose, such as "to show the record".
+/// A command and its purpose, such as "to show the transaction".
 pub type Step = (&'static str, String);
 
 /// A part of a diagnosis that needs a further permission.
@@ -223,7 +223,7 @@ impl Evidence<'_> {
         is_loop.then(|| {
             let count = stall.restarts.min(restarts);
             let sign = format!("the application has left the group {count} times without progress");
-            self.stuck_because(leader, &sign)
+            self.stuck_because(leader, &format!("{sign}{}", self.latest_reasons()))
         })
     }
 
@@ -274,7 +274,8 @@ impl Evidence<'_> {
         let gap = self.sample.committed.map(|offset| start.saturating_sub(offset));
         let lasting = gap.filter(|gap| *gap > 1 && stall.settled_ms >= stall.tolerance_ms);
         let message = format!(
-            "up to {} records were deleted before the group consumed them, and the log now starts at offset {start}",
+            "up to {} records were deleted before the group consumed them, and the log now starts at offset {start}; \
+             speed up the consumers, or raise retention.ms or retention.bytes",
             stall.missed.or(lasting)?
         );
         Some(Diagnosis::new(Cause::Expired, message, vec![self.show_retention()]))
@@ -302,12 +303,18 @@ impl Evidence<'_> {
             let (count, duration) = (stall.rebalances, age(stall.behind_ms));
             format!("the group has rebalanced {count} times in {duration}")
         };
-        let reasons: Vec<&str> =
-            group.rebalances.reasons.iter().flatten().map(|it| &**it).collect();
-        if !reasons.is_empty() {
-            message += &format!("; the latest reasons are: {}", reasons.join("; "));
-        }
+        message += &self.latest_reasons();
         Some(Diagnosis::new(Cause::Rebalancing, message, Vec::new()))
+    }
+
+    /// Returns a clause with the reasons of the latest membership changes, or an empty string if there are none.
+    fn latest_reasons(&self) -> String {
+        let reasons: Vec<&str> =
+            self.group.rebalances.reasons.iter().flatten().map(|it| &**it).collect();
+        if reasons.is_empty() {
+            return String::new();
+        }
+        format!("; the latest reasons are: {}", reasons.join("; "))
     }
 
     fn unassigned(&self) -> Option<Diagnosis> {
@@ -326,7 +333,11 @@ impl Evidence<'_> {
             is_problem: unused_ms < ABANDONED_MS && !self.group.is_share,
             ..Diagnosis::new(
                 Cause::Unassigned,
-                format!("no member subscribes to topic {}", self.key.0),
+                format!(
+                    "no member subscribes to topic {}; if the group still needs it, check the topic \
+                     names in the application's subscription",
+                    self.key.0
+                ),
                 self.group_step(purpose, "delete-offsets", &topic).into_iter().collect(),
             )
         })
@@ -388,16 +399,15 @@ impl Evidence<'_> {
             ),
         };
         let offset = committed.unwrap_or(0).max(leader.log.start_offset);
-        let options = format!("-p {} --from {offset} -n 1 --format '%p@%o %k: %v\\n'", self.key.1);
+        // A consumer often fails before it commits the good records of the same poll.
+        let options = format!("-p {} --from {offset} -n 10 --format '%p@%o %k: %v\\n'", self.key.1);
         let show = format!("barnabas consume {}", shell::operand_with(&self.key.0, &options));
-        let purpose =
-            if committed.is_some() { "to show the record" } else { "to show the first record" };
-        let mut steps = vec![(purpose, show)];
+        let mut steps = vec![("to look for a bad record among the next ones", show)];
         if committed.is_some() && !self.group.is_share {
             let options =
                 format!("{} --offset {offset}", shell::option("--topic", &self.selector()));
             steps.extend(self.group_step(
-                "to skip it after stopping the consumers",
+                "to skip the first one if it is bad, after stopping the consumers",
                 "skip",
                 &options,
             ));

@@ -178,7 +178,7 @@ impl World {
 fn stuck_consumer_is_found_by_each_kind_of_evidence() {
     let mut world = World::healthy(1);
     world.shows(Cause::Stuck, "usually commits every 5 s", World::hang);
-    let show = "barnabas consume t -p 0 --from 550 -n 1 --format '%p@%o %k: %v\\n'";
+    let show = "barnabas consume t -p 0 --from 550 -n 10 --format '%p@%o %k: %v\\n'";
     assert_eq!(world.commands(), [show, "barnabas group skip g --topic t:0 --offset 550"]);
 
     World::new(1).shows(Cause::Stuck, "client c at ::1 keeps committing", |world| {
@@ -204,6 +204,7 @@ fn crash_loop_is_stuck_with_or_without_a_commit() {
         });
         let diagnosis = &world.findings[0].diagnosis;
         assert!(diagnosis.message.contains("has left the group"), "{diagnosis:?}");
+        assert!(diagnosis.message.contains("the latest reasons are: a restart"), "{diagnosis:?}");
         assert_eq!(diagnosis.cause, Cause::Stuck);
     }
 }

@@ -33,7 +33,7 @@ pub struct LagCause {
     pub idle_ms: Option<i64>,
 }
 
-/// A command, and its purpose in the form "to show the record".
+/// A command, and its purpose in the form "to show the transaction".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NextStep {
     pub purpose: String,
