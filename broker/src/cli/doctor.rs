@@ -164,8 +164,6 @@ mod tests {
         report.findings.push(Finding::problem(Check::Groups, "lag"));
         assert_eq!(report.problems(), 1);
         assert_eq!(report.text(), "problem: lag\nadvice: swap\nnot checked: disks: denied\n");
-        report.findings.push(Finding::problem(Check::Lag, "stuck"));
-        assert!(report.problems() == 1 && report.text().contains("problem: stuck\n"));
         let json = serde_json::to_string(&report).unwrap();
         assert!(json.contains(r#"{"level":"problem","check":"groups","message":"lag"}"#), "{json}");
     }

@@ -33,7 +33,7 @@ pub enum Check {
     Clocks,
     Addresses,
     Groups,
-    /// The lag of applications, which does not make the cluster unhealthy.
+    /// The lag of applications. A script that checks only the brokers can ignore these findings.
     Lag,
     Limits,
     Balancer,
@@ -91,11 +91,9 @@ impl Report {
         self.not_checked.extend(other.not_checked);
     }
 
-    /// Returns the number of findings with the level `Problem`, except for [`Check::Lag`]. Any client can cause lag, so
-    /// it must not block a script that waits for a healthy cluster.
+    /// Returns the number of findings with the level `Problem`.
     pub fn problems(&self) -> usize {
-        let counts = |it: &&Finding| it.level == Level::Problem && it.check != Check::Lag;
-        self.findings.iter().filter(counts).count()
+        self.findings.iter().filter(|finding| finding.level == Level::Problem).count()
     }
 }
 
