@@ -116,7 +116,8 @@ async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveri
     }
 }
 
-/// Returns whether an open transaction begins at `start`. It hangs if its coordinator has lost it.
+/// Returns whether an open transaction begins at or before `start`. It hangs if its coordinator has lost it, or if the
+/// log has lost its marker.
 async fn is_blocked(
     client: &mut Client,
     leader: MachineId,
@@ -127,7 +128,7 @@ async fn is_blocked(
     let response =
         client.call(leader, consumer::VERSION, &consumer::request([(id, start)])).await?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    Ok(partitions.any(|it| it.error_code == 0 && it.last_stable_offset == start))
+    Ok(partitions.any(|it| it.error_code == 0 && it.last_stable_offset <= start))
 }
 
 async fn supervise(group: &'static Group, deliveries: &RefCell<Deliveries>) {
