@@ -23,6 +23,9 @@ pub use self::history::{Finding, GroupHistory};
 /// The length to which the reason of a rebalance is truncated.
 const REASON_BYTES_MAX: usize = 256;
 
+/// A part of the reason that the Java client sends when it leaves because of `max.poll.interval.ms` (KIP-800).
+const POLL_TIMEOUT_REASON: &str = "poll timeout has expired";
+
 /// A topic name and a partition number.
 pub type PartitionKey = (StrBytes, i32);
 
@@ -94,11 +97,15 @@ pub struct Rebalances {
     reasons: [Option<Arc<str>>; 2],
     /// The number of times that the last member has left.
     emptied: u32,
+    /// The number of members that have left because of a poll timeout.
+    poll_timeouts: u32,
 }
 
 impl Rebalances {
     /// Records the reason of a membership change, which may contain text from a client.
     pub(crate) fn record(&mut self, reason: &str) {
+        let is_poll_timeout = reason.contains(POLL_TIMEOUT_REASON);
+        self.poll_timeouts = self.poll_timeouts.wrapping_add(u32::from(is_poll_timeout));
         let mut reason = terminal::escape(reason);
         while reason.len() > REASON_BYTES_MAX {
             reason.pop();

@@ -27,6 +27,8 @@ const EXPIRING_PERCENT: i8 = 90;
 /// Topics that the members have not consumed for this long were probably dropped on purpose.
 const ABANDONED_MS: i64 = 3_600_000;
 
+const POLL_ADVICE: &str = "lower max.poll.records or raise max.poll.interval.ms";
+
 /// The cause of a partition's lag, in the order in which they are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
@@ -96,6 +98,9 @@ pub(super) struct Activity {
     pub(super) is_inherited: bool,
     /// The number of times that the group has recently become empty.
     pub(super) restarts: u32,
+    /// Whether a member has recently left because of `max.poll.interval.ms`.
+    pub(super) has_poll_timeout: bool,
+    pub(super) stalled_partitions: usize,
     /// The duration of the current rebalance, or 0.
     pub(super) rebalancing_ms: i64,
     pub(super) has_just_rebalanced: bool,
@@ -130,6 +135,8 @@ pub(super) struct Stall {
     pub(super) rebalances: i32,
     /// The number of times that the group became empty during `waited_ms`.
     pub(super) restarts: u32,
+    /// The number of members that left because of `max.poll.interval.ms` during `waited_ms`.
+    pub(super) poll_timeouts: u32,
     pub(super) missed: Option<i64>,
     pub(super) falling_behind: Option<Rates>,
 }
@@ -168,7 +175,11 @@ pub(super) fn diagnose(evidence: &Evidence<'_>) -> Option<Arc<Diagnosis>> {
     let Evidence { activity, sample, stall, .. } = evidence;
     let leader = sample.leader.as_ref();
     // A client that commits only changed offsets looks inactive while it is blocked or restarts.
-    let early = leader.and_then(|it| evidence.crash_loop(it).or_else(|| evidence.blocked(it)));
+    let early = leader.and_then(|leader| {
+        (evidence.poll_timeouts())
+            .or_else(|| evidence.crash_loop(leader))
+            .or_else(|| evidence.blocked(leader))
+    });
     if let (None, Some(inactive)) = (&early, &activity.inactive) {
         // On a quiet topic, such a client is also silent until the next record arrives.
         let lags = sample.committed.is_some() && sample.records() != Some(0);
@@ -217,14 +228,46 @@ fn shown(name: &str) -> String {
 }
 
 impl Evidence<'_> {
+    fn poll_timeouts(&self) -> Option<Diagnosis> {
+        let (stall, count) = (&self.stall, self.stall.poll_timeouts);
+        // A consumer that hangs for ever times out once, and does not return.
+        let is_repeated = count >= if self.group.members > 0 { 1 } else { 2 };
+        let is_stalled = stall.waited_ms >= stall.tolerance_ms;
+        (is_repeated && is_stalled && self.activity.has_poll_timeout).then(|| {
+            let message = format!(
+                "the group has made no progress for {}, because members leave before they commit (poll \
+                 timeouts: {count}); a batch takes longer than max.poll.interval.ms, so {POLL_ADVICE}",
+                age(stall.waited_ms)
+            );
+            Diagnosis::new(Cause::Rebalancing, message, Vec::new())
+        })
+    }
+
     fn crash_loop(&self, leader: &LeaderSample) -> Option<Diagnosis> {
         let (stall, restarts) = (&self.stall, self.activity.restarts);
         let is_loop = restarts >= 3 && stall.restarts >= 2 && stall.waited_ms >= stall.tolerance_ms;
         is_loop.then(|| {
             let count = stall.restarts.min(restarts);
-            let sign = format!("the application has left the group {count} times without progress");
-            self.stuck_because(leader, &format!("{sign}{}", self.latest_reasons()))
+            self.restarting(leader, &format!("the application has left the group {count} times"))
         })
+    }
+
+    /// Explains a consumer that restarts. It loses its uncommitted progress each time, so no record can be blamed.
+    fn restarting(&self, leader: &LeaderSample, sign: &str) -> Diagnosis {
+        let location = match self.activity.stalled_partitions {
+            ..=1 => "this partition".to_owned(),
+            count => format!("any of the {count} stalled partitions"),
+        };
+        // Only the Java client with the classic protocol reports a poll timeout.
+        let message = format!(
+            "the group has made no progress for {}, and {sign}; it crashes or exceeds max.poll.interval.ms, so \
+             read its log; a bad record can be in {location}, at or after the committed offset{}",
+            age(self.stall.waited_ms),
+            self.latest_reasons()
+        );
+        let search = self.consume(leader, "--undecodable -n 1 --format '%p@%o\\n'");
+        let steps = vec![("to search this partition for a record that cannot be decoded", search)];
+        Diagnosis::new(Cause::Stuck, message, steps)
     }
 
     fn blocked(&self, leader: &LeaderSample) -> Option<Diagnosis> {
@@ -296,14 +339,17 @@ impl Evidence<'_> {
             format!("the group has been rebalancing for {duration}{}", awaited.unwrap_or_default())
         } else if !is_repeated || is_reading || !is_stalled && stall.falling_behind.is_none() {
             return None;
-        } else if is_stalled && activity.others_keep_up {
-            let sign = "its members keep restarting, while its other partitions advance";
-            return Some(self.stuck_because(leader, sign));
+        } else if is_stalled && activity.others_keep_up && !activity.has_poll_timeout {
+            let sign = "the application keeps restarting while its other partitions advance";
+            return Some(self.restarting(leader, sign));
         } else {
             let (count, duration) = (stall.rebalances, age(stall.behind_ms));
             format!("the group has rebalanced {count} times in {duration}")
         };
         message += &self.latest_reasons();
+        if activity.has_poll_timeout {
+            message += &format!("; a member had a poll timeout, so {POLL_ADVICE}");
+        }
         Some(Diagnosis::new(Cause::Rebalancing, message, Vec::new()))
     }
 
@@ -398,12 +444,10 @@ impl Evidence<'_> {
                 "the group has committed no offset, and records have waited for {waited}; {sign}"
             ),
         };
-        let offset = committed.unwrap_or(0).max(leader.log.start_offset);
         // A consumer often fails before it commits the good records of the same poll.
-        let options = format!("-p {} --from {offset} -n 10 --format '%p@%o %k: %v\\n'", self.key.1);
-        let show = format!("barnabas consume {}", shell::operand_with(&self.key.0, &options));
+        let show = self.consume(leader, "-n 10 --format '%p@%o %k: %v\\n'");
         let mut steps = vec![("to look for a bad record among the next ones", show)];
-        if committed.is_some() && !self.group.is_share {
+        if let Some(offset) = committed.filter(|_| !self.group.is_share) {
             let options =
                 format!("{} --offset {offset}", shell::option("--topic", &self.selector()));
             steps.extend(self.group_step(
@@ -460,6 +504,13 @@ impl Evidence<'_> {
             )
         };
         Some(Diagnosis::new(Cause::Unknown, message, Vec::new()))
+    }
+
+    /// Returns the command that reads the partition from the first unconsumed record on, with further options.
+    fn consume(&self, leader: &LeaderSample, options: &str) -> String {
+        let offset = self.sample.committed.unwrap_or(0).max(leader.log.start_offset);
+        let options = format!("-p {} --from {offset} {options}", self.key.1);
+        format!("barnabas consume {}", shell::operand_with(&self.key.0, &options))
     }
 
     fn consumer(&self) -> String {

@@ -58,6 +58,8 @@ pub struct GroupHistory {
     emptied: u32,
     /// The number of times that the group has become empty in quick succession, and the time of the last.
     restarts: Option<(u32, i64)>,
+    poll_timeouts: u32,
+    poll_timeout_ms: Option<i64>,
     last_commit_ms: Option<i64>,
     /// The usual time between commits without members.
     commit_interval_ms: Option<i64>,
@@ -93,12 +95,13 @@ struct PartitionHistory {
     trend: Trend,
 }
 
-/// The start of a wait, with the end offset and the group's count of [`Rebalances::emptied`](super::Rebalances) then.
+/// The start of a wait, with the end offset and the counters of [`Rebalances`](super::Rebalances) then.
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     since_ms: i64,
     end: i64,
     emptied: u32,
+    poll_timeouts: u32,
 }
 
 impl GroupHistory {
@@ -180,6 +183,10 @@ impl GroupHistory {
             self.restarts = Some((earlier.saturating_add(emptied), now_ms));
         }
         self.emptied = group.rebalances.emptied;
+        if group.rebalances.poll_timeouts > self.poll_timeouts {
+            self.poll_timeout_ms = Some(now_ms);
+        }
+        self.poll_timeouts = group.rebalances.poll_timeouts;
         let previous = std::mem::replace(&mut self.last_commit_ms, group.last_commit_ms);
         if !commits_without_members(group) {
             self.commit_interval_ms = None;
@@ -212,6 +219,11 @@ impl GroupHistory {
             is_running: group.members > 0 || self.commit_interval_ms.is_some(),
             is_inherited: self.is_inherited,
             restarts: self.restarts.map_or(0, |(count, _)| count),
+            has_poll_timeout: (self.poll_timeout_ms)
+                .is_some_and(|ms| now_ms - ms < RESTART_INTERVAL_MS_MAX),
+            stalled_partitions: (histories().filter_map(|history| history.wait))
+                .filter(|wait| !is_recent(wait.since_ms))
+                .count(),
             rebalancing_ms: self.rebalancing_since_ms.map_or(0, |ms| now_ms - ms),
             has_just_rebalanced: self.epoch_changed_ms.is_some_and(is_recent),
             interval_ms: regular.map(|history| history.usual_interval_ms).min(),
@@ -248,7 +260,12 @@ impl PartitionHistory {
         });
         let has_unread = self.fetch.is_some() || sample.is_fetch_blocked();
         let has_lag = sample.records() > Some(0) || position.is_none() && has_unread;
-        let wait = Wait { since_ms: now_ms, end, emptied: group.emptied };
+        let wait = Wait {
+            since_ms: now_ms,
+            end,
+            emptied: group.emptied,
+            poll_timeouts: group.poll_timeouts,
+        };
         self.wait = has_lag.then(|| self.wait.unwrap_or(wait));
         if !has_lag {
             self.caught_up_ms = Some(now_ms);
@@ -308,6 +325,9 @@ impl PartitionHistory {
             fetch_stalled_ms: self.fetch.map_or(0, |(_, ms)| now_ms - ms),
             rebalances: group.epoch.saturating_sub(epoch),
             restarts: group.rebalances.emptied.saturating_sub(emptied),
+            poll_timeouts: (self.wait).map_or(0, |wait| {
+                group.rebalances.poll_timeouts.saturating_sub(wait.poll_timeouts)
+            }),
             missed: self.missed.filter(|(_, ms)| now_ms - ms < MISSED_MS).map(|(count, _)| count),
             falling_behind: self.trend.falling_behind().filter(|_| was_behind),
         }

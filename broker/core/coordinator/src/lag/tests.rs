@@ -210,6 +210,42 @@ fn crash_loop_is_stuck_with_or_without_a_commit() {
 }
 
 #[test]
+fn crash_loop_blames_no_partition_and_advises_no_skip() {
+    let mut world = World::healthy(3);
+    world.run(55, |world| {
+        world.partitions.iter_mut().for_each(|partition| partition.produce(50));
+        world.rebalance(usize::from(world.now_s % 10 == 5), "a restart");
+    });
+    let message = &world.findings[0].diagnosis.message;
+    assert!(message.contains("any of the 3 stalled partitions, at or after"), "{message}");
+    let search = "barnabas consume t -p 0 --from 550 --undecodable -n 1 --format '%p@%o\\n'";
+    assert_eq!(world.commands(), [search]);
+}
+
+#[test]
+fn poll_timeouts_are_rebalancing_with_any_number_of_members() {
+    const REASON: &str = "member m left (client reason: consumer poll timeout has expired.)";
+    for others in [0, 1] {
+        for mut world in [World::healthy(1), World::new(1)] {
+            world.shows(Cause::Rebalancing, "lower max.poll.records", |world| {
+                world.hang();
+                if world.now_s % 15 == 0 {
+                    world.rebalance(others, REASON);
+                } else if world.group.members == others {
+                    world.rebalance(others + 1, "member m joined");
+                }
+            });
+            assert!(world.commands().is_empty());
+        }
+    }
+
+    // The only member hangs for ever.
+    let mut world = World::healthy(1);
+    world.rebalance(0, REASON);
+    world.shows(Cause::Inactive, "poll timeout has expired", World::hang);
+}
+
+#[test]
 fn next_bad_record_is_found_as_fast_after_a_skip() {
     let mut world = World::healthy(1);
     world.run(1_200, World::hang);

@@ -28,7 +28,10 @@ pub(crate) fn leave(
             GroupState::Stable | GroupState::CompletingRebalance => {
                 prepare_or_complete(ctx, group, &leave_reason(left));
             }
-            GroupState::PreparingRebalance => maybe_complete(ctx, group),
+            GroupState::PreparingRebalance => {
+                group.rebalances.record(&leave_reason(left));
+                maybe_complete(ctx, group);
+            }
             GroupState::Empty | GroupState::Dead => {}
         }
     }
