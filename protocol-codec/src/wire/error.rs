@@ -24,6 +24,9 @@ pub enum DecodeError {
     /// A varint is too long or overflows its type.
     #[error("a varint overflows its type")]
     VarintTooLong,
+    /// The bytes of the named field do not follow that field's own encoding.
+    #[error("the contents of the field {0} are malformed")]
+    MalformedField(&'static str),
     /// The request holds more array elements than [`MAX_ELEMENTS`](super::MAX_ELEMENTS).
     #[error("too many array elements in one message")]
     TooManyElements,

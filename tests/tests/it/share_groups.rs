@@ -54,7 +54,7 @@ fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
     start_from_earliest(client, "jobs");
     let _ = run_cli(bootstrap, "config set --group jobs barnabas.share.key.order.enable=true").ok();
     let record = |index| Record::new(index).key(if index % 2 == 0 { 0 } else { index });
-    PartitionClient::new(bootstrap, "jobs").write(&(0..600).map(record).collect::<Vec<_>>());
+    PartitionClient::new(bootstrap, "jobs").write(&(0..10_200).map(record).collect::<Vec<_>>());
     let offsets = |response: share_fetch::Response| -> Vec<i64> {
         let ranges = &response.responses[0].partitions[0].acquired_records;
         ranges.iter().flat_map(|range| range.first_offset..=range.last_offset).collect()
@@ -63,10 +63,10 @@ fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
     assert_eq!(offsets(slow.get(Acknowledge::Accept)), [0, 1]);
     let mut fast = ShareMember::join(client, Client::connect(bootstrap), "jobs", 1);
     let mut others = Vec::new();
-    while others.len() < 299 {
+    while others.len() < 5_099 {
         others.extend(offsets(fast.get(Acknowledge::Accept)));
     }
-    assert!(others.into_iter().eq((3..600).step_by(2)));
+    assert!(others.into_iter().eq((3..10_200).step_by(2)));
     fast.leave(client);
     let described = run_cli(bootstrap, "group describe jobs").ok();
     assert!(described.contains("The records of each key are delivered in order"), "{described}");

@@ -18,8 +18,10 @@ use crate::share::state::{PersistedRanges, PersistedState, batches_of, persisted
 const RECORD_TYPES: std::ops::RangeInclusive<i16> = 0..=1;
 const VALUE_VERSION: i16 = 0;
 
-/// A state with more batches is written in the packed encoding. Kafka would deliver its completed records again.
+/// A state that exceeds both limits is written in the packed encoding. Kafka would deliver its completed records again,
+/// so the second limit is the maximum of `group.share.partition.max.record.locks`, which bounds groups without key order.
 const PLAIN_BATCHES_MAX: usize = 256;
+const PLAIN_OFFSETS_MAX: i64 = 10_000;
 
 /// A record of `__share_group_state`.
 #[derive(Debug, Clone, PartialEq)]
@@ -147,7 +149,9 @@ impl MachineRecord for ShareStateRecord {
 
 fn value_of(snapshot: &ShareSnapshot) -> Value {
     let state = persisted_state(snapshot.start_offset, snapshot.complete_count, &snapshot.records);
-    let packed = (state.batches.len() > PLAIN_BATCHES_MAX).then(|| pack(&state.batches)).flatten();
+    let span = state.batches.last().map_or(0, |last| last.first.saturating_sub(state.start_offset));
+    let is_large = state.batches.len() > PLAIN_BATCHES_MAX && span > PLAIN_OFFSETS_MAX;
+    let packed = is_large.then(|| pack(&state.batches)).flatten();
     let plain = if packed.is_some() { Vec::new() } else { state.batches };
     let (barnabas_group_index, barnabas_group_sequence) = Stamp::encode(snapshot.group_stamp);
     let (barnabas_leader_index, barnabas_leader_sequence) = Stamp::encode(snapshot.leader_stamp);
@@ -171,7 +175,8 @@ fn value_of(snapshot: &ShareSnapshot) -> Value {
 }
 
 fn snapshot_of(value: &ShareSnapshotValue) -> Result<ShareSnapshot, DecodeError> {
-    let packed = unpack(&value.barnabas_packed_batches).ok_or(DecodeError::VarintTooLong)?;
+    let packed = unpack(&value.barnabas_packed_batches)
+        .ok_or(DecodeError::MalformedField("barnabas_packed_batches"))?;
     let mut snapshot =
         ShareSnapshot::new(value.create_timestamp, value.state_epoch, value.start_offset);
     snapshot.snapshot_epoch = value.snapshot_epoch;
