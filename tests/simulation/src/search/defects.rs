@@ -87,7 +87,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         }
         "AssignsBeforeRevocation" => (true, &[ConsumerGroup]),
         "SkipsReleasedRecord" | "ReleaseFreesKey" => (true, &[ShareGroup]),
-        "NewLeaderForgetsKeys" | "FreesKeyBeforeWrite" => (true, &[ShareGroup, Kill]),
+        "NewLeaderForgetsKeys" => (true, &[ShareGroup, Kill]),
         "SkipsNewPartitions" => (true, &[ConsumerGroup, AddPartitions]),
         "DeletesBeforeCommit" => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
         "AcceptsStaleCommits" => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
