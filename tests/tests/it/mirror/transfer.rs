@@ -147,7 +147,10 @@ pub(super) fn write_and_return(
     let plan: Value =
         serde_json::from_str(&mirror.run(&format!("{back} --dry-run --json"))).unwrap();
     let moved = json!({"group": "billing", "topic": "orders", "partition": 0, "offset": position});
-    assert_eq!(plan["groups"], json!([moved]), "{plan}");
+    let (added, old): (Vec<&Value>, Vec<&Value>) =
+        plan["groups"].as_array().unwrap().iter().partition(|it| it["partition"] == partitions);
+    assert_eq!(old, [&moved], "{plan}");
+    assert!(added.iter().all(|it| it["offset"] == 0), "{plan}");
     assert_eq!(read_log(source, ORDERS, 0).high_watermark, source_end);
     assert_contains(mirror.try_run(&back).failed(), "confirmation required");
 
@@ -175,6 +178,8 @@ fn a_return_lifts_the_fence_and_moves_the_committed_records_and_the_groups() {
     source.commit("audit", 7);
     write_and_return(&source.address, destination, mirror, 10, 1);
     assert_eq!(committed_offset(&source.address, "audit", ORDERS), Some(7));
+    // The group does not skip the returned record of the added partition.
+    assert_eq!(committed_offset(&source.address, "billing", ("orders", 1)), Some(0));
 
     source.write("orders", 14..15);
     let status =

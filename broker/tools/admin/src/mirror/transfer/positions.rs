@@ -240,7 +240,8 @@ impl Transfer<'_> {
             let described = groups::describe(self.source, &group.group).await;
             if !described.map_err(TransferError::Source)?.members.is_empty() {
                 return Err(refuse(
-                    "has members on the source, but is further in this cluster; stop them",
+                    "has members on the source, but is further in this cluster or lacks offsets for added partitions \
+                     there; stop them",
                 ));
             }
             if !self.may_commit(group).await.map_err(TransferError::Source)? {
