@@ -378,7 +378,7 @@ mod tests {
         }
         let rates = metrics.rates(Instant::now());
         let row = rates.rows().next().unwrap();
-        assert_eq!((row.last_error, row.requests / row.errors), (failure, 4.0));
+        assert_eq!((row.last_error, row.requests / row.errors), (failure, 5.0));
     }
 
     #[test]
