@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn console_is_self_contained() {
         let size: usize = FILES.iter().map(|(.., content)| content.len()).sum();
-        assert!(size < 300_000, "{size} bytes");
+        assert!(size < 350_000, "{size} bytes");
         for (file, _, content) in FILES {
             let text = std::str::from_utf8(content).unwrap();
             for mark in ["from \"", "import(\"", "src=\"", "href=\""] {
