@@ -147,8 +147,9 @@ pub(super) fn write_and_return(
     let plan: Value =
         serde_json::from_str(&mirror.run(&format!("{back} --dry-run --json"))).unwrap();
     let moved = json!({"group": "billing", "topic": "orders", "partition": 0, "offset": position});
-    let (added, old): (Vec<&Value>, Vec<&Value>) =
-        plan["groups"].as_array().unwrap().iter().partition(|it| it["partition"] == partitions);
+    // The topic had only partition 0 at first, so the groups have initial offsets in the others.
+    let (old, added): (Vec<&Value>, Vec<&Value>) =
+        plan["groups"].as_array().unwrap().iter().partition(|it| it["partition"] == 0);
     assert_eq!(old, [&moved], "{plan}");
     assert!(added.iter().all(|it| it["offset"] == 0), "{plan}");
     assert_eq!(read_log(source, ORDERS, 0).high_watermark, source_end);
