@@ -19,7 +19,7 @@ const RECORD_TYPES: std::ops::RangeInclusive<i16> = 0..=1;
 const VALUE_VERSION: i16 = 0;
 
 /// A state that exceeds both limits is written in the packed encoding. Kafka would deliver its completed records again,
-/// so the second limit is the maximum of `group.share.partition.max.record.locks`, which bounds groups without key order.
+/// so the second limit is the maximum of `group.share.partition.max.record.locks`, which other groups rarely exceed.
 const PLAIN_BATCHES_MAX: usize = 256;
 const PLAIN_OFFSETS_MAX: i64 = 10_000;
 
