@@ -104,7 +104,9 @@ fn growth(committed: Option<&GroupOffsets>, request: &Request) -> Size {
     let topics = request.topics.iter().map(|topic| {
         let existing = committed.and_then(|topics| topics.get(&topic.name));
         let offsets = topic.partitions.iter().map(|partition| offset_growth(existing, partition));
-        existing.map_or_else(|| size::offset_topic(&topic.name), |_| Size::ZERO) + offsets.sum()
+        let count = size::partition_count(&request.group_id, &topic.name);
+        let first = existing.map_or(size::offset_topic(&topic.name) + count, |_| Size::ZERO);
+        first + offsets.sum()
     });
     topics.sum()
 }

@@ -150,10 +150,13 @@ impl<'a> ConsumedTopics<'a> {
             None if kept.is_some() => return,
             None => {}
         }
+        // The first commit for a topic was admitted together with its count, so no group has offsets but no count.
+        if stored.is_none() && !has_offsets() {
+            growth += size::partition_count(self.group_id, name);
+        }
         if is_complete {
             records.push(self.count_record(name, Some(current)));
         }
-        growth += stored.map_or_else(|| size::partition_count(self.group_id, name), |_| Size::ZERO);
         if records.iter().all(|record| ctx.record_fits(record))
             && ctx.charges.admit(self.group_id, growth).is_ok()
         {

@@ -73,6 +73,23 @@ fn the_memory_limit_covers_the_group_id_in_each_record() {
 }
 
 #[test]
+fn a_group_that_can_commit_at_the_memory_limit_gets_initial_offsets() {
+    let mut accepted = 0;
+    let limits = (1_000..20_000).step_by(100);
+    for limit in limits.clone() {
+        let budget = Arc::new(StateBudget::new(limit, Arc::default()));
+        let mut world = World::with(GroupConfig { budget, ..config() });
+        world.run("topics t:1");
+        if world.run("commit t-0").contains("t-0 ok") {
+            world.run("topics t:2");
+            assert_eq!(offset(&mut world, "t-1"), "0", "with a limit of {limit} bytes");
+            accepted += 1;
+        }
+    }
+    assert!((1..limits.count()).contains(&accepted), "{accepted}");
+}
+
+#[test]
 fn only_a_change_of_the_partitions_visits_all_groups() {
     let mut machine = GroupMachine::new(Arc::new(config()));
     machine.group_entry(&"g".into());
