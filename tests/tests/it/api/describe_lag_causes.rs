@@ -6,6 +6,7 @@ use std::process::Command;
 use protocol_codec::messages::describe_lag_causes::{LagCause, Request};
 use protocol_codec::messages::{create_acls, fetch};
 use serde_json::Value;
+use tests::barnabas::Node;
 use tests::client::Client;
 use tests::clock::Clock;
 use tests::cluster::{Cluster, wait_until};
@@ -22,6 +23,8 @@ use tests::topics::create_topic;
 use tests::transactions::Producer;
 
 use super::describe_load::{GROUP, TOPIC, allow_describe};
+use super::offset_commit;
+use super::streams_group_heartbeat::{join_until_assigned, streams_join_request};
 use crate::commands::{run_cli, run_cli_until};
 use crate::web_console::{commit, get_json, produce};
 
@@ -148,6 +151,32 @@ fn share_group_is_stuck_and_a_transactional_id_needs_its_own_permission() {
     let visible = causes(&mut alice);
     assert_eq!(visible.iter().map(|it| &*it.cause).collect::<Vec<_>>(), ["blocked"]);
     assert!(!format!("{visible:?}").contains("writer"), "{visible:?}");
+    broker.stop();
+}
+
+#[test]
+#[ignore = "needs a minute; run ./test full"]
+fn streams_group_that_repeats_its_commit_is_stuck() {
+    let node = Node::new();
+    let broker = node.start();
+    let client = &mut Client::connect(&broker.bootstrap());
+    let topic = create_topic(client, "orders", 1, &[("retention.ms", "-1")]);
+    produce(client, "orders", &["a", "b"]);
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "words");
+    let mut heartbeat = streams_join_request("words", "m", "orders");
+    let joined = join_until_assigned(client, &heartbeat);
+    (heartbeat.topology, heartbeat.member_epoch) = (None, joined.member_epoch);
+    heartbeat.active_tasks = joined.active_tasks;
+    let mut commit = offset_commit::request(9, "words", "orders", topic.topic_id, 0, 1);
+    commit.member_id = "m".into();
+
+    let cause = wait_until("the group has a problem", || {
+        heartbeat.member_epoch = client.call(1, &heartbeat).member_epoch;
+        commit.generation_id_or_member_epoch = heartbeat.member_epoch;
+        assert_eq!(client.call(9, &commit).topics[0].partitions[0].error_code, 0);
+        causes(client).into_iter().find(|cause| cause.is_problem)
+    });
+    assert_eq!((&*cause.group_id, &*cause.cause), ("words", "stuck"), "{cause:?}");
     broker.stop();
 }
 

@@ -8,8 +8,9 @@ use tests::configs::{self, GROUP, TOPIC, set_for_all_brokers};
 use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::load::catch_up::CatchUp;
 use tests::ports::free_port;
+use tests::schedule::{self, Record};
 use tests::secured::Secured;
-use tests::share_member::{Acknowledge, ShareMember};
+use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
 use tests::slow_s3::SlowS3;
 use tests::tool::kcat;
 use tests::transactions::Producer;
@@ -340,4 +341,39 @@ fn share_groups_and_followers_read_remote_records() {
     let expected: Vec<u8> = (1..4).flat_map(value_at).collect();
     let copies = kcat(&cluster.bootstrap(), "-C -t dlq.jobs -o beginning -c 3 -q -f %s", "");
     assert_eq!(copies.as_bytes(), expected);
+}
+
+#[test]
+fn key_order_holds_across_remote_and_local_records() {
+    const KEYS: i64 = 3;
+    const RECORDS: i64 = 30;
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let broker = node.start();
+    let [mut admin, client] = [(); 2].map(|()| Client::connect(&broker.bootstrap()));
+    let _ = create_tiered_topic(&mut admin, "jobs", 1, &[]);
+    let write = |admin: &mut Client, offsets: Range<i64>| {
+        let records: Vec<Record> = offsets.map(|it| Record::new(it).key(it % KEYS)).collect();
+        let request = schedule::produce_request("jobs", BatchBuilder::new(), &records);
+        assert_eq!(admin.call(9, &request).responses[0].partition_responses[0].error_code, 0);
+    };
+    write(&mut admin, 0..10);
+    write(&mut admin, 10..20);
+    wait_until_only_remote(&mut admin, ("jobs", 0), 20);
+    write(&mut admin, 20..RECORDS);
+    configs::set(&mut admin, (GROUP, "jobs"), &[("barnabas.share.key.order.enable", "true")]);
+    start_from_earliest(&mut admin, "jobs");
+
+    let mut member = ShareMember::join(&mut admin, client, "jobs", 0);
+    let mut next: Vec<i64> = (0..KEYS).collect();
+    while next.iter().any(|offset| *offset < RECORDS) {
+        let mut response = member.get(Acknowledge::Accept);
+        let acquired = response.responses.remove(0).partitions.remove(0).acquired_records;
+        let deliverable = next.clone();
+        for offset in acquired.iter().flat_map(|it| it.first_offset..=it.last_offset) {
+            let key = deliverable.iter().position(|it| *it == offset);
+            next[key.unwrap_or_else(|| panic!("{offset} is not in {deliverable:?}"))] += KEYS;
+        }
+    }
+    broker.stop();
 }
