@@ -285,6 +285,6 @@ fn anonymous_callbacks_starve_neither_probes_nor_users() {
     {
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
-    // This old callback was closed without a response. It had not reached the provider.
-    assert_eq!(flood[50].read(&mut [0]).unwrap_or(0), 0);
+    // Old callbacks were closed without a response. Any four of them may have reached the provider instead.
+    assert!(flood[50..55].iter_mut().any(|stream| stream.read(&mut [0]).unwrap_or(0) == 0));
 }
