@@ -90,5 +90,5 @@ use storage_fs::{clock_reading, isolate};
 pub use storage_fs::{fs, platform};
 pub use storage_types::{
     AbortedTxn, CleanerConfig, CleanupPolicy, Compaction, CompactionFilter, CompressionType,
-    IsObsolete, LogConfig, Opaque, TimestampType,
+    Durability, IsObsolete, LogConfig, Opaque, TimestampType,
 };

@@ -82,6 +82,7 @@ pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
 pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS, ScheduleConfig};
 use settings::Layers;
+pub use storage_types::Durability;
 pub use tier::TierConfig;
 
 /// The complete typed configuration of a node. Fields keep Kafka's names. Times are in milliseconds and sizes in bytes,
@@ -350,15 +351,6 @@ pub struct ControllerConfig {
     pub shutdown_redirect_ms: u64,
     /// The users to create if the cluster has never had them.
     pub bootstrap_users: Vec<BootstrapUser>,
-}
-
-/// The guarantee of an `acks=all` response (`barnabas.durability`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Durability {
-    /// The records survive a power failure of any one machine.
-    PowerLoss,
-    /// The records are in the page cache of every in-sync replica, as in Kafka.
-    Kafka,
 }
 
 /// How thoroughly compressed batches are validated (`barnabas.validate.compressed`).

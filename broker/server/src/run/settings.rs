@@ -90,7 +90,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
     LogManagerConfig {
         // If only flush.messages and flush.ms require durability, the segment files are fsynced directly.
         journal_bytes_max: match config.durability {
-            Durability::PowerLoss => default.journal_bytes_max,
+            Durability::PowerLoss | Durability::Fsync => default.journal_bytes_max,
             Durability::Kafka => None,
         },
         has_peers: !config.roles.is_controller() || !config.listeners.controller.is_empty(),

@@ -12,5 +12,5 @@ mod policy;
 
 pub use aborted_txn::AbortedTxn;
 pub use cleaner_config::CleanerConfig;
-pub use log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+pub use log_config::{CleanupPolicy, CompressionType, Durability, LogConfig, TimestampType};
 pub use policy::{Compaction, CompactionFilter, IsObsolete, Opaque};

@@ -31,6 +31,7 @@ pub struct LogConfig {
     pub max_message_bytes: i32,
     /// Whether writers must add no records. Transaction markers and copies of other logs are still appended.
     pub barnabas_read_only: bool,
+    pub durability: Durability,
     /// The log is fsynced after this many messages.
     pub flush_messages: i64,
     /// The log is fsynced when a message has been unflushed for this long.
@@ -122,6 +123,17 @@ impl LogConfig {
     }
 }
 
+/// The guarantee of an `acks=all` response (`barnabas.durability`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// The records are in the page cache of every in-sync replica, as in Kafka.
+    Kafka,
+    /// The records survive a power failure of any one machine.
+    PowerLoss,
+    /// Every in-sync replica has fsynced the records, so they survive a power failure of all machines.
+    Fsync,
+}
+
 /// `cleanup.policy`. Both `delete` and `compact` may be set, or, since Kafka 4.4, neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
@@ -160,6 +172,7 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             max_message_bytes: (1 << 20) + 12,
             barnabas_read_only: false,
+            durability: Durability::PowerLoss,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             cleanup_policy: CleanupPolicy { delete: true, compact: false },
