@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use controller::image::configs::{DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION, READ_ONLY};
+use controller::image::configs::{
+    DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION, DURABILITY, READ_ONLY,
+};
 use controller::state::schedule::DELIVER_TO;
 
 use super::registry::VALIDATION_KEYS;
@@ -114,10 +116,13 @@ pub fn topic_subset(
     let has_validation = VALIDATION_KEYS.iter().any(|name| overrides.contains_key(*name));
     let has_protection = overrides.contains_key(DELETION_PROTECTION)
         || config.layers().get(DEFAULT_DELETION_PROTECTION).is_some();
+    let has_durability =
+        overrides.contains_key(DURABILITY) || config.layers().get(DURABILITY).is_some();
     let applies = |name| {
         (overrides.contains_key(DELIVER_TO) || !schedule::TOPIC_KEYS.contains(&name))
             && (has_validation || !VALIDATION_KEYS.contains(&name))
             && (has_protection || name != DELETION_PROTECTION)
+            && (has_durability || name != DURABILITY)
             && (overrides.contains_key(READ_ONLY) || name != READ_ONLY)
     };
     keys.filter(|key| is_requested(key.name) && applies(key.name)).map(entry).collect()

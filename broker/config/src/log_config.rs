@@ -4,7 +4,7 @@
 //! default.
 
 use controller::state::schedule::DELIVER_TO;
-use storage_types::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+use storage_types::{CleanupPolicy, CompressionType, Durability, LogConfig, TimestampType};
 
 use super::BrokerConfig;
 use super::reader::in_ms;
@@ -93,6 +93,7 @@ fn set(config: &mut LogConfig, name: &str, value: &Value) {
             config.min_cleanable_dirty_ratio = *ratio;
         }
         Value::Text(text) => match name {
+            "barnabas.durability" => config.durability = durability(text),
             "message.timestamp.type" => config.message_timestamp_type = timestamp_type(text),
             "compression.type" => config.compression_type = compression_type(text),
             _ => {}
@@ -134,6 +135,14 @@ fn set_number(config: &mut LogConfig, name: &str, number: i64) {
         "compression.zstd.level" => config.compression_zstd_level = int,
         "min.insync.replicas" => config.min_insync_replicas = int,
         _ => {}
+    }
+}
+
+fn durability(text: &str) -> Durability {
+    match text {
+        "kafka" => Durability::Kafka,
+        "fsync" => Durability::Fsync,
+        _ => Durability::PowerLoss,
     }
 }
 
@@ -197,6 +206,7 @@ mod tests {
                 continue;
             }
             let other = match key.name {
+                "barnabas.durability" => "fsync",
                 "cleanup.policy" => "",
                 "compression.type" => "gzip",
                 "message.timestamp.type" => "LogAppendTime",
@@ -207,7 +217,7 @@ mod tests {
                 _ => "2000000",
             };
             let field = key.name.trim_start_matches("internal.").replace('.', "_");
-            let expected = (field, 0);
+            let expected = (field.replace("barnabas_durability", "durability"), 0);
             assert_eq!(changed(&config(&[]).log_config([(key.name, other)])), expected);
             for name in key.broker_defaults {
                 let given = config(&[&format!("{name}={other}")]).log;

@@ -459,6 +459,7 @@ impl<'a> Reader<'a> {
     pub(super) fn durability(&self) -> Durability {
         match self.text("barnabas.durability").as_deref() {
             Some("kafka") => Durability::Kafka,
+            Some("fsync") => Durability::Fsync,
             _ => Durability::PowerLoss,
         }
     }

@@ -15,6 +15,9 @@ pub const DELETION_PROTECTION: &str = "barnabas.deletion.protection";
 /// The topic config that makes Produce fail.
 pub const READ_ONLY: &str = "barnabas.read.only";
 
+/// The topic config, and the broker config with its default, that selects the guarantee of `acks=all`.
+pub const DURABILITY: &str = "barnabas.durability";
+
 /// The cluster-wide default of [`DELETION_PROTECTION`].
 pub const DEFAULT_DELETION_PROTECTION: &str = "barnabas.default.deletion.protection";
 

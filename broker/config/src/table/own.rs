@@ -1,6 +1,7 @@
 //! The Barnabas-specific keys. All of them are implemented.
 
 use super::row::{ConfigKey, Validator, boolean, list, long, password, string};
+use super::topic::DURABILITIES;
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
@@ -68,9 +69,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "A log directory or the metadata log counts as hung if its disk makes no progress for this long. \
          Nodes with healthier disks then take over. The default tolerates an fsync of 5 s, and lets clients \
          resume within 10 s of a hang."),
-    string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).implemented(
-        "The guarantee of an acks=all response. power-loss: with a single in-sync replica, the \
-         records are fsynced first. kafka: the records are in the page cache, as in Kafka."),
+    string("barnabas.durability").default("power-loss").one_of(DURABILITIES).cluster_wide().implemented(
+        "The default of the topic config barnabas.durability, also for the internal topics. A broker that \
+         starts with kafka has no journal, so each partition that needs an fsync gets its own."),
     list("barnabas.http.listeners").default("http://127.0.0.1:9644").implemented(
         "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \
          all interfaces. https://host:port uses ssl.keystore.location or \

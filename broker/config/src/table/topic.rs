@@ -11,6 +11,8 @@ const NAME_STRATEGIES: &[&str] = &[
     "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
 ];
 
+pub(super) const DURABILITIES: &[&str] = &["kafka", "power-loss", "fsync"];
+
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     boolean("barnabas.deletion.protection").default("false")
@@ -25,6 +27,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.deliver.to").valid(Validator::NonEmpty).implemented(
         "Makes the topic a schedule topic, whose records are delivered to this target topic when they are due. \
          It can be set only when the topic is created, which requires the Write permission on the target."),
+    string("barnabas.durability").default("power-loss").one_of(DURABILITIES)
+        .falls_back_to(&["barnabas.durability"]).implemented(
+        "The guarantee of an acks=all response. kafka: the records are in the page cache of all in-sync \
+         replicas. power-loss: a single in-sync replica also fsyncs them, so they survive a power failure of \
+         any one machine. fsync: every in-sync replica fsyncs them, so they survive that of all machines."),
     boolean("barnabas.read.only").default("false").relieves_disks().implemented(
         "Whether the topic rejects all producers, even super users. They get the retriable NOT_ENOUGH_REPLICAS, \
          or POLICY_VIOLATION in a transaction. Open transactions can still be committed or aborted."),

@@ -16,6 +16,7 @@ use crate::image::security::{AccessControlEntry, AclOrigin};
 pub fn is_local_config(name: &str) -> bool {
     ["remote.", "local.retention.", "barnabas.tier."].iter().any(|it| name.starts_with(it))
         || name == crate::image::configs::DELETION_PROTECTION
+        || name == crate::image::configs::DURABILITY
         || name.ends_with(".throttled.replicas")
         || matches!(name, "min.insync.replicas" | "unclean.leader.election.enable")
 }

@@ -77,6 +77,7 @@ const COMMON: &[Row] = &[
 
 /// The configs that a source may lack. All other configs of an enabled group protocol must be the same.
 const NEWER: &[Row] = &[
+    ("barnabas.durability", Same, "a power failure would have another outcome"),
     (
         "errors.deadletterqueue.auto.create.topics.enable",
         Enabled,

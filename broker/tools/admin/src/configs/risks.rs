@@ -80,12 +80,26 @@ pub fn warning(key: &str, old: Option<&str>, new: Option<&str>) -> Option<String
         "min.insync.replicas" if lowers(1) && new.map_or(1, limit) == 1 => {
             "can acknowledge records that have only one replica and are lost with its disk"
         }
+        "barnabas.durability"
+            if new.map_or(0, durability_rank) < old.map_or(2, durability_rank) =>
+        {
+            "can let a power failure lose acknowledged records that would survive it now"
+        }
         _ => return None,
     };
     Some(match new {
         Some(_) => format!("This change of {key} {effect}."),
         None => format!("Resetting {key} to its inherited value {effect}."),
     })
+}
+
+/// Orders the values of `barnabas.durability` from the weakest guarantee to the strongest.
+fn durability_rank(value: &str) -> u8 {
+    match value.trim() {
+        "fsync" => 2,
+        "power-loss" => 1,
+        _ => 0,
+    }
 }
 
 #[cfg(test)]
@@ -104,6 +118,8 @@ mod tests {
             ("remote.storage.enable", "true", "FALSE"),
             ("unclean.leader.election.enable", "false", "true"),
             ("min.insync.replicas", "2", "1"),
+            ("barnabas.durability", "fsync", "power-loss"),
+            ("barnabas.durability", "power-loss", "kafka"),
         ] {
             let (safer, riskier) = (Some(safer), Some(riskier));
             for (old, new) in [(safer, riskier), (safer, None), (None, riskier)] {

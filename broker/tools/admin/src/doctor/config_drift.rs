@@ -23,7 +23,7 @@ const DURABILITY: &str = "the durability of a partition changes with its leader"
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
 
 /// The compared keys, each with the severity and the effect of a difference.
-const KEYS: [(&str, Level, &str); 19] = [
+const KEYS: [(&str, Level, &str); 20] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
@@ -33,6 +33,7 @@ const KEYS: [(&str, Level, &str); 19] = [
     ("barnabas.console.oidc.redirect.url", Level::Problem, SSO),
     ("barnabas.console.oidc.username.claim", Level::Problem, SSO),
     ("barnabas.console.oidc.username.prefix", Level::Problem, SSO),
+    ("barnabas.durability", Level::Problem, DURABILITY),
     ("min.insync.replicas", Level::Problem, DURABILITY),
     ("unclean.leader.election.enable", Level::Problem, DURABILITY),
     ("default.replication.factor", Level::Problem, NEW_TOPICS),

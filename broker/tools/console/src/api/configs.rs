@@ -9,7 +9,7 @@ use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, ConfigValueSour
 use broker_client::cluster::Cluster;
 use broker_config::table;
 use broker_config::table::Scope;
-use controller::image::configs::DELETION_PROTECTION;
+use controller::image::configs::{DELETION_PROTECTION, DURABILITY};
 use serde::Serialize;
 
 use super::ApiError;
@@ -89,18 +89,20 @@ async fn describe(
     scope: Scope,
 ) -> Result<Json<Vec<DocumentedConfig>>, ApiError> {
     let mut configs = configs::describe(cluster, &resource).await?;
-    // Brokers omit this key while it is unset, but users need its row to set it.
-    if scope == Scope::Topic
-        && let Err(index) = configs.binary_search_by(|it| it.name.as_str().cmp(DELETION_PROTECTION))
-    {
-        let unset = Config {
-            name: DELETION_PROTECTION.to_owned(),
-            value: Some("false".to_owned()),
-            source: ConfigValueSource::Default,
-            is_sensitive: false,
-            is_read_only: false,
-        };
-        configs.insert(index, unset);
+    // Brokers omit these keys while they are unset, but users need their rows to set them.
+    for (name, default) in [(DELETION_PROTECTION, "false"), (DURABILITY, "power-loss")] {
+        if scope == Scope::Topic
+            && let Err(index) = configs.binary_search_by(|it| it.name.as_str().cmp(name))
+        {
+            let unset = Config {
+                name: name.to_owned(),
+                value: Some(default.to_owned()),
+                source: ConfigValueSource::Default,
+                is_sensitive: false,
+                is_read_only: false,
+            };
+            configs.insert(index, unset);
+        }
     }
     Ok(Json(configs.into_iter().map(|config| DocumentedConfig::new(scope, config)).collect()))
 }
