@@ -8,6 +8,7 @@ mod balancer;
 mod clocks;
 mod config_drift;
 mod disks;
+mod durability;
 mod finding;
 mod groups;
 mod invariants;
@@ -111,6 +112,10 @@ async fn check_configs(cluster: &Cluster) -> Result<Report, ClusterError> {
         Err(error) => {
             report.skip(Check::Config, format!("cannot check the topic policies: {error}"))
         }
+    }
+    match durability::check(cluster).await {
+        Ok(findings) => report.merge(findings),
+        Err(error) => report.skip(Check::Config, format!("cannot check the durability: {error}")),
     }
     Ok(report)
 }
