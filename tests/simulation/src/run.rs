@@ -14,6 +14,7 @@ mod metadata_log;
 mod mirroring;
 mod node;
 mod operator;
+mod outages;
 pub(crate) mod plan;
 mod random;
 pub(crate) mod report;
@@ -72,7 +73,11 @@ async fn run(world: &'static World) {
 
     world.enter(Phase::Faults);
     world.spawn(Role::Fault, "the operator", operator::run(world));
-    faults::run(world).await;
+    tokio::select! {
+        biased;
+        () = faults::run(world) => {}
+        () = outages::run(world), if world.plan.has(Feature::PowerOutage) => {}
+    }
 
     world.enter(Phase::Recovery);
     faults::end_all(world);

@@ -1,7 +1,7 @@
 //! Injects overlapping faults at random times.
 //!
 //! The faults stay within docs/operate/durability.md, so that every loss of a record is a bug: only one machine at a time
-//! loses its page cache or its disks.
+//! loses its disks or, unless every replica fsyncs, its page cache.
 
 use std::time::Duration;
 
@@ -218,7 +218,7 @@ pub(super) fn inject(
     }
 }
 
-fn stop(world: &World, node: &Node, fault: Feature) {
+pub(super) fn stop(world: &World, node: &Node, fault: Feature) {
     match fault {
         Shutdown => return node.shut_down(),
         Kill => node.kill(),
@@ -247,13 +247,13 @@ fn stop(world: &World, node: &Node, fault: Feature) {
 }
 
 /// Returns whether the documented guarantees cover a fault at this time.
-fn is_tolerated(world: &World, node: &Node, fault: Feature) -> bool {
+pub(super) fn is_tolerated(world: &World, node: &Node, fault: Feature) -> bool {
     let plan = &world.plan;
     let is_only_loss = world.degraded_node.get().is_none_or(|id| id == node.id);
     let has_copies =
         (plan.min_insync_replicas > 1 || plan.has(DataLoss)) && plan.voters != (node.id..=node.id);
     match fault {
-        PowerFailure => is_only_loss || plan.has(FlushEveryMessage) || plan.has(DataLoss),
+        PowerFailure => is_only_loss || plan.fsyncs_every_replica() || plan.has(DataLoss),
         FailingDisk => is_only_loss,
         ReplaceNode => is_only_loss && has_copies,
         // A second damaged file could destroy the evidence of the first, and `DataLoss` could remove the intact copies.

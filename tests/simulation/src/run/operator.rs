@@ -39,6 +39,7 @@ const ACTIONS: &[Feature] = &[
     ElectLeaders,
     Drain,
     ChangeVoters,
+    ChangeDurability,
 ];
 
 pub(super) struct Operator {
@@ -134,6 +135,7 @@ impl Operator {
             }
             Drain => self.toggle_drain().await,
             ChangeVoters => self.change_voters().await,
+            ChangeDurability => self.change_durability(id.topic).await,
             _ => unreachable!("{action:?} is not an action"),
         }
     }
@@ -230,6 +232,20 @@ impl Operator {
                 Some(it.shortest_retention_ms.unwrap_or(kept_ms).min(kept_ms))
         });
         self.alter_topic(topic, &[("retention.ms", &ms.to_string())]).await
+    }
+
+    /// Turns the fsync on every replica on or off. If the plan depends on it, only its config changes.
+    async fn change_durability(&mut self, topic: Topic) -> Result<(), String> {
+        let never = i64::MAX.to_string();
+        let choices = [("fsync", &*never), ("power-loss", "1"), ("power-loss", &*never)];
+        let allowed =
+            if self.world.plan.fsyncs_every_replica() { &choices[..2] } else { &choices[..] };
+        let (durability, messages) = pick(allowed);
+        self.alter_topic(
+            topic,
+            &[("barnabas.durability", durability), ("flush.messages", messages)],
+        )
+        .await
     }
 
     async fn set_tiering(&mut self, topic: Topic, is_enabled: bool) -> Result<(), String> {

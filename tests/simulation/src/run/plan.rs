@@ -62,9 +62,14 @@ pub(crate) enum Feature {
     Drain,
     Heal,
     ChangeVoters,
+    ChangeDurability,
 
     /// Every replica fsyncs before it acknowledges, so all machines may lose power together.
     FlushEveryMessage,
+    /// The same guarantee through `barnabas.durability=fsync`.
+    Fsync,
+    /// All machines lose power at once. A seed has it exactly if it has one of the previous two features.
+    PowerOutage,
     /// The faults exceed the durability guarantee, and elections may be unclean. The cluster must still recover.
     DataLoss,
 
@@ -184,13 +189,15 @@ impl Plan {
         let rarity = pick(&[2, 2, 3]);
         let is_enabled = |feature: &Feature| match feature {
             Feature::FlushEveryMessage | Feature::DataLoss => one_in(8),
-            Feature::Mirroring | Feature::Restores => false,
+            Feature::Mirroring | Feature::Restores | Feature::PowerOutage => false,
             // A random number would change the other features of the seeds in regressions.txt.
             Feature::Schemas => seed % 4 == 3,
             Feature::DamageFile => seed % 5 < 2,
+            Feature::Fsync => seed % 7 == 4,
+            Feature::ChangeDurability => matches!(seed % 11, 4 | 7 | 10),
             _ => one_in(rarity),
         };
-        Self {
+        let mut plan = Self {
             seed,
             brokers,
             controllers,
@@ -206,7 +213,11 @@ impl Plan {
             peer_brokers: Vec::new(),
             features: Feature::value_variants().iter().copied().filter(is_enabled).collect(),
             configs: VARIATIONS.iter().filter(|_| one_in(3)).map(ToString::to_string).collect(),
+        };
+        if plan.fsyncs_every_replica() {
+            plan.features.insert(Feature::PowerOutage);
         }
+        plan
     }
 
     /// Returns the plans of the two clusters of [`Feature::Mirroring`]. Their node IDs start at 1 and 11, and only the
@@ -282,6 +293,11 @@ impl Plan {
         self.features.contains(&feature)
     }
 
+    /// Returns whether all topics survive a power failure of all machines.
+    pub(crate) fn fsyncs_every_replica(&self) -> bool {
+        self.has(Feature::FlushEveryMessage) || self.has(Feature::Fsync)
+    }
+
     /// Returns those of `features` that are enabled.
     pub(super) fn enabled(&self, features: &[Feature]) -> Vec<Feature> {
         features.iter().copied().filter(|feature| self.has(*feature)).collect()
@@ -323,6 +339,7 @@ impl Plan {
             Feature::Settings => AUTHORIZER,
             Feature::Heal => HEALING,
             Feature::FlushEveryMessage => &["log.flush.interval.messages=1"],
+            Feature::Fsync => &["barnabas.durability=fsync"],
             Feature::DataLoss => &["unclean.leader.election.enable=true"],
             _ => &[],
         };

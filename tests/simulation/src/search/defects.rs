@@ -66,6 +66,9 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         "ElectsLastLeader" | "TrustsPowerCut" => (replicas == 2, &[PowerFailure]),
         "WaitsForWipedReplica" | "FormsSecondCluster" => (min_insync > 1, &[ReplaceNode]),
         "AcknowledgesUnsynced" => (replicas == 1, &[PowerFailure, SlowDisk]),
+        "FollowerReportsUnsynced" | "LeaderCommitsUnsynced" => {
+            ((replicas, min_insync) == (2, 2), &[PowerOutage, ReplaceNode, SlowDisk])
+        }
         "ElectsUncleanly" | "IgnoresElr" => ((replicas, min_insync) == (2, 1), &[Kill]),
         "AcknowledgesEarly"
         | "LeaderCommitsAlone"
@@ -124,7 +127,10 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         }
         _ => panic!("add the defect {defect} to `can_show`"),
     };
-    let hides_loss =
-        plan.has(FlushEveryMessage) || plan.has(DataLoss) && !features.contains(&DataLoss);
-    is_possible && !hides_loss && features.iter().all(|feature| plan.has(*feature))
+    is_possible && !hides_loss(plan, features) && features.iter().all(|it| plan.has(*it))
+}
+
+/// Returns whether a plan prevents or permits a loss of records through a feature that the defect does not need.
+fn hides_loss(plan: &Plan, needed: &[Feature]) -> bool {
+    [Feature::PowerOutage, Feature::DataLoss].iter().any(|it| plan.has(*it) && !needed.contains(it))
 }
