@@ -14,6 +14,7 @@ mod durable_moves;
 mod failover;
 mod follower_fetching;
 mod foreign_nodes;
+mod fsync;
 mod full_disk;
 mod full_disk_remedies;
 mod group;
