@@ -111,7 +111,7 @@ impl ReplicaLog {
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
             return Err(AppendError::NotReplicated.into());
         }
-        let acks = self.acks(&partition);
+        let acks = partition.coordinator_acks(log);
         let (epoch, now_ms) = (leadership.epoch, self.clock.wall_ms());
         let appended = match write {
             Write::Batch(batch) => {
@@ -133,10 +133,6 @@ impl ReplicaLog {
             error => AppendError::Storage(error.to_string()).into(),
         })?;
         Ok((acks == RequiredAcks::All).then(|| (log.clone(), appended.last_offset + 1)))
-    }
-
-    fn acks(&self, partition: &Partition) -> RequiredAcks {
-        partition.coordinator_acks(self.config.load().durability)
     }
 
     /// Returns the partition if this broker leads it in this epoch.
@@ -203,7 +199,7 @@ impl CoordinatorLog for ReplicaLog {
             return done(Err(AppendError::NotLeader));
         };
         match partition.log() {
-            Some(log) if self.acks(&partition) == RequiredAcks::All => {
+            Some(log) if partition.coordinator_acks(log) == RequiredAcks::All => {
                 when_committed(log, log.log_end_offset(), epoch, done);
             }
             Some(_) | None => done(Ok(())),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
-use storage_types::{LogConfig, TimestampType};
+use storage_types::{Durability, LogConfig, TimestampType};
 use thiserror::Error;
 
 use super::roll::Origin;
@@ -218,19 +218,7 @@ impl Log {
         time @ AppendTime { now_ms, .. }: AppendTime<'_>,
     ) -> Result<AppendInfo, AppendError> {
         let config = self.config.load();
-        if origin.kind == AppendOrigin::Client && !origin.admission.allows_oversize {
-            check_size(batch.size(), &config)?;
-        }
-        if origin.kind == AppendOrigin::Client {
-            self.check_space()?;
-        } else {
-            self.check_reserved_space(batch.size(), || origin.end.is_some())?;
-        }
-        if batch.header().attributes.is_control() != origin.end.is_some() {
-            return Err(AppendError::Marker(
-                "control batches are accepted only as transaction markers".to_owned(),
-            ));
-        }
+        self.check_batch(batch, origin, &config)?;
 
         let mut writer = self.lock_to_append()?;
         if !writer.commit.role().accepts(origin.kind, leader_epoch) {
@@ -274,9 +262,14 @@ impl Log {
         if let Some(charge) = charge {
             writer.producers.set_charge(producer.producer_id, charge);
         }
+        if acks == RequiredAcks::All {
+            self.sync_if_required(&mut writer, base_offset, &config);
+        }
         let position = writer.active.size() - info.size;
         self.publish_end(&mut writer, Some((base_offset, position)));
-        let flush = self.after_append(&mut writer, info.size, &config, now_ms);
+        self.after_append(&mut writer, info.size, &config, now_ms);
+        // Without `acks=all`, the caller does not wait for the high watermark, so the append itself must fsync.
+        let flush = acks != RequiredAcks::All && writer.unflushed.is_full(&config);
         drop(writer);
         if flush {
             self.flush()?;
@@ -290,19 +283,57 @@ impl Log {
         })
     }
 
-    /// Schedules `flush.ms` after an append. Returns whether `flush.messages` requires a flush.
+    /// Runs the checks of an append that need no lock.
+    #[inline]
+    fn check_batch(
+        &self,
+        batch: &ValidatedBatch,
+        origin: AppendSource<'_>,
+        config: &LogConfig,
+    ) -> Result<(), AppendError> {
+        if origin.kind == AppendOrigin::Client && !origin.admission.allows_oversize {
+            check_size(batch.size(), config)?;
+        }
+        if origin.kind == AppendOrigin::Client {
+            self.check_space()?;
+        } else {
+            self.check_reserved_space(batch.size(), || origin.end.is_some())?;
+        }
+        if batch.header().attributes.is_control() != origin.end.is_some() {
+            return Err(AppendError::Marker(
+                "control batches are accepted only as transaction markers".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Queues an fsync if the config requires one before the new batches from `offset` on are acknowledged. They must not
+    /// be published yet.
+    #[inline]
+    pub(super) fn sync_if_required(
+        self: &Arc<Self>,
+        writer: &mut Writer,
+        offset: Offset,
+        config: &LogConfig,
+    ) {
+        if config.durability == Durability::Fsync || writer.unflushed.is_full(config) {
+            writer.durability.require_sync(offset);
+            self.sync_queue().push(self);
+        }
+    }
+
+    /// Schedules `flush.ms` after an append.
     pub(super) fn after_append(
         self: &Arc<Self>,
         writer: &mut Writer,
         bytes: u64,
         config: &LogConfig,
         now_ms: i64,
-    ) -> bool {
+    ) {
         self.context().dir.note_appended(bytes);
         if let Some(due_ms) = writer.unflushed.schedule(config.flush_ms, now_ms) {
             self.context().sync_queue.timer().add(due_ms, self);
         }
-        writer.unflushed.is_full(config)
     }
 
     fn duplicate(&self, original: &BatchMetadata) -> AppendInfo {

@@ -3,8 +3,9 @@
 //! One call appends all batches of a fetch response together. The leader has validated them, so only their checksums
 //! and increasing offsets are checked. Compaction on the leader may have left gaps.
 //!
-//! No fsync is requested, because replication provides the durability. If this replica becomes the only one in sync,
-//! [`Log::set_committed`] requests it.
+//! By default, no fsync is requested, because replication provides the durability. If this replica becomes the only one in
+//! sync, [`Log::set_committed`] requests it. An fsync that the config requires is queued, and holds back
+//! [`Log::acknowledgeable_end`].
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -114,8 +115,7 @@ impl Log {
             let run = self.begin_run(&mut writer, rest, &config, now_ms);
             let (run, after) = rest.split_at(run);
             let (written, bytes_after) = bytes.split_at_checked(size_of(run)).unwrap_or_default();
-            self.append_run(&mut writer, run, written, &config)?;
-            appended.records += writer.note_unflushed(run, now_ms);
+            appended.records += self.append_run(&mut writer, run, written, &config, now_ms)?;
             appended.bytes += written.len();
             if appended.records < writer.next_offset.0.abs_diff(next_offset.0) {
                 self.mark_compacted();
@@ -123,12 +123,9 @@ impl Log {
             (rest, bytes) = (after, bytes_after);
         }
         appended.log_end_offset = writer.next_offset;
-        let flush = self.after_append(&mut writer, appended.bytes as u64, &config, now_ms);
+        self.after_append(&mut writer, appended.bytes as u64, &config, now_ms);
         // The leader may already have reported these records as committed.
         self.complete_waiters(writer, high_watermark).call(&self.topic_partition);
-        if flush {
-            self.flush().map_err(AppendError::from)?;
-        }
         Ok(appended)
     }
 
@@ -173,23 +170,27 @@ impl Log {
         1 + policy.count_fitting_after(&first, &writer.active, infos, now_ms)
     }
 
-    /// Appends batches to the active segment with one write.
+    /// Appends batches to the active segment with one write, and returns the number of their records.
     fn append_run(
-        &self,
+        self: &Arc<Self>,
         writer: &mut Writer,
         run: &[FetchedBatch],
         bytes: &[u8],
         config: &LogConfig,
-    ) -> Result<(), AppendError> {
+        now_ms: i64,
+    ) -> Result<u64, AppendError> {
+        let previous_end = self.log_end_offset();
         if run.iter().any(|batch| batch.marker.is_some()) {
             self.prepare_for_marker(writer)?;
         }
         let infos: Vec<_> = run.iter().map(|batch| batch.info).collect();
         self.write_parts(writer, &mut [IoSlice::new(bytes)], &infos, config)?;
         run.iter().for_each(|batch| writer.apply_fetched_batch(batch));
+        let records = writer.note_unflushed(run, now_ms);
+        self.sync_if_required(writer, previous_end, config);
         let last = infos.last().map(|last| (last.base_offset, writer.active.size() - last.size));
         self.publish_end(writer, last);
-        Ok(())
+        Ok(records)
     }
 }
 

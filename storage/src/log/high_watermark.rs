@@ -72,12 +72,10 @@ impl Log {
         callback(result);
     }
 
-    /// Queues an fsync of everything appended so far. `callback` runs on a sync thread, without locks, when the next
-    /// fsync of this log completes, and replaces an earlier one. It may never run if the log is durable already, so
-    /// check [`Log::durable_end`] after this call.
-    pub fn request_sync(self: &Arc<Self>, callback: impl FnOnce() + Send + 'static) {
+    /// Runs `callback` on a sync thread, without locks, when the next fsync of this log completes. It replaces an earlier
+    /// callback, and requests no fsync. The awaited one may have completed already, so check the offsets after this call.
+    pub fn after_next_sync(&self, callback: impl FnOnce() + Send + 'static) {
         self.waiters.lock().set_after_sync(Box::new(callback));
-        self.sync_queue().push(self);
     }
 
     /// Returns the value for `replication-offset-checkpoint`, given the current one.

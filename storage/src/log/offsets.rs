@@ -8,15 +8,17 @@
 //! - An append publishes the log end before the high watermark, so a committed record can be read.
 //! - The first unstable offset is published before the high watermark and read after it, so no reader treats an open
 //!   transaction as decided.
+//! - The first batch that awaits a required fsync is published before the log end and read after it, so no reader
+//!   acknowledges that batch.
 
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Offset;
 
-use super::Log;
 use super::atomic_offset::AtomicOffset;
 use super::log_end::{AtomicLogEnd, LogEnd};
 use super::writer::Writer;
+use super::{Log, ReplicaRole};
 
 /// The published offsets of one log.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(super) struct PublishedOffsets {
     high_watermark: AtomicOffset,
     /// See [`Writer::first_unstable`].
     first_unstable: AtomicOffset,
+    /// The first batch whose required fsync is pending, or [`Offset::MAX`].
+    first_required: AtomicOffset,
     durable_end: AtomicOffset,
     recovery_point: AtomicOffset,
 }
@@ -35,6 +39,7 @@ impl PublishedOffsets {
             end: AtomicLogEnd::new(writer.end()),
             high_watermark: AtomicOffset::new(writer.commit.high_watermark()),
             first_unstable: AtomicOffset::new(writer.first_unstable()),
+            first_required: AtomicOffset::new(writer.durability.first_required()),
             durable_end: AtomicOffset::new(writer.durability.durable().offset),
             recovery_point: AtomicOffset::new(writer.durability.recovery_point()),
         }
@@ -71,6 +76,13 @@ impl Log {
         self.offsets.durable_end.load(Ordering::Acquire)
     }
 
+    /// Returns the offset up to which a follower may acknowledge its records. It is the log end offset, unless
+    /// `barnabas.durability=fsync` or `flush.messages` requires an fsync that has not completed.
+    pub fn acknowledgeable_end(&self) -> Offset {
+        let end = self.log_end_offset();
+        end.min(self.offsets.first_required.load(Ordering::Acquire))
+    }
+
     /// Returns the offset below which records, indexes and leader epochs are durable in the log's own files and need no
     /// recovery. It is stored in `recovery-point-offset-checkpoint`.
     pub(crate) fn recovery_point(&self) -> Offset {
@@ -85,13 +97,21 @@ impl Log {
             end.last_batch_position = position;
         }
         assert!(end.last_batch_position <= end.position && end.last_batch_offset <= end.offset);
+        self.offsets.first_required.store(writer.durability.first_required(), Ordering::Release);
         self.offsets.end.publish(end);
         self.publish_high_watermark(writer);
     }
 
     /// Advances the high watermark as far as possible, and publishes it.
     pub(super) fn publish_high_watermark(&self, writer: &mut Writer) {
-        writer.commit.advance(writer.next_offset, writer.durability.first_unsynced_acks_all());
+        // A leader is an in-sync replica too, so it commits only what it may acknowledge itself.
+        let end = match writer.commit.role() {
+            ReplicaRole::Leader { .. } => {
+                writer.next_offset.min(writer.durability.first_required())
+            }
+            ReplicaRole::Follower { .. } => writer.next_offset,
+        };
+        writer.commit.advance(end, writer.durability.first_unsynced_acks_all());
         if let Err(violation) = self.check_high_watermark(writer) {
             // The checkpoint must not store the wrong value.
             writer.commit.restart_at(self.high_watermark());
@@ -109,6 +129,7 @@ impl Log {
     /// Publishes the durable end offset and the recovery point.
     pub(super) fn publish_durability(&self, writer: &Writer) {
         self.offsets.durable_end.store(writer.durability.durable().offset, Ordering::Release);
+        self.offsets.first_required.store(writer.durability.first_required(), Ordering::Release);
         self.offsets.recovery_point.store(writer.durability.recovery_point(), Ordering::Release);
     }
 }

@@ -338,8 +338,8 @@ impl Partition {
 
     /// Returns the acks level for a coordinator's append. Without followers or a durability guarantee, the local write
     /// is enough.
-    pub fn coordinator_acks(&self, durability: Durability) -> RequiredAcks {
-        if durability == Durability::PowerLoss || self.has_followers() {
+    pub fn coordinator_acks(&self, log: &Log) -> RequiredAcks {
+        if self.has_followers() || log.config().durability != Durability::Kafka {
             RequiredAcks::All
         } else {
             RequiredAcks::Leader

@@ -10,7 +10,6 @@ use broker_replication::node::NodeContext;
 use broker_replication::produce_wait::DelayedProduce;
 use bytes::Bytes;
 use controller::BoxFuture;
-use node_common::blocking;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
 use storage::RequiredAcks;
@@ -108,8 +107,7 @@ async fn commit_progress(
     if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
         return Err("it has fewer in-sync replicas than min.insync.replicas".to_owned());
     }
-    let append = || partition.append_as_coordinator(log, batch, epoch, RequiredAcks::All, now_ms);
-    let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, append);
+    let appended = partition.append_as_coordinator(log, batch, epoch, RequiredAcks::All, now_ms);
     let end = appended.map_err(|error| error.to_string())?.last_offset + 1;
     let mut wait = DelayedProduce::default();
     wait.add_replicated(log, end, epoch, 0);

@@ -37,11 +37,10 @@ use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, StrBytes};
 use storage::log::Unwritable;
 use storage::{
-    Admission, AppendError, AppendInfo, Log, Occupancy, ProducerBatch, Verification,
+    Admission, AppendError, AppendInfo, Log, Occupancy, ProducerBatch, RequiredAcks, Verification,
     VerificationGuard, with_group_commit,
 };
 
-use self::acks::Acks;
 use self::check::{BatchValidator, is_early_error};
 use self::leaders::{add_leader_hints, find_topic};
 use self::queue::{GaveWay, Placement, QueuedBatch, Turn};
@@ -114,7 +113,7 @@ struct ProduceContext<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
     version: i16,
-    acks: Acks,
+    acks: RequiredAcks,
     may_write_internal: bool,
     validator: BatchValidator,
     wait: Option<DelayedProduce>,
@@ -137,7 +136,7 @@ pub(crate) async fn handle(
     request: Request,
 ) -> ProduceReply {
     let acks = request.acks;
-    let Some(required_acks) = Acks::parse(acks, broker.config().durability) else {
+    let Some(required_acks) = acks::parse(acks) else {
         let response = error_response(&request, ErrorCode::InvalidRequiredAcks);
         return ProduceReply { response, acks, gave_way: None };
     };
@@ -208,7 +207,7 @@ fn error_response(request: &Request, code: ErrorCode) -> Response {
 }
 
 impl<'a> ProduceContext<'a> {
-    fn new(broker: &'a Broker, context: &'a RequestContext, acks: Acks) -> Self {
+    fn new(broker: &'a Broker, context: &'a RequestContext, acks: RequiredAcks) -> Self {
         let config = broker.config();
         let compressed = match config.validate_compressed {
             ValidateCompressed::Full => CompressedCheck::Records,
@@ -427,7 +426,9 @@ impl<'a> ProduceContext<'a> {
         if config.barnabas_read_only {
             return Err(self.reject_by_config(partition, log, records));
         }
-        if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
+        if self.acks == RequiredAcks::All
+            && !partition.has_enough_in_sync(config.min_insync_replicas)
+        {
             self.record_retriable(partition, log, records);
             return Err(BatchRejection::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
         }
@@ -490,11 +491,13 @@ impl<'a> ProduceContext<'a> {
         verification: Verification,
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {
-        let (acks, now_ms) = (self.acks.for_log(), self.validator.now_ms);
+        let config = log.config();
+        let (acks, now_ms) = (acks::for_log(self.acks, config.durability), self.validator.now_ms);
+        let may_flush = acks != RequiredAcks::All && config.flush_messages < i64::MAX;
         let charge = |first: &ProducerBatch, occupancy: Occupancy| {
             self.charge_producer(partition, first, occupancy)
         };
-        let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || {
+        let appended = blocking::allow_if(may_flush, || {
             let admission = if self.validator.is_own_write {
                 Admission { verification, charge_producer: None, allows_oversize: true }
             } else {
@@ -531,10 +534,10 @@ impl<'a> ProduceContext<'a> {
             partition.traffic().produced(records, batch.size() as u64);
         }
         let end = appended.last_offset + 1;
-        if self.acks.is_all() && partition.has_followers() {
+        if self.acks == RequiredAcks::All && partition.has_followers() {
             let wait = self.wait.get_or_insert_default();
             wait.add_replicated(log, end, leader_epoch, number);
-        } else if self.acks == Acks::AllDurable {
+        } else if acks == RequiredAcks::All {
             self.wait.get_or_insert_default().add(log, end, leader_epoch, number);
         }
         Ok(WriteOutcome::Appended(appended))

@@ -389,7 +389,7 @@ fn start_write(
         let waiter = context.groups.end_transaction(*index, *end).map_err(as_leader)?;
         return Ok(PendingMarker::Offsets(waiter));
     }
-    let acks = partition.coordinator_acks(context.node.config().durability);
+    let acks = partition.coordinator_acks(log);
     let now_ms = context.node.clock.wall_ms();
     let appended = partition.end_transaction(log, end, leadership.epoch, acks, now_ms);
     let appended = appended.map_err(|error| error.error_code())?;

@@ -3,6 +3,7 @@
 use std::sync::mpsc;
 
 use super::*;
+use crate::Durability;
 use crate::fs::{Fault, FaultRule, Op};
 use crate::log::group_commit::{GroupCommitScope, with_group_commit};
 use crate::log::sync_queue::SyncThreads;
@@ -179,6 +180,56 @@ fn flush_messages_syncs_inside_the_append() {
     assert_eq!(log.durable_end(), Offset(0));
     append(&log, &batch(1, 0));
     assert_eq!(log.durable_end(), Offset(3));
+}
+
+#[test]
+fn a_leader_commits_only_after_its_required_fsync() {
+    let configs: [fn(&mut LogConfig); 2] =
+        [|config| config.durability = Durability::Fsync, |config| config.flush_messages = 1];
+    for config in configs {
+        let disk = TestDisk::with(config);
+        let log = disk.create();
+        log.set_committed(CommitLimit::UpTo(Offset(0)));
+        append_all(&log, &batch(2, 0));
+        let waits = wait_for(&log, 2);
+        log.set_committed(CommitLimit::UpTo(Offset(2)));
+        assert!(waits.try_recv().is_err());
+        assert_eq!((log.durable_end(), log.high_watermark()), (Offset(0), Offset(0)));
+        log.context().sync_queue.run_pending();
+        assert!(waits.try_recv().unwrap().is_ok());
+        assert_eq!((log.durable_end(), log.high_watermark()), (Offset(2), Offset(2)));
+    }
+}
+
+#[test]
+fn a_follower_acknowledges_only_after_its_required_fsync() {
+    let source = TestDisk::new();
+    let leader = source.create();
+    let fetched = [2, 2, 2].map(|records| {
+        let start = leader.log_end_offset();
+        append(&leader, &batch(records, 0));
+        leader.read_all(start, Offset::MAX)
+    });
+    let cases = [
+        (Durability::PowerLoss, i64::MAX, [2, 4, 6]),
+        (Durability::PowerLoss, 3, [2, 2, 2]),
+        (Durability::Fsync, i64::MAX, [0, 0, 0]),
+    ];
+    for (durability, flush_messages, expected) in cases {
+        let disk = TestDisk::with(|config| {
+            (config.durability, config.flush_messages) = (durability, flush_messages);
+        });
+        let log = disk.create();
+        log.become_follower(LeaderEpoch(1));
+        let acknowledged = fetched.each_ref().map(|records| {
+            log.append_as_follower(records, LeaderEpoch(1), 0).unwrap();
+            log.acknowledgeable_end().0
+        });
+        assert_eq!((acknowledged, log.durable_end()), (expected, Offset(0)));
+        log.context().sync_queue.run_pending();
+        assert_eq!(log.acknowledgeable_end(), Offset(6));
+        assert_eq!(log.durable_end() == Offset(6), expected[2] < 6);
+    }
 }
 
 #[test]

@@ -113,15 +113,15 @@ impl CommitState {
         std::mem::replace(&mut self.limit, limit) != limit
     }
 
-    /// Advances the high watermark. `first_unsynced` is the first `acks=all` batch that is not durable.
+    /// Advances the high watermark, at most to `end`. `first_unsynced` is the first `acks=all` batch that is not durable.
     #[inline]
-    pub(in crate::log) fn advance(&mut self, log_end: Offset, first_unsynced: Option<Offset>) {
+    pub(in crate::log) fn advance(&mut self, end: Offset, first_unsynced: Option<Offset>) {
         let committed = match self.limit {
-            CommitLimit::SoleReplica => first_unsynced.unwrap_or(log_end),
-            CommitLimit::SoleReplicaUpTo(offset) => offset.min(first_unsynced.unwrap_or(log_end)),
-            CommitLimit::UpTo(offset) => offset.min(log_end),
+            CommitLimit::SoleReplica => first_unsynced.unwrap_or(end),
+            CommitLimit::SoleReplicaUpTo(offset) => offset.min(first_unsynced.unwrap_or(end)),
+            CommitLimit::UpTo(offset) => offset,
         };
-        self.high_watermark = self.high_watermark.max(committed);
+        self.high_watermark = self.high_watermark.max(committed.min(end));
     }
 
     /// Records a truncation to `log_end`.

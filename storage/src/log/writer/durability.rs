@@ -62,6 +62,42 @@ pub(in crate::log) enum DirState {
     Synced,
 }
 
+/// The first batch of some kind that is not durable. [`Offset::MAX`] means that there is none.
+#[derive(Debug)]
+struct FirstUnsynced {
+    /// The first one that the running fsync covers.
+    syncing: Offset,
+    /// The first one that waits for the next fsync.
+    waiting: Offset,
+}
+
+impl FirstUnsynced {
+    const NONE: Self = Self { syncing: Offset::MAX, waiting: Offset::MAX };
+
+    #[inline]
+    fn get(&self) -> Offset {
+        self.syncing.min(self.waiting)
+    }
+
+    #[inline]
+    fn add(&mut self, offset: Offset) {
+        self.waiting = self.waiting.min(offset);
+    }
+
+    fn begin_sync(&mut self) {
+        *self = Self { syncing: self.get(), ..Self::NONE };
+    }
+
+    fn end_sync(&mut self) {
+        self.syncing = Offset::MAX;
+    }
+
+    fn truncate(&mut self, end: Offset) {
+        let waiting = if self.waiting < end { self.waiting } else { Offset::MAX };
+        *self = Self { waiting, ..Self::NONE };
+    }
+}
+
 /// The durable part of a log.
 #[derive(Debug)]
 pub(in crate::log) struct Durability {
@@ -71,10 +107,10 @@ pub(in crate::log) struct Durability {
     recovery_point: Offset,
     /// The indexes of the segments below this base offset are on stable storage.
     first_unsealed: Offset,
-    /// The first `acks=all` batch that the running fsync covers.
-    first_syncing: Option<Offset>,
-    /// The first `acks=all` batch that waits for the next fsync.
-    first_waiting: Option<Offset>,
+    /// The `acks=all` batches, which need an fsync if this is the only in-sync replica.
+    acks_all: FirstUnsynced,
+    /// The batches for which the config requires an fsync on every replica.
+    required: FirstUnsynced,
     dir: DirState,
     /// Files were created or removed since the last flush began.
     has_unsynced_names: bool,
@@ -89,8 +125,8 @@ impl Durability {
             durable: SyncPoint::at(end, 0),
             recovery_point: end.offset,
             first_unsealed: end.segment_base,
-            first_syncing: None,
-            first_waiting: None,
+            acks_all: FirstUnsynced::NONE,
+            required: FirstUnsynced::NONE,
             dir,
             has_unsynced_names: false,
             has_unwritten_epochs: false,
@@ -125,13 +161,24 @@ impl Durability {
     /// Records the append of an `acks=all` batch at `offset`.
     #[inline]
     pub(in crate::log) fn add_acks_all(&mut self, offset: Offset) {
-        self.first_waiting.get_or_insert(offset);
+        self.acks_all.add(offset);
     }
 
     /// Returns the offset of the first `acks=all` batch that is not durable.
     #[inline]
     pub(in crate::log) fn first_unsynced_acks_all(&self) -> Option<Offset> {
-        self.first_syncing.or(self.first_waiting)
+        Some(self.acks_all.get()).filter(|first| *first < Offset::MAX)
+    }
+
+    /// Records that this replica must fsync the batch at `offset` before it acknowledges it.
+    pub(in crate::log) fn require_sync(&mut self, offset: Offset) {
+        self.required.add(offset);
+    }
+
+    /// Returns the offset of the first batch whose required fsync is pending, or [`Offset::MAX`] if there is none.
+    #[inline]
+    pub(in crate::log) fn first_required(&self) -> Offset {
+        self.required.get()
     }
 
     pub(in crate::log) fn dir(&self) -> DirState {
@@ -180,8 +227,8 @@ impl Durability {
 
     /// Starts the fsync of the range that [`Durability::plan_commit`] has just returned.
     pub(in crate::log) fn begin_commit(&mut self) {
-        let first = self.first_waiting.take();
-        self.first_syncing = self.first_syncing.or(first);
+        self.acks_all.begin_sync();
+        self.required.begin_sync();
     }
 
     /// Starts an fsync of the log's own files up to its `end`.
@@ -203,7 +250,8 @@ impl Durability {
     pub(in crate::log) fn end_sync(&mut self, end: SyncPoint) {
         debug_assert!(self.is_current(end), "the log was truncated during an fsync");
         self.durable = end;
-        self.first_syncing = None;
+        self.acks_all.end_sync();
+        self.required.end_sync();
         self.assert_invariants();
     }
 
@@ -245,8 +293,8 @@ impl Durability {
         }
         self.first_unsealed = self.first_unsealed.min(end.segment_base);
         self.lower_recovery_point(end.offset);
-        self.first_syncing = None;
-        self.first_waiting = self.first_waiting.filter(|first| *first < end.offset);
+        self.acks_all.truncate(end.offset);
+        self.required.truncate(end.offset);
         self.assert_invariants();
     }
 
@@ -255,6 +303,7 @@ impl Durability {
         self.durable = SyncPoint::at(end, self.truncations());
         self.recovery_point = end.offset;
         self.first_unsealed = end.segment_base;
+        self.required = FirstUnsynced::NONE;
     }
 
     fn assert_invariants(&self) {

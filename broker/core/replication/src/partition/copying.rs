@@ -10,7 +10,6 @@ use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::StartAdvance;
 use controller::features::mirror::image::{CutoverPoint, MirrorState, PartitionId};
-use node_common::blocking;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use storage::log::follow::{FollowerAppendError, FollowerAppendInfo};
@@ -158,7 +157,7 @@ impl Partition {
     ) -> Result<FollowerAppendInfo, CopyError> {
         let (log, _) = self.leader_log(Some(epoch))?;
         self.check_followers_have_space().map_err(FollowerAppendError::from)?;
-        let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || append(log));
+        let appended = append(log);
         // A failed append may have written some of the batches.
         self.waiters.wake(OffsetKind::LogEnd);
         self.schedule_isr_check();

@@ -260,11 +260,12 @@ impl Partition {
                 && state.low_watermark() < Some(log.log_start_offset()))
         {
             let partition = Arc::downgrade(self);
-            log.request_sync(move || {
+            log.after_next_sync(move || {
                 if let Some(partition) = partition.upgrade() {
                     partition.update_hwm_and_isr();
                 }
             });
+            log.sync_queue().push(log);
             if log.durable_end() >= target {
                 state.flushed();
             }

@@ -20,7 +20,6 @@ use storage::{AppendInfo, Log, Verification, with_group_commit};
 use tokio::time::Instant;
 
 use super::ProduceContext;
-use super::acks::Acks;
 use super::rejection::BatchRejection;
 use crate::broker::Broker;
 
@@ -180,7 +179,8 @@ impl ProduceContext<'_> {
             // A batch that another broker can accept must not wait for one that only this broker can.
             let has_moved = is_redirected || queue.iter().any(|batch| batch.log().is_err());
             // With acks=0, the client would not send the batch again.
-            let has_timed_out = self.acks != Acks::None && started.elapsed() >= timeout;
+            let has_timed_out =
+                self.acks != storage::RequiredAcks::None && started.elapsed() >= timeout;
             if has_moved || has_timed_out || must_give_way(self.broker, self.context) {
                 return Err(GaveWay::HungDisk);
             }
