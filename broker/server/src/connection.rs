@@ -1,7 +1,7 @@
 //! The task that serves one client connection.
 //!
-//! Requests start in arrival order, their handlers are polled on this task, and responses are sent in order. Only a
-//! Produce can overlap with an earlier request, and only with a Produce that waits for fsync or replication. Any other
+//! Requests start in arrival order, their handlers are polled on this task, and responses are sent in order. A Produce
+//! can overlap with a Produce that waits for fsync or replication, and a follower's Fetch with its earlier ones. Any other
 //! request starts after all earlier ones have finished, so a client reads its own writes. The task stops reading while
 //! the client does not read its responses or is throttled (KIP-219).
 
@@ -416,7 +416,7 @@ impl Connection<'_> {
             && !self.is_blocked
             && self.pending.has_capacity()
             // A large frame would hold its memory for as long as the previous request waits.
-            && !(waits_alone && self.input.needs_capacity());
+            && !(waits_alone && self.input.needs_capacity() && !self.pending.is_fetch_pipeline());
         if self.pending.is_empty() || waits_alone {
             self.input.release();
         }

@@ -32,6 +32,8 @@ pub struct LogSlices {
     pub regions: SmallVec<[FileRegion; 1]>,
     /// Whether the limit on its size or its regions ended the read, so that later appends would not enlarge it.
     pub is_full: bool,
+    /// The offset at which the next read continues, if this one has reached its upper bound or the log end.
+    pub next_offset: Option<Offset>,
 }
 
 /// An error reading from a log.
@@ -158,9 +160,10 @@ impl Log {
         let mut slices = LogSlices::default();
         if offset >= bound || max_bytes == 0 && !min_one_batch {
             slices.is_full = offset < bound;
+            slices.next_offset = (offset >= bound).then_some(offset);
             return Ok((slices, None));
         }
-        let mut read_end = None;
+        let (mut read_end, mut is_damaged) = (None, false);
 
         let after = segments.partition_point(|segment| segment.base_offset() <= offset);
         let Some(start) = after.checked_sub(1) else {
@@ -175,6 +178,7 @@ impl Log {
             }
             let damage = self.blocking_damage(segment);
             let damage = damage.filter(|it| it.offsets.start < bound && offset < it.offsets.end);
+            is_damaged = damage.is_some();
             let limit = match &damage {
                 Some(damage) => damage.positions.start,
                 None => self.limit(segment, next_base, bound, &end)?,
@@ -221,6 +225,7 @@ impl Log {
             }
         }
         slices.is_full = remaining == 0;
+        slices.next_offset = (!slices.is_full && !is_damaged).then_some(bound);
         Ok((slices, read_end))
     }
 

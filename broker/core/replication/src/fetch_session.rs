@@ -2,7 +2,7 @@
 //! responses contain only changes.
 //!
 //! A request takes its session out of the cache and returns it with the response, so no lock is held in between. A
-//! concurrent request for the same session is a client error and gets `INVALID_FETCH_SESSION_EPOCH`.
+//! concurrent request for the same session gets `INVALID_FETCH_SESSION_EPOCH`, so the fetches of a follower take turns.
 //!
 //! A session belongs to the principal that created it. Followers have a cache of their own, so consumers can neither
 //! evict their sessions nor keep them from getting one.
@@ -20,7 +20,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use crate::fetch_tags::FollowerTags;
 
-pub use session::{CachedPartition, FetchSession, SessionView};
+pub use session::{CachedPartition, Cursor, FetchSession, SessionView};
 
 /// The idle time after which a session can be evicted for a new one, as in Kafka.
 const EVICTION_MS: i64 = 120_000;
@@ -34,6 +34,10 @@ const FOLLOWER_LIMITS: CacheLimits = CacheLimits {
     replaces_own: true,
     fix: "Check which clients have the ClusterAction permission.",
 };
+
+/// The most fetches that a follower has in flight on one connection: one for each request that a default producer has in
+/// flight, and one for an acknowledgement. At this number, the leader responds at once.
+pub const FOLLOWER_FETCHES_MAX: usize = 6;
 
 /// The session epoch that requests a new session.
 pub const INITIAL_EPOCH: i32 = 0;

@@ -22,6 +22,8 @@ pub struct FollowerTags {
     pub health: Health,
     /// The sender needs batches for a damaged segment, which any replica may supply. It does not fetch as a follower.
     pub is_repair: bool,
+    /// The ID of the stream in which the follower expects its records, or 0 if each read starts at the fetch offset.
+    pub stream: i32,
 }
 
 /// The state of a leader's log, in its response.
@@ -41,7 +43,7 @@ pub struct LeaderTags {
 }
 
 impl FollowerTags {
-    /// Returns the tags for `log`, except that the fetcher sets `is_disk_full`.
+    /// Returns the tags for `log`, except that the fetcher sets `is_disk_full` and `stream`.
     pub(crate) fn of(log: &Log, health: Health) -> Self {
         let confirmed_start = log.confirmed_start_offset();
         Self {
@@ -51,6 +53,7 @@ impl FollowerTags {
             is_disk_full: false,
             health,
             is_repair: false,
+            stream: 0,
         }
     }
 
@@ -63,6 +66,7 @@ impl FollowerTags {
             is_disk_full: partition.barnabas_disk_full,
             health: Health::from_wire(partition.barnabas_health),
             is_repair: partition.barnabas_repair,
+            stream: partition.barnabas_stream,
         }
     }
 
@@ -76,6 +80,7 @@ impl FollowerTags {
             barnabas_disk_full: self.is_disk_full,
             barnabas_health: self.health as i8,
             barnabas_repair: self.is_repair,
+            barnabas_stream: self.stream,
             ..FetchPartition::default()
         }
     }

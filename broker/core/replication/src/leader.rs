@@ -19,7 +19,8 @@
 //!   controller remove the other replicas.
 //!
 //! A follower is caught up if it has all records that the leader had at the follower's previous fetch. It joins the ISR
-//! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`.
+//! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`. A fetch that leaves records in
+//! flight does not count as a new attempt to catch up, because the follower has not had a round trip to receive them.
 
 use std::sync::Arc;
 
@@ -114,8 +115,9 @@ struct FollowerState {
     /// The last time at which the follower had all of the leader's records.
     caught_up_ms: i64,
     fetched_ms: i64,
-    /// The leader's log end offset at the follower's last fetch.
+    /// The leader's log end offset at `leader_end_ms`. The follower is caught up when it reaches this offset.
     leader_end: Offset,
+    leader_end_ms: i64,
 }
 
 /// The partition's state in the metadata.
@@ -146,6 +148,8 @@ pub struct FollowerFetch {
     pub is_isr_eligible: bool,
     /// Whether the follower's log directory is full.
     pub is_disk_full: bool,
+    /// Whether the leader has already sent records from `offset` on.
+    pub has_records_in_flight: bool,
 }
 
 /// The offsets of the leader's log.
@@ -231,16 +235,20 @@ impl FollowerState {
             caught_up_ms: now_ms,
             fetched_ms: now_ms,
             leader_end: Offset::MAX,
+            leader_end_ms: now_ms,
         }
     }
 
     fn fetched(&mut self, fetch: FollowerFetch, log_end: Offset, now_ms: i64) {
         let has_all = fetch.offset >= log_end;
-        self.is_caught_up = has_all || fetch.offset >= self.leader_end;
-        if has_all {
-            self.caught_up_ms = now_ms;
-        } else if self.is_caught_up {
-            self.caught_up_ms = self.caught_up_ms.max(self.fetched_ms);
+        let is_caught_up = has_all || fetch.offset >= self.leader_end;
+        if is_caught_up {
+            let since_ms = if has_all { now_ms } else { self.leader_end_ms };
+            self.caught_up_ms = self.caught_up_ms.max(since_ms);
+        }
+        if is_caught_up || !fetch.has_records_in_flight || self.leader_end == Offset::MAX {
+            (self.is_caught_up, self.leader_end, self.leader_end_ms) =
+                (is_caught_up, log_end, now_ms);
         }
         self.broker_epoch = fetch.broker_epoch;
         self.is_isr_eligible = fetch.is_isr_eligible;
@@ -248,11 +256,11 @@ impl FollowerState {
         self.log_start = fetch.log_start;
         self.is_start_expired = fetch.tags.is_start_expired;
         self.health = fetch.tags.health;
-        (self.end, self.leader_end, self.fetched_ms) = (Some(fetch.offset), log_end, now_ms);
+        (self.end, self.fetched_ms) = (Some(fetch.offset), now_ms);
     }
 
     fn is_about_to_join(&self, epoch_start: Offset, now_ms: i64) -> bool {
-        let is_recent = now_ms - self.fetched_ms <= JOIN_WAIT_MS;
+        let is_recent = now_ms - self.leader_end_ms <= JOIN_WAIT_MS;
         let is_eligible = self.is_isr_eligible && self.recopy != Recopy::Discarding;
         is_eligible && self.is_caught_up && self.end >= Some(epoch_start) && is_recent
     }

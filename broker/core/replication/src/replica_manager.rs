@@ -16,8 +16,7 @@ mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use controller::command::ReplicaDirectory;
@@ -47,12 +46,6 @@ use crate::throttle::Throttles;
 
 pub use topics::{HostedPartition, LocalTopics, TopicReplicas};
 
-/// The time within which all brokers learn of a metadata change.
-const PROPAGATION_MS: i64 = 2_000;
-
-/// The maximum wait of follower fetches during that time.
-const PROPAGATION_FETCH_WAIT: Duration = Duration::from_millis(20);
-
 /// Returns the log config of a topic.
 pub type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
 
@@ -71,10 +64,8 @@ pub struct ReplicaManager {
     applied_index: AtomicU64,
     fetchers: ReplicaFetchers,
     throttles: Throttles,
-    /// Delayed follower fetches. They complete early when there may be new partitions to fetch.
+    /// Delayed follower fetches, which look their partitions up again after a change.
     followers: Purgatory,
-    /// The monotonic time of the last partition change.
-    changed_ms: AtomicI64,
     leadership_transfer: LeadershipTransfer,
     pending_resets: Mutex<remote::PendingResets>,
     /// Starts the retries of `pending_resets`.
@@ -124,7 +115,6 @@ impl ReplicaManager {
             fetchers: ReplicaFetchers::default(),
             throttles: Throttles::default(),
             followers: Purgatory::default(),
-            changed_ms: AtomicI64::new(i64::MIN / 2),
             leadership_transfer: LeadershipTransfer::default(),
             pending_resets: Mutex::default(),
             reset_postponed: Notify::new(),
@@ -186,12 +176,9 @@ impl ReplicaManager {
         current.is_some_and(|current| Arc::ptr_eq(current, partition))
     }
 
-    /// Registers a follower's fetch to be woken when partitions change, and returns how long it may wait. Shortly after
-    /// a change the wait is brief, so that a fetch that lacks a new partition does not delay its replication.
-    pub fn register_follower(&self, waiter: &Arc<Notify>, max_wait: Duration) -> Duration {
+    /// Registers a follower's fetch to be woken when partitions change.
+    pub fn register_follower(&self, waiter: &Arc<Notify>) {
         self.followers.register(waiter);
-        let since_ms = self.shared.clock.monotonic_ms() - self.changed_ms.load(Ordering::Acquire);
-        if since_ms < PROPAGATION_MS { max_wait.min(PROPAGATION_FETCH_WAIT) } else { max_wait }
     }
 
     /// Returns the periodic ISR checks of the partitions that this broker leads.
@@ -291,7 +278,6 @@ impl ReplicaManager {
             catch_panic(activity, || self.stop_replica(partition, now_ms));
         }
         self.generation.fetch_add(1, Ordering::AcqRel);
-        self.changed_ms.store(self.shared.clock.monotonic_ms(), Ordering::Release);
         self.followers.wake_all();
         // Complete the delayed fetches of deleted partitions immediately.
         for partition in deleted.iter().flat_map(|topic| topic.partitions.iter().flatten()) {

@@ -11,11 +11,13 @@ use broker_transport::budget::MemoryBudget;
 use broker_transport::cpu;
 use broker_transport::output::Output;
 use broker_transport::processing::Demand;
+use protocol_codec::ApiKey;
 
 use super::CloseReason;
 use crate::api::Waits;
 use crate::broker::Broker;
 use crate::dispatch::{InFlightRequest, overlaps};
+use crate::handlers::fetch::pipeline::FetchPipeline;
 use crate::response::{CompletedRequest, Fault, Reply};
 
 /// The maximum number of in-flight requests per connection.
@@ -64,6 +66,11 @@ impl<'a> InFlightRequests<'a> {
         self.slots.len() == 1 && self.exclusive == 1
     }
 
+    /// Returns whether the running requests are the fetches of a follower, which further fetches may overlap.
+    pub(crate) fn is_fetch_pipeline(&self) -> bool {
+        self.running > 0 && FetchPipeline::of(self.connection).fetches() == self.running
+    }
+
     /// Returns whether the only in-flight request is a long poll that can be cancelled if the client disconnects.
     pub(crate) fn ends_with_client(&self) -> bool {
         let waits = |slot: &Slot<'_>| matches!(slot, Slot::Running(running) if running.waits() == Waits::WhileConnected);
@@ -85,8 +92,16 @@ impl<'a> InFlightRequests<'a> {
 
     /// Returns whether this request may start, given the requests in flight.
     pub(crate) fn may_start(&self, frame: &[u8]) -> bool {
-        let may_overlap = self.exclusive == 0 && !self.has_failed && !self.connection.is_held();
-        self.running == 0 || (may_overlap && overlaps(frame) && self.has_capacity())
+        let may_overlap = || {
+            self.exclusive == 0 && overlaps(frame)
+                || frame.starts_with(&ApiKey::Fetch.code().to_be_bytes())
+                    && self.is_fetch_pipeline()
+        };
+        self.running == 0
+            || !self.has_failed
+                && !self.connection.is_held()
+                && self.has_capacity()
+                && may_overlap()
     }
 
     /// Starts a request. Most requests finish in this first poll.
@@ -209,7 +224,6 @@ mod tests {
     use std::task::Waker;
 
     use broker_security::context::RequestContext;
-    use protocol_codec::ApiKey;
 
     use super::*;
     use crate::dispatch::RequestFuture;

@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `fetch/session.rs` | resolves a request and its fetch session to partitions (KIP-227) |
+//! | `fetch/pipeline.rs` | orders the fetches that a follower has in flight |
 //! | `fetch/reader.rs` | distinguishes consumers from followers |
 //! | `fetch/replica_selector.rs` | selects a replica in the consumer's rack (KIP-392) |
 //! | `fetch/read.rs` | one read pass over the active partitions |
@@ -15,6 +16,7 @@
 //! A partition whose records must first be downloaded from tiered storage counts as empty until then, so it does not
 //! delay the other partitions.
 
+pub(crate) mod pipeline;
 pub(crate) mod read;
 pub(crate) mod reader;
 mod replica_selector;
@@ -39,6 +41,7 @@ use crate::broker::Broker;
 use crate::consumer_read::Source;
 use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::blocked_readers;
+use pipeline::{FetchPipeline, Turn};
 use read::{FetchParams, MayRead, PartitionRead, read_all};
 use reader::{FetchReader, Follower};
 use response::LeaderHints;
@@ -88,15 +91,14 @@ pub(crate) async fn handle(
         Some(topic) => broker.allows(context, Operation::Read, Resource::Topic(topic)),
         None => true,
     };
-    let is_follower = is_broker && matches!(limits.reader, FetchReader::Follower(_));
-    if request.barnabas_state_full
-        && let Some(follower) = limits.reader.follower().filter(|_| is_broker)
-    {
+    let follower = limits.reader.follower().filter(|_| is_broker);
+    if let Some(follower) = follower.filter(|_| request.barnabas_state_full) {
         let budget = &broker.groups().config().budget;
         budget.on_follower_full(follower.broker_id, broker.clock().monotonic_ms());
     }
-    let owner = SessionOwner { principal: context.connection.principal(), is_follower };
-    let mut opened = match session::open(broker, owner, context.api_version, request) {
+    let received = Instant::now();
+    let (opened, turn) = open(broker, context, follower, request).await;
+    let mut opened = match opened {
         Ok(opened) => opened,
         Err(code) => {
             let response = Response { error_code: code.into(), ..Default::default() };
@@ -104,12 +106,12 @@ pub(crate) async fn handle(
         }
     };
     let keeps_session = opened.kind != FetchKind::Sessionless;
+    let turn = turn.as_ref();
     let mut fetch =
-        Fetch { broker, session: opened.session(), limits: &limits, may_read: &may_read };
-    let (mut reads, enough) =
-        fetch.read(keeps_session, limits.reader.follower().filter(|_| is_broker));
+        Fetch { broker, opened: &mut opened, turn, limits: &limits, may_read: &may_read };
+    let (mut reads, enough) = fetch.read(keeps_session, follower.filter(|_| turn.is_none()));
     if !limits.reader.claims_to_be_broker() {
-        record_positions(context, fetch.session, &reads);
+        record_positions(context, fetch.opened.session(), &reads);
     }
     if let Some(tier) = broker.tier()
         && reads.iter().any(|read| read.source == Source::Pending)
@@ -117,13 +119,13 @@ pub(crate) async fn handle(
         max_wait = max_wait.max(tier.tier_config().fetch_max_wait);
     }
     max_wait = max_wait.min(context.session_time());
-    if !enough && !max_wait.is_zero() && !fetch.session.is_empty() {
+    if !enough && !max_wait.is_zero() && !fetch.opened.session().is_empty() {
         // No event wakes the fetch when a rate limit lets records pass again.
         let throttle_times = reads.iter().map(|read| read.throttle_time);
         let max_wait = throttle_times.filter(|time| !time.is_zero()).fold(max_wait, Duration::min);
         // Reads keep files open, so drop them while waiting.
         drop(reads);
-        reads = fetch.wait_for_enough(context, max_wait, keeps_session).await;
+        reads = fetch.wait_for_enough(context, received + max_wait, keeps_session).await;
     }
     // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
     if is_broker && !may_replicate() {
@@ -139,10 +141,25 @@ pub(crate) async fn handle(
     {
         return throttled;
     }
-    report_blocked_readers(broker, context, opened.session(), &reads);
-    record_metrics(broker, opened.session(), &reads, is_for_broker);
-    let reply = respond(broker, context, opened, reads);
-    FetchReply { is_for_broker, ..reply }
+    respond(broker, context, opened, reads, is_for_broker)
+}
+
+/// Opens the session of a request. The incremental fetch of a follower first waits for its turn, which it must keep until
+/// it has closed the session.
+async fn open<'a>(
+    broker: &'a Broker,
+    context: &'a RequestContext,
+    follower: Option<Follower>,
+    request: Request,
+) -> (Result<FetchContext<'a>, ErrorCode>, Option<Turn<'a>>) {
+    let (principal, version) = (context.connection.principal(), context.api_version);
+    let owner = SessionOwner { principal, is_follower: follower.is_some() };
+    let Some(follower) = follower.filter(|_| session::is_incremental(version, &request)) else {
+        return (session::open(broker, owner, version, request), None);
+    };
+    let turn = FetchPipeline::of(&context.connection).enter(follower, request).await;
+    let opened = session::resume(broker, owner, version, turn.session());
+    (opened.inspect_err(|_| turn.discard_updates()), Some(turn))
 }
 
 /// Records a consumer's fetch offsets, which are evidence for the cause of its lag.
@@ -203,63 +220,76 @@ fn throttled_response(
 }
 
 /// A fetch in progress.
-struct Fetch<'a> {
+struct Fetch<'a, 'b> {
     broker: &'a Broker,
-    session: &'a mut FetchSession,
+    opened: &'a mut FetchContext<'b>,
+    /// Set for the incremental fetch of a follower.
+    turn: Option<&'a Turn<'a>>,
     limits: &'a FetchParams<'a>,
     may_read: &'a MayRead<'a>,
 }
 
-impl Fetch<'_> {
+impl Fetch<'_, '_> {
     /// Reads the partitions that may have changed, and returns the result of [`read_all`]. Before that, it watches them
-    /// if `watches` is true, and records the fetch offsets of `follower` if there is one.
-    fn read(&mut self, watches: bool, follower: Option<Follower>) -> (Vec<PartitionRead>, bool) {
-        self.session.refresh(self.limits.view());
-        blocking::allow_if(self.session.active_count() > PARTITIONS_INLINE_MAX, || {
-            session::resolve(self.broker, self.session);
-            if watches {
-                self.session.watch();
-            }
-            if let Some(follower) = follower {
-                let now_ms = self.broker.clock().monotonic_ms();
-                storage::with_deferred_wakes(|| follower.record_fetch(self.session, now_ms));
-            }
-            read_all(self.session, self.limits, self.may_read)
-        })
+    /// if `watches` is true, and records the fetch offsets of `follower` or of the fetches that have arrived since.
+    fn read(
+        &mut self,
+        watches: bool,
+        mut follower: Option<Follower>,
+    ) -> (Vec<PartitionRead>, bool) {
+        while let Some(turn) = self.turn
+            && let Some((sender, request)) = turn.next_update(self.opened.position())
+        {
+            self.opened.update(request);
+            follower = Some(sender);
+        }
+        let (broker, session) = (self.broker, self.opened.session());
+        session.refresh(self.limits.view());
+        let (reads, enough) =
+            blocking::allow_if(session.active_count() > PARTITIONS_INLINE_MAX, || {
+                session::resolve(broker, session);
+                if watches {
+                    session.watch();
+                }
+                if let Some(follower) = follower {
+                    let now_ms = broker.clock().monotonic_ms();
+                    storage::with_deferred_wakes(|| follower.record_fetch(session, now_ms));
+                }
+                read_all(session, self.limits, self.may_read)
+            });
+        (reads, enough || self.turn.is_some_and(Turn::is_full))
     }
 
-    /// Reads after each change, until there is enough to respond or `max_wait` has passed. `is_watching` is whether the
+    /// Reads after each change, until there is enough to respond or the `deadline` has passed. `is_watching` is whether the
     /// previous read watched the partitions.
     async fn wait_for_enough(
         &mut self,
         context: &RequestContext,
-        mut max_wait: Duration,
+        deadline: Instant,
         is_watching: bool,
     ) -> Vec<PartitionRead> {
-        let (replicas, view) = (self.broker.replicas(), self.session.view());
+        let (replicas, view) = (self.broker.replicas(), self.opened.session().view());
         let replicas_changed = Arc::new(Notify::new());
         if view.follower.is_some() {
-            max_wait = replicas.register_follower(&replicas_changed, max_wait);
+            replicas.register_follower(&replicas_changed);
         }
-        let deadline = Instant::now() + max_wait;
         let mut must_wait = is_watching && replicas.generation() == view.generation;
         loop {
             let has_expired = must_wait && {
+                let (session, turn) = (&*self.opened.session(), self.turn);
                 let changed = async {
                     tokio::select! {
                         biased;
-                        () = self.session.changed() => {}
+                        () = session.changed() => {}
                         () = replicas_changed.notified() => {}
+                        Some(()) = async { turn?.arrived().await; Some(()) } => {}
                     }
                 };
                 self.broker.net().processing.long_poll(context, deadline, changed).await.is_none()
             };
             must_wait = true;
             let (reads, enough) = self.read(true, None);
-            // After a metadata change, a follower may have more partitions to fetch.
-            let is_outdated =
-                view.follower.is_some() && self.session.view().generation != view.generation;
-            if enough || has_expired || is_outdated {
+            if enough || has_expired {
                 return reads;
             }
         }
@@ -295,10 +325,13 @@ fn respond(
     context: &RequestContext,
     mut opened: FetchContext<'_>,
     reads: Vec<PartitionRead>,
+    is_for_broker: bool,
 ) -> FetchReply {
+    report_blocked_readers(broker, context, opened.session(), &reads);
+    record_metrics(broker, opened.session(), &reads, is_for_broker);
     let incremental = matches!(opened.kind, FetchKind::Incremental);
     let hints = LeaderHints { broker, context };
     let mut reply = response::build(opened.session(), reads, incremental, &hints);
     reply.response.session_id = opened.close();
-    reply
+    FetchReply { is_for_broker, ..reply }
 }

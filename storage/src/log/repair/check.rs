@@ -83,6 +83,7 @@ impl Log {
                 if kept.is_empty() {
                     return Err(error);
                 }
+                slices.next_offset = None;
                 break;
             }
         }

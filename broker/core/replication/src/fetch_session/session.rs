@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use protocol_codec::{BrokerId, ErrorCode};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use super::{FetchKey, FetchPosition, SentOffsets};
 use crate::Partition;
@@ -67,11 +67,25 @@ pub struct SessionView {
     pub awaited: OffsetKind,
 }
 
+/// Where the next read of a partition starts. Only a follower's stream moves it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cursor {
+    AtFetchOffset,
+    /// After the records that were sent. The fields are those of the fetch that will acknowledge them.
+    After {
+        offset: Offset,
+        last_epoch: Option<LeaderEpoch>,
+    },
+    /// The last response had an error or reached a limit, so nothing is read until the follower starts another stream.
+    Ended,
+}
+
 /// One partition of a fetch session.
 #[derive(Debug)]
 pub struct CachedPartition {
     pub key: FetchKey,
     pub position: FetchPosition,
+    pub cursor: Cursor,
     /// The name of a topic that was resolved by id. It is kept after the topic is deleted.
     pub name: Option<Arc<str>>,
     /// The local replica, or the error for the response.
@@ -94,6 +108,30 @@ impl CachedPartition {
     pub fn slot(&self) -> u32 {
         self.slot
     }
+
+    /// Returns the position from which to read, or `None` if the stream has ended.
+    #[inline]
+    pub fn read_position(&self) -> Option<FetchPosition> {
+        match self.cursor {
+            Cursor::AtFetchOffset => Some(self.position),
+            Cursor::After { offset, last_epoch } => Some(FetchPosition {
+                fetch_offset: offset,
+                last_fetched_epoch: last_epoch,
+                ..self.position
+            }),
+            Cursor::Ended => None,
+        }
+    }
+
+    /// Returns whether a follower has been sent records that it has not acknowledged.
+    #[inline]
+    pub fn has_records_in_flight(&self) -> bool {
+        match self.cursor {
+            Cursor::AtFetchOffset => false,
+            Cursor::After { offset, .. } => offset > self.position.fetch_offset,
+            Cursor::Ended => true,
+        }
+    }
 }
 
 impl FetchSession {
@@ -110,6 +148,10 @@ impl FetchSession {
             return;
         };
         if let Some(entry) = self.activate(slot) {
+            if position.tags.stream != entry.position.tags.stream {
+                // The follower ignores the responses of the previous stream that are still in flight.
+                (entry.cursor, entry.sent) = (Cursor::AtFetchOffset, None);
+            }
             entry.position = position;
         }
     }
@@ -127,6 +169,7 @@ impl FetchSession {
         self.slots[slot as usize] = Some(CachedPartition {
             key,
             position,
+            cursor: Cursor::AtFetchOffset,
             name: None,
             partition: Err(ErrorCode::UnknownTopicOrPartition),
             is_resolved: false,

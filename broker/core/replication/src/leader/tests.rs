@@ -37,6 +37,7 @@ impl Scenario {
         let (broker_id, offset, log_start) =
             (BrokerId(broker_id), Offset(offset), Some(Offset::ZERO));
         let fetch = FollowerFetch {
+            has_records_in_flight: false,
             broker_id,
             broker_epoch,
             offset,

@@ -2,7 +2,11 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `fetcher/task.rs` | one fetcher task: sends Fetch requests and processes the responses |
+//! | `fetcher/task.rs` | one fetcher task: sends Fetch requests and waits for the responses |
+//! | `fetcher/task/responses.rs` | processes a response |
+//! | `fetcher/connection.rs` | the connection and its fetches in flight |
+//! | `fetcher/window.rs` | decides how many fetches are in flight |
+//! | `fetcher/stream.rs` | decides whether a response continues a partition's log |
 //! | `fetcher/suspected_leaders.rs` | leaders that may have just failed |
 //! | `fetcher/session.rs` | the follower's side of a fetch session (KIP-227) |
 //! | `fetcher/follow.rs` | applies a response to one partition |
@@ -14,16 +18,20 @@
 //! A leader change only puts the partition into the inbox of the new leader's fetcher. The old fetcher drops it on its
 //! own, at the latest when the old leader rejects the fetch.
 
+mod connection;
 pub(crate) mod follow;
 pub mod session;
 mod start_reports;
+mod stream;
 pub mod suspected_leaders;
 mod task;
+mod window;
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Wake;
 use std::time::Duration;
 
 use node_common::task::spawn;
@@ -119,7 +127,15 @@ impl Lane {
 #[derive(Debug, Default)]
 struct Inbox {
     partitions: Mutex<HashMap<PartitionKey, Arc<Partition>>>,
+    /// The partitions whose logs have completed an fsync that an acknowledgement waits for.
+    synced: Mutex<Vec<PartitionKey>>,
     arrived: Notify,
+}
+
+impl Wake for Inbox {
+    fn wake(self: Arc<Self>) {
+        self.arrived.notify_one();
+    }
 }
 
 impl Default for ReplicaFetchers {
@@ -155,6 +171,15 @@ impl ReplicaFetchers {
         for (_, inbox) in inboxes.iter().filter(|(source, _)| source.leader == leader) {
             inbox.partitions.lock().insert(key(partition), partition.clone());
             inbox.arrived.notify_one();
+        }
+    }
+
+    /// Makes the partition's current fetcher acknowledge its fsynced records, together with the others of that commit.
+    fn report_synced(&self, partition: &Partition) {
+        let source = self.source_of(partition);
+        if let Some(inbox) = source.and_then(|source| self.inboxes.lock().get(&source).cloned()) {
+            inbox.synced.lock().push(key(partition));
+            storage::wake_or_defer(inbox.into());
         }
     }
 

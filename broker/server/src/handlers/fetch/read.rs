@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::fetch_session::{
-    CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
+    CachedPartition, Cursor, FetchPosition, FetchSession, SentOffsets, SessionView,
 };
 use broker_replication::fetch_tags::LeaderTags;
 use broker_replication::partition::{PartitionData, PartitionError};
@@ -141,6 +141,10 @@ pub(super) fn read_all(
     let mut is_full = false;
     let mut last_authorized = None;
     for entry in session.active() {
+        let Some(wanted) = entry.read_position() else {
+            reads.push(PartitionRead::error(ErrorCode::None));
+            continue;
+        };
         // The first batch is returned even if it exceeds all limits, so that the reader makes progress.
         let name = name_of(entry);
         let may_read = match last_authorized {
@@ -154,9 +158,9 @@ pub(super) fn read_all(
                 ..PartitionRead::error(ErrorCode::TopicAuthorizationFailed)
             }
         } else {
-            read_partition(entry, params, (remaining, held_bytes), bytes == 0)
+            read_partition(entry, &wanted, params, (remaining, held_bytes), bytes == 0)
         };
-        compare_replicas(entry, params.reader, &mut read);
+        compare_replicas(entry, wanted.fetch_offset, params.reader, &mut read);
         match read.source {
             Source::Local => {}
             Source::Remote { held_bytes: held } => held_bytes += held,
@@ -185,12 +189,16 @@ pub(super) fn read_all(
 
 /// Adds the tagged fields for a follower or a mirror, and keeps a consumer from skipping records that only other
 /// replicas have.
-fn compare_replicas(entry: &CachedPartition, reader: FetchReader, read: &mut PartitionRead) {
+fn compare_replicas(
+    entry: &CachedPartition,
+    offset: Offset,
+    reader: FetchReader,
+    read: &mut PartitionRead,
+) {
     let Some(partition) = entry.partition.as_ref().ok().filter(|_| !entry.position.tags.is_repair)
     else {
         return;
     };
-    let offset = entry.position.fetch_offset;
     if let Some((follower, start)) = reader.follower().zip(read.log_start_offset) {
         read.tags = partition.leader_tags(follower.broker_id(), offset, start);
         if read.tags.must_recopy {
@@ -218,11 +226,11 @@ fn name_of(entry: &CachedPartition) -> Option<&str> {
 
 fn read_partition(
     entry: &CachedPartition,
+    wanted: &FetchPosition,
     params: &FetchParams<'_>,
     (remaining, held_bytes): (usize, u64),
     min_one_batch: bool,
 ) -> PartitionRead {
-    let wanted = &entry.position;
     let partition = match &entry.partition {
         Ok(partition) => partition,
         Err(code) => {
@@ -353,6 +361,21 @@ impl PartitionRead {
             high_watermark: self.data.high_watermark,
             log_start_offset,
             confirmed_start,
+        })
+    }
+
+    /// Returns where the stream of `entry` continues after this read has been sent.
+    pub(super) fn next_cursor(&self, entry: &CachedPartition) -> Cursor {
+        if self.error != ErrorCode::None || self.diverging.is_some() {
+            return Cursor::Ended;
+        }
+        if self.data.slices.is_empty() {
+            return entry.cursor;
+        }
+        let log = entry.partition.as_ref().ok().and_then(|partition| partition.log());
+        self.data.slices.next_offset.zip(log).map_or(Cursor::Ended, |(offset, log)| Cursor::After {
+            offset,
+            last_epoch: log.epoch_for_offset(offset - 1),
         })
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_replication::fetch_session::{FetchPosition, FetchSession};
+use broker_replication::fetch_session::{CachedPartition, FetchPosition, FetchSession};
 use broker_replication::leader::{FollowerFetch, IdleFetch, LastFetch};
 use broker_replication::partition::PartitionError;
 use broker_replication::throttle::Transfer;
@@ -175,21 +175,23 @@ impl Follower {
     pub(super) fn record_fetch(self, session: &mut FetchSession, now_ms: i64) {
         let last_fetch = session.last_fetch();
         session.update_active(|entry| {
-            entry.idle_fetch = entry.partition.as_ref().ok().and_then(|partition| {
-                self.record_partition_fetch(partition, &entry.position, &last_fetch)
-            });
+            entry.idle_fetch =
+                entry.partition.as_ref().ok().and_then(|partition| {
+                    self.record_partition_fetch(partition, entry, &last_fetch)
+                });
         });
         last_fetch.set(now_ms);
     }
 
     /// Records the follower's fetch offset, if this broker leads and the follower's log has not diverged. The result is
     /// that of [`Partition::follower_fetched`].
-    pub(crate) fn record_partition_fetch(
+    fn record_partition_fetch(
         self,
         partition: &Arc<Partition>,
-        wanted: &FetchPosition,
+        entry: &CachedPartition,
         session: &LastFetch,
     ) -> Option<IdleFetch> {
+        let wanted = &entry.position;
         let Self { broker_id, broker_epoch, is_isr_eligible } = self;
         let (log, _) = partition.log_for_follower(wanted.current_leader_epoch).ok()?;
         let offset = wanted.fetch_offset;
@@ -208,6 +210,7 @@ impl Follower {
             tags: wanted.tags,
             is_isr_eligible,
             is_disk_full,
+            has_records_in_flight: entry.has_records_in_flight(),
         };
         partition.follower_fetched(log, fetch, session).unwrap_or_else(|error| {
             tracing::debug!(

@@ -5,7 +5,7 @@
 //! are not read, so they are omitted too.
 
 use broker_replication::Leadership;
-use broker_replication::fetch_session::{CachedPartition, FetchKey, FetchSession};
+use broker_replication::fetch_session::{CachedPartition, Cursor, FetchSession};
 use bytes::Bytes;
 use protocol_codec::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
@@ -44,17 +44,28 @@ pub(super) fn build(
     let is_follower = session.view().follower.is_some();
     session.retain_active(|entry| {
         let Some(read) = reads.next() else { return true };
+        if entry.cursor == Cursor::Ended {
+            return false;
+        }
+        if is_follower && entry.position.tags.stream != 0 {
+            entry.cursor = read.next_cursor(entry);
+        }
         let current = read.offsets();
         let has_update = !read.data.slices.is_empty()
             || read.error != ErrorCode::None
             || read.diverging.is_some()
             || read.preferred.is_some();
-        let must_read_again = has_update || !is_up_to_date(entry, &read, is_follower);
+        let must_read_again = if entry.has_records_in_flight() {
+            // The acknowledgement makes the partition active again.
+            entry.cursor != Cursor::Ended && read.data.slices.next_offset.is_none()
+        } else {
+            has_update || !is_up_to_date(entry, &read, is_follower)
+        };
         if !read.data.slices.is_empty() {
             last_served = Some(entry.slot());
         }
         if !incremental || has_update || current != entry.sent {
-            reply.add(&entry.key, read, hints);
+            reply.add(entry, read, hints);
         }
         entry.sent = current;
         must_read_again
@@ -78,7 +89,8 @@ fn is_up_to_date(entry: &CachedPartition, read: &PartitionRead, is_follower: boo
 }
 
 impl FetchReply {
-    fn add(&mut self, key: &FetchKey, read: PartitionRead, hints: &LeaderHints<'_>) {
+    fn add(&mut self, entry: &CachedPartition, read: PartitionRead, hints: &LeaderHints<'_>) {
+        let key = &entry.key;
         let if_read =
             |offset: Offset| Offset::to_wire((read.error == ErrorCode::None).then_some(offset));
         let mut data = PartitionData {
@@ -88,9 +100,13 @@ impl FetchReply {
             last_stable_offset: if_read(read.data.last_stable_offset),
             log_start_offset: Offset::to_wire(read.log_start_offset),
             preferred_read_replica: BrokerId::to_wire(read.preferred),
+            barnabas_stream: entry.position.tags.stream,
             ..Default::default()
         };
         read.tags.encode(&mut data);
+        if let Cursor::After { offset, .. } = entry.cursor {
+            data.barnabas_next_offset = offset.0;
+        }
         // As in Kafka, the list is empty instead of null if the partition was not found.
         if read.was_found {
             let aborted = read.data.aborted.iter().map(|txn| AbortedTransaction {

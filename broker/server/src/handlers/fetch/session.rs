@@ -54,10 +54,7 @@ pub(super) fn open<'a>(
 ) -> Result<FetchContext<'a>, ErrorCode> {
     let by_id = version >= TOPIC_IDS_FROM;
     let sessions = broker.fetch_sessions();
-    let is_full = version < SESSIONS_FROM
-        || request.session_epoch == INITIAL_EPOCH
-        || request.session_epoch == FINAL_EPOCH;
-    if is_full {
+    if !is_incremental(version, &request) {
         if request.session_id != 0 {
             sessions.remove(owner, request.session_id);
         }
@@ -71,22 +68,26 @@ pub(super) fn open<'a>(
         let kind = if wants_none { FetchKind::Sessionless } else { FetchKind::Full };
         return Ok(FetchContext { broker, owner, kind, session });
     }
-    let (position, now_ms) =
-        ((request.session_id, request.session_epoch), broker.clock().monotonic_ms());
-    let mut session = sessions.take(owner, position, by_id, now_ms)?;
-    session.remove_all(request.forgotten_topics_data.iter().flat_map(|forgotten| {
-        let ForgottenTopic { topic, topic_id, partitions } = forgotten;
-        partitions.iter().map(move |partition| key(topic.clone(), *topic_id, *partition))
-    }));
+    let mut opened = resume(broker, owner, version, (request.session_id, request.session_epoch))?;
+    opened.update(request);
+    Ok(opened)
+}
+
+/// Returns whether the request continues a session.
+pub(super) fn is_incremental(version: i16, request: &Request) -> bool {
+    version >= SESSIONS_FROM && ![INITIAL_EPOCH, FINAL_EPOCH].contains(&request.session_epoch)
+}
+
+/// Takes the session with this ID and epoch out of the cache.
+pub(super) fn resume<'a>(
+    broker: &'a Broker,
+    owner: SessionOwner<'a>,
+    version: i16,
+    position: (i32, i32),
+) -> Result<FetchContext<'a>, ErrorCode> {
+    let (by_id, now_ms) = (version >= TOPIC_IDS_FROM, broker.clock().monotonic_ms());
+    let mut session = broker.fetch_sessions().take(owner, position, by_id, now_ms)?;
     session.sweep(now_ms);
-    for_each_partition(request, |key, wanted| session.set(key, wanted));
-    session.epoch = next_epoch(session.epoch);
-    if session.is_empty() {
-        // As in Kafka, a session without partitions is closed.
-        sessions.remove(owner, session.id);
-        session.id = 0;
-        return Ok(FetchContext { broker, owner, kind: FetchKind::Sessionless, session });
-    }
     Ok(FetchContext { broker, owner, kind: FetchKind::Incremental, session })
 }
 
@@ -136,6 +137,27 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
 impl FetchContext<'_> {
     pub(super) fn session(&mut self) -> &mut FetchSession {
         &mut self.session
+    }
+
+    /// Returns the session ID and the session epoch of the request that continues the session.
+    pub(super) fn position(&self) -> (i32, i32) {
+        (self.session.id, self.session.epoch)
+    }
+
+    /// Applies the partition changes of the request that continues the session.
+    pub(super) fn update(&mut self, request: Request) {
+        let session = &mut self.session;
+        session.remove_all(request.forgotten_topics_data.iter().flat_map(|forgotten| {
+            let ForgottenTopic { topic, topic_id, partitions } = forgotten;
+            partitions.iter().map(move |partition| key(topic.clone(), *topic_id, *partition))
+        }));
+        for_each_partition(request, |key, wanted| session.set(key, wanted));
+        session.epoch = next_epoch(session.epoch);
+        if session.is_empty() {
+            // As in Kafka, a session without partitions is closed.
+            self.broker.fetch_sessions().remove(self.owner, session.id);
+            (session.id, self.kind) = (0, FetchKind::Sessionless);
+        }
     }
 
     /// Discards a consumer's session if it has a denied partition, or too many that have never existed. An unknown topic

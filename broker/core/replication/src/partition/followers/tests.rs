@@ -82,6 +82,7 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
         append_one_record(log);
         for broker_id in [1, 2].map(BrokerId) {
             let fetch = FollowerFetch {
+                has_records_in_flight: false,
                 broker_id,
                 broker_epoch: 1,
                 offset: Offset(1),
@@ -210,6 +211,7 @@ async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_j
             markers_end: None,
         }));
         let fetch = FollowerFetch {
+            has_records_in_flight: false,
             broker_id: BrokerId(2),
             broker_epoch: 1,
             offset: Offset(2),
@@ -233,6 +235,7 @@ async fn a_follower_that_has_missed_a_deletion_does_not_join() {
     log.delete_records_before(Offset(1)).unwrap();
     for (confirmed, joins) in [(0, false), (1, true)] {
         let fetch = FollowerFetch {
+            has_records_in_flight: false,
             broker_id: BrokerId(2),
             broker_epoch: 1,
             offset: Offset(1),
@@ -380,6 +383,7 @@ async fn a_rejected_append_makes_the_idle_leader_of_a_failed_log_resign() {
         is_scheduled
     };
     let fetch = FollowerFetch {
+        has_records_in_flight: false,
         broker_id: BrokerId(1),
         broker_epoch: 1,
         offset: Offset::ZERO,

@@ -50,7 +50,7 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
     // Read the epoch first: an end offset read earlier might not be valid in that epoch.
     let leader_epoch = partition.leadership().epoch;
-    let end = log.log_end_offset();
+    let end = log.acknowledgeable_end();
     Some(FollowerPosition {
         leader_epoch,
         offset: end,

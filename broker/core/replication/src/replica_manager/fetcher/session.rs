@@ -37,6 +37,11 @@ impl FetchSessionHandler {
         self.touched.insert(key);
     }
 
+    /// Returns whether the next request continues a session, instead of listing all partitions.
+    pub fn is_established(&self) -> bool {
+        self.epoch != INITIAL_EPOCH
+    }
+
     /// Returns whether the leader has this partition in the session.
     pub fn contains(&self, key: &PartitionKey) -> bool {
         self.partitions.contains(key)
@@ -53,7 +58,7 @@ impl FetchSessionHandler {
     /// partition that should not be fetched.
     pub fn next_request(
         &mut self,
-        position: impl Fn(&PartitionKey) -> Option<FetchPartition>,
+        mut position: impl FnMut(&PartitionKey) -> Option<FetchPartition>,
     ) -> Option<Request> {
         let mut named: HashMap<Uuid, Vec<FetchPartition>> = HashMap::new();
         let mut forgotten: HashMap<Uuid, Vec<i32>> = HashMap::new();
@@ -134,6 +139,7 @@ mod tests {
             is_start_expired: false,
             health: crate::repair::Health::Intact,
             is_repair: false,
+            stream: 0,
         },
     };
 

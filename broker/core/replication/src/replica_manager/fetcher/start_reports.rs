@@ -10,7 +10,7 @@ use super::PartitionKey;
 use super::session::FetchSessionHandler;
 use crate::Partition;
 
-/// The longest wait of a fetch while a checkpoint is being written.
+/// How often the fetcher looks for the end of a checkpoint.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The partitions whose last fetch has reported less than their log start offset, with the reported offset.
@@ -39,7 +39,7 @@ impl StartReports {
         });
     }
 
-    /// Returns how long the next fetch may wait, if a change is imminent.
+    /// Returns when to look for changes again, if a change is imminent.
     pub(super) fn max_wait(&self) -> Option<Duration> {
         let mut logs = self.0.values().filter_map(|(partition, _)| partition.log());
         logs.any(|log| !log.dir().rejects_appends()).then_some(POLL_INTERVAL)

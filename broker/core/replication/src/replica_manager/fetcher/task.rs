@@ -1,43 +1,31 @@
 //! One replica fetcher: a connection to a leader and the partitions fetched over it.
 //!
-//! Each request lists only the changes since the previous one. The leader responds as soon as a partition has new data.
+//! Each request lists only the changes since the previous one, and is sent at once, even while others are in flight. The
+//! leader responds to the oldest one as soon as a partition has new data.
+
+mod responses;
 
 use std::collections::{HashMap, HashSet};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::{Client, ClientConfig, Security};
-use broker_config::{BrokerConfig, ReplicationConfig};
-use node_common::address::Address;
-use node_common::blocking;
-use node_common::watchdog;
-use node_common::watchdog::Task;
-use protocol_codec::messages::fetch::{PartitionData, Request, Response};
-use protocol_codec::wire::Records;
-use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use storage::{Truncation, catch_panic};
-use tokio::time::{Instant, timeout};
+use broker_config::ReplicationConfig;
+use protocol_codec::messages::fetch::{FetchPartition, Request, Response};
+use protocol_codec::{ErrorCode, Offset};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::follow::{Followup, WRITE_FAILURE_BACKOFF, optional_bootstrap, position};
+use super::connection::{FetchFailure, LeaderConnection};
+use super::follow::{WRITE_FAILURE_BACKOFF, optional_bootstrap, position};
 use super::session::FetchSessionHandler;
 use super::start_reports::StartReports;
-use super::{FetcherId, Inbox, PartitionKey, RETRY_BACKOFF, key};
+use super::stream::{FetchStream, StreamIds};
+use super::window::FetchWindow;
+use super::{FetcherId, Inbox, Lane, PartitionKey, RETRY_BACKOFF, key};
 use crate::Partition;
 use crate::ReplicaManager;
+use crate::fetch_session::FOLLOWER_FETCHES_MAX;
 use crate::node::NodeContext;
-use crate::remote_log::{Bootstrap, BootstrapRole, BootstrapStep};
-use crate::throttle::Transfer;
-
-/// The Fetch version used between brokers.
-const FETCH_VERSION: i16 = 17;
-
-/// A response with more record bytes than this is appended in a blocking context. Smaller ones take less than
-/// about a millisecond, which does not justify moving the worker's tasks to another thread.
-const APPEND_INLINE_MAX: usize = 1 << 20;
-
-/// How often a pending fetch checks whether the leader has restarted.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+use crate::remote_log::{Bootstrap, BootstrapStep};
 
 /// Fetches the partitions of one lane from one leader.
 #[derive(Debug)]
@@ -53,7 +41,11 @@ pub(super) struct ReplicaFetcher {
     /// The partitions whose logs are about to start at the end of tiered storage.
     bootstraps: HashMap<PartitionKey, Box<dyn Bootstrap>>,
     start_reports: StartReports,
-    client: Option<Client>,
+    connection: Option<LeaderConnection>,
+    window: FetchWindow,
+    stream_ids: StreamIds,
+    /// The leader has kept no session for the last fetch.
+    is_sessionless: bool,
     /// The number of consecutive failures.
     failures: u32,
     /// The partitions whose log directory is full, as the leader knows it after the next fetch.
@@ -63,17 +55,9 @@ pub(super) struct ReplicaFetcher {
 #[derive(Debug)]
 struct PartitionFetchState {
     partition: Arc<Partition>,
-    /// The leader epoch sent in the fetch. The response does not apply to any later epoch.
-    sent_epoch: Option<LeaderEpoch>,
+    stream: FetchStream,
     /// The log start offset last sent to the leader, where DeleteRecords waits for it.
     sent_log_start: Option<Offset>,
-}
-
-/// Truncations that are applied together after a whole response has been processed.
-#[derive(Debug, Default)]
-struct PendingTruncations {
-    keys: HashMap<storage::TopicPartition, PartitionKey>,
-    truncations: Vec<Truncation>,
 }
 
 impl ReplicaFetcher {
@@ -95,7 +79,10 @@ impl ReplicaFetcher {
             paused: HashMap::new(),
             bootstraps: HashMap::new(),
             start_reports: StartReports::default(),
-            client: None,
+            connection: None,
+            window: FetchWindow::new(matches!(source.lane, Lane::InSync(_))),
+            stream_ids: StreamIds::default(),
+            is_sessionless: false,
             failures: 0,
             on_full_disk: HashSet::new(),
         };
@@ -111,42 +98,85 @@ impl ReplicaFetcher {
             self.take_inbox();
             if self.followed.is_empty() {
                 // Close the connection while there is nothing to fetch.
-                self.client = None;
+                self.disconnect();
                 self.bootstraps.clear();
                 self.inbox.arrived.notified().await;
                 continue;
             }
-            let (Some(client), Some(request)) = (self.client(), self.request()) else {
+            if let Err(error) = self.exchange().await {
+                let (fetchers, source) = (self.replicas.fetchers(), self.source);
+                tracing::debug!(leader = source.leader.0, %error, "Fetch failed");
+                fetchers.suspected_leaders().suspect(source.leader, &self.node.image());
+                // The leader may have lost the session, and may no longer lead these partitions.
+                self.followed.retain(|_, item| fetchers.source_of(&item.partition) == Some(source));
+                self.disconnect();
                 self.back_off().await;
-                continue;
-            };
-            let result = self.send_fetch(&client, &request).await;
-            let suspects = self.replicas.fetchers().suspected_leaders();
-            match result {
-                Some(_) => suspects.clear(self.source.leader),
-                None => suspects.suspect(self.source.leader, &self.node.image()),
-            }
-            match result {
-                Some(response) if response.error_code == 0 => {
-                    self.failures = 0;
-                    self.process_response(response);
-                }
-                Some(response) => {
-                    let code = ErrorCode::from_code(response.error_code);
-                    tracing::debug!(source = ?self.source, ?code, "Resetting the fetch session");
-                    self.session.reset(self.followed.keys().copied());
-                }
-                None => {
-                    // The leader may have lost the session, and may no longer lead these partitions.
-                    self.client = None;
-                    let (fetchers, source) = (self.replicas.fetchers(), self.source);
-                    self.followed
-                        .retain(|_, item| fetchers.source_of(&item.partition) == Some(source));
-                    self.session.reset(self.followed.keys().copied());
-                    self.back_off().await;
-                }
             }
         }
+    }
+
+    /// Sends the fetches that are due, waits for an event, and processes the responses that have arrived.
+    async fn exchange(&mut self) -> Result<(), FetchFailure> {
+        let delay = self.find_changes();
+        if !self.connection.as_ref().is_some_and(|it| it.is_current(&self.node)) {
+            self.disconnect();
+            self.connection = LeaderConnection::open(&self.node, self.source.leader);
+        }
+        while let Some(request) = self.request()
+            && let Some(connection) = &mut self.connection
+        {
+            connection.send(&self.node, request)?;
+        }
+        let delay = delay.into_iter().chain(self.start_reports.max_wait()).min();
+        let Some(connection) = self.connection.as_mut().filter(|it| it.in_flight() > 0) else {
+            self.back_off().await;
+            return Ok(());
+        };
+        let mut next = tokio::select! {
+            biased;
+            result = connection.receive(&self.node) => Some(result),
+            () = self.inbox.arrived.notified() => None,
+            () = async { sleep(delay.unwrap_or_default()).await }, if delay.is_some() => None,
+        };
+        // One fetch acknowledges all of these responses.
+        while let Some(result) = next {
+            self.on_response(result?);
+            next = self.connection.as_mut().and_then(LeaderConnection::try_receive);
+        }
+        Ok(())
+    }
+
+    fn on_response(&mut self, response: Response) {
+        self.node.connectivity.broker_responded(self.source.leader);
+        self.replicas.fetchers().suspected_leaders().clear(self.source.leader);
+        if response.error_code != 0 {
+            let code = ErrorCode::from_code(response.error_code);
+            tracing::debug!(source = ?self.source, ?code, "Resetting the fetch session");
+            return self.reset_session();
+        }
+        (self.failures, self.is_sessionless) = (0, response.session_id == 0);
+        self.session.on_response(response.session_id);
+        self.window.on_response(response.responses.is_empty(), self.in_flight());
+        self.process_response(response);
+        if self.is_sessionless {
+            self.reset_session();
+        }
+    }
+
+    fn in_flight(&self) -> usize {
+        self.connection.as_ref().map_or(0, LeaderConnection::in_flight)
+    }
+
+    fn disconnect(&mut self) {
+        self.connection = None;
+        self.reset_session();
+    }
+
+    /// Makes the next fetch start a new session and new streams. Fetches in flight are abandoned with their connection.
+    fn reset_session(&mut self) {
+        self.connection.take_if(|connection| connection.in_flight() > 0);
+        self.followed.values_mut().for_each(|followed| followed.stream.close());
+        self.session.reset(self.followed.keys().copied());
     }
 
     fn take_inbox(&mut self) {
@@ -154,6 +184,7 @@ impl ReplicaFetcher {
         for (key, partition) in arrived {
             self.update_partition(key, partition);
         }
+        self.inbox.synced.lock().drain(..).for_each(|key| self.session.touch(key));
     }
 
     /// Adds the partition if it belongs to this fetcher, and removes it otherwise.
@@ -173,8 +204,11 @@ impl ReplicaFetcher {
             } else {
                 self.paused.remove(&key);
             }
-            let new = PartitionFetchState { partition, sent_epoch: None, sent_log_start: None };
-            self.followed.insert(key, new);
+            if !self.followed.get(&key).is_some_and(|it| Arc::ptr_eq(&it.partition, &partition)) {
+                let stream = FetchStream::default();
+                self.followed
+                    .insert(key, PartitionFetchState { partition, stream, sent_log_start: None });
+            }
             self.session.touch(key);
         } else if self.followed.remove(&key).is_some() {
             self.session.touch(key);
@@ -189,80 +223,49 @@ impl ReplicaFetcher {
         let _ = timeout(delay, self.inbox.arrived.notified()).await;
     }
 
-    /// Returns the client for the leader's currently registered address.
-    fn client(&mut self) -> Option<Client> {
-        let listener = self.node.config().listeners.inter_broker.clone();
-        let image = self.node.image();
-        let endpoint = image.brokers.get(self.source.leader)?.endpoint(&listener)?;
-        let address = Address { host: endpoint.host.clone(), port: endpoint.port };
-        if self.client.as_ref().is_none_or(|client| *client.address() != address) {
-            let config = client_config(&self.node.config(), self.node.to_brokers.clone());
-            self.client = Some(Client::connect(address, config));
-            self.session.reset(self.followed.keys().copied());
-        }
-        self.client.clone()
-    }
-
-    /// Sends a fetch. Returns `None` if the connection fails, the request times out or the leader restarts.
-    async fn send_fetch(&self, client: &Client, request: &Request) -> Option<Response> {
-        let leader = self.source.leader;
-        let leaders_epoch = || self.node.image().brokers.get(leader).map(|broker| broker.epoch);
-        let initial_epoch = leaders_epoch();
-        let mut call = pin!(client.call(FETCH_VERSION, request));
-        loop {
-            match timeout(LEADER_CHECK_INTERVAL, &mut call).await {
-                Ok(Ok(response)) => {
-                    self.node.connectivity.broker_responded(leader);
-                    return Some(response);
-                }
-                Ok(Err(error)) => {
-                    tracing::debug!(leader = leader.0, %error, "Fetch failed");
-                    return None;
-                }
-                Err(_) if leaders_epoch() != initial_epoch => {
-                    tracing::debug!(leader = leader.0, "The leader restarted during a fetch");
-                    return None;
-                }
-                // A new connection notices the end of the fault sooner than TCP's retransmissions do.
-                Err(_) if self.node.connectivity.is_unreachable(leader) => return None,
-                Err(_) => {}
-            }
-        }
-    }
-
-    fn request(&mut self) -> Option<Request> {
-        let config = self.node.config().replication.clone();
+    /// Finds the changes that no event reports, and returns when to look again.
+    fn find_changes(&mut self) -> Option<Duration> {
         let now = Instant::now();
         self.advance_bootstraps(now);
         self.update_full_disks();
         self.start_reports.touch_changed(&mut self.session);
-        let delay = self.end_pauses(now);
-        let (followed, paused) = (&self.followed, &self.paused);
-        let mut request = self.session.next_request(|key| {
-            let followed = followed.get(key).filter(|_| !paused.contains_key(key))?;
-            Some(position(&followed.partition)?.encode())
-        })?;
-        apply_fetch_limits(&mut request, &config);
-        for topic in &mut request.topics {
-            for sent in &mut topic.partitions {
-                // A later change of this set resends the partition, so the leader never keeps a stale value.
-                sent.barnabas_disk_full =
-                    self.on_full_disk.contains(&(topic.topic_id, sent.partition));
-                if let Some(followed) = self.followed.get_mut(&(topic.topic_id, sent.partition)) {
-                    followed.sent_epoch = LeaderEpoch::from_wire(sent.current_leader_epoch);
-                    followed.sent_log_start = Offset::from_wire(sent.log_start_offset);
-                    let start = Offset(sent.log_start_offset);
-                    self.start_reports.on_sent(
-                        (topic.topic_id, sent.partition),
-                        &followed.partition,
-                        start,
-                    );
-                }
-            }
+        self.end_pauses(now)
+    }
+
+    /// Returns the next fetch, if one is due.
+    fn request(&mut self) -> Option<Request> {
+        let in_flight = self.connection.as_ref()?.in_flight();
+        let is_established = self.session.is_established();
+        if in_flight >= if is_established { FOLLOWER_FETCHES_MAX } else { 1 } {
+            return None;
         }
-        if let Some(delay) = delay.into_iter().chain(self.start_reports.max_wait()).min() {
-            let ms = i32::try_from(delay.as_millis()).unwrap_or(i32::MAX);
-            request.max_wait_ms = request.max_wait_ms.min(ms.saturating_add(1));
+        let request = self.session.next_request(|key| {
+            let followed = self.followed.get_mut(key)?;
+            let is_paused = self.paused.contains_key(key);
+            let next = || followed.next_fetch(&self.replicas, &mut self.stream_ids);
+            let Some(mut fetch) = (!is_paused).then(next).flatten() else {
+                followed.stream.close();
+                return None;
+            };
+            // A later change of this set resends the partition, so the leader never keeps a stale value.
+            fetch.barnabas_disk_full = self.on_full_disk.contains(key);
+            followed.sent_log_start = Offset::from_wire(fetch.log_start_offset);
+            self.start_reports.on_sent(*key, &followed.partition, Offset(fetch.log_start_offset));
+            Some(fetch)
+        });
+        let Some(mut request) = request else {
+            // The session has ended with its last partition.
+            self.connection.take_if(|connection| connection.in_flight() > 0);
+            return None;
+        };
+        let has_changes = !request.topics.is_empty() || !request.forgotten_topics_data.is_empty();
+        if !self.window.admit(has_changes, in_flight) {
+            return None;
+        }
+        apply_fetch_limits(&mut request, &self.node.config().replication);
+        if !is_established && !self.is_sessionless {
+            // No change can be sent before the response has named the session.
+            request.max_wait_ms = 0;
         }
         request.barnabas_state_full = self.replicas.logs().producer_count().is_full();
         request.replica_state.replica_id = self.node.node_id.0;
@@ -286,13 +289,13 @@ impl ReplicaFetcher {
         self.on_full_disk = full;
     }
 
-    /// Advances the bootstraps of the partitions that are not paused at `now`. No fetch may be in flight.
+    /// Advances the bootstraps of the partitions that are not paused at `now`.
     fn advance_bootstraps(&mut self, now: Instant) {
         if self.node.remote_log.is_none() {
             return;
         }
         self.bootstraps.retain(|key, bootstrap| {
-            let Some(followed) = self.followed.get(key) else { return false };
+            let Some(followed) = self.followed.get_mut(key) else { return false };
             let leadership = followed.partition.leadership();
             let is_followed = leadership.leader == Some(self.source.leader);
             let Some(log) = followed.partition.log().filter(|_| is_followed) else { return false };
@@ -304,6 +307,7 @@ impl ReplicaFetcher {
                 self.paused.insert(*key, Instant::now() + time);
             }
             if step != BootstrapStep::Fetch {
+                followed.stream.close();
                 self.session.touch(*key);
             }
             step != BootstrapStep::Done
@@ -315,8 +319,9 @@ impl ReplicaFetcher {
     fn end_pauses(&mut self, now: Instant) -> Option<Duration> {
         // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
         if self.replicas.logs().log_dirs().any(|dir| dir.is_hung()) {
-            for (key, followed) in &self.followed {
+            for (key, followed) in &mut self.followed {
                 if followed.partition.is_hung() {
+                    followed.stream.close();
                     self.paused.insert(*key, now + WRITE_FAILURE_BACKOFF);
                     self.session.touch(*key);
                 }
@@ -338,147 +343,58 @@ impl ReplicaFetcher {
         self.paused.values().min().map(|until| *until - now)
     }
 
-    fn process_response(&mut self, response: Response) {
-        self.session.on_response(response.session_id);
-        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let bytes: usize =
-            partitions.map(|item| item.records.as_ref().map_or(0, Records::len)).sum();
-        blocking::allow_if(bytes > APPEND_INLINE_MAX, || {
-            let mut pending = PendingTruncations::default();
-            for topic in response.responses {
-                for data in topic.partitions {
-                    if watchdog::is_abandoned() {
-                        // A new fetcher has taken over, so the rest of this response is stale.
-                        return;
-                    }
-                    let key = (topic.topic_id, data.partition_index);
-                    let activity = format_args!("following partition {} of {}", key.1, key.0);
-                    if catch_panic(activity, || self.process_partition(key, &data, &mut pending))
-                        .is_none()
-                    {
-                        self.pause(key, WRITE_FAILURE_BACKOFF);
-                    }
-                }
-            }
-            self.truncate(pending);
-        });
-    }
-
-    fn process_partition(
-        &mut self,
-        key: PartitionKey,
-        data: &PartitionData,
-        pending: &mut PendingTruncations,
-    ) {
-        let Some(followed) = self.followed.get_mut(&key) else { return };
-        let (replicas, partition) = (&self.replicas, &followed.partition);
-        let leadership = partition.leadership();
-        let may_be_gone = data.error_code != 0;
-        if replicas.fetchers().source_of(partition) != Some(self.source)
-            || may_be_gone && !replicas.contains(partition)
-        {
-            self.followed.remove(&key);
-            self.session.touch(key);
-            return;
-        }
-        if partition.is_hung() {
-            return self.pause(key, WRITE_FAILURE_BACKOFF);
-        }
-        if Some(leadership.epoch) != followed.sent_epoch {
-            // Another broker may have led in between, so the log may no longer end at the offset that was sent.
-            self.session.touch(key);
-            return;
-        }
-        let log_end = || partition.log().map_or(0, |log| log.log_end_offset().0);
-        let start = log_end();
-        match partition.follow(leadership.epoch, data, self.node.clock.wall_ms()) {
-            Followup::UpToDate => {
-                let log_start = partition.log().map(|log| log.log_start_offset());
-                if log_start != followed.sent_log_start {
-                    self.session.touch(key);
-                }
-            }
-            Followup::Advanced => {
-                let bytes = data.records.as_ref().map_or(0, Records::len);
-                let transfer =
-                    Transfer::received(bytes, log_end() - start, Offset(data.high_watermark));
-                self.source.lane.record(&self.node, &self.replicas, partition, transfer);
-                match self.source.lane.throttle_time(&self.node, &self.replicas, partition) {
-                    Duration::ZERO => self.session.touch(key),
-                    time => self.pause(key, time),
-                }
-            }
-            Followup::Backoff(time) => self.pause(key, time),
-            Followup::Bootstrap(leader_start) => {
-                if let Some(remote) = &self.node.remote_log {
-                    let new = || remote.clone().bootstrap(key);
-                    self.bootstraps
-                        .entry(key)
-                        .or_insert_with(new)
-                        .require(BootstrapRole::Follower(leader_start));
-                }
-                // The local metadata may not show the leader's last upload yet.
-                self.pause(key, RETRY_BACKOFF);
-            }
-            Followup::Truncate { to } => {
-                pending.add(key, partition, to, leadership.epoch);
-                self.session.touch(key);
-            }
-        }
-    }
-
-    /// Truncates all diverged logs in batches, because a leader change can affect thousands of partitions.
-    fn truncate(&mut self, PendingTruncations { mut keys, truncations }: PendingTruncations) {
-        if truncations.is_empty() {
-            return;
-        }
-        // The jobs of a directory run in order, so a truncation of this fetcher's successor cannot overtake this one.
-        let task = Task::current();
-        let is_stale = move || task.as_ref().is_some_and(Task::is_abandoned);
-        for (log, result) in self.replicas.logs().truncate_many(truncations, is_stale) {
-            match result {
-                Ok(_) => {
-                    keys.remove(log.topic_partition());
-                }
-                Err(error) => {
-                    tracing::error!(partition = %log.topic_partition(), "Failed to truncate the log: {error}");
-                }
-            }
-        }
-        keys.into_values().for_each(|key| self.pause(key, WRITE_FAILURE_BACKOFF));
-    }
-
     fn pause(&mut self, key: PartitionKey, time: Duration) {
         if self.followed.contains_key(&key) {
             self.paused.insert(key, Instant::now() + time);
-            self.session.touch(key);
+            self.restart(key);
         }
     }
-}
 
-impl PendingTruncations {
-    fn add(
-        &mut self,
-        key: PartitionKey,
-        partition: &Partition,
-        offset: Offset,
-        leader_epoch: LeaderEpoch,
-    ) {
-        let Some(log) = partition.log().cloned() else { return };
-        self.keys.insert(log.topic_partition().clone(), key);
-        self.truncations.push(Truncation { log, offset, leader_epoch });
+    /// Ignores the responses in flight for a partition, and fetches it again from its log end offset.
+    fn restart(&mut self, key: PartitionKey) {
+        if let Some(followed) = self.followed.get_mut(&key) {
+            followed.stream.close();
+        }
+        self.session.touch(key);
     }
 }
 
-fn client_config(broker: &BrokerConfig, security: Security) -> ClientConfig {
-    let (config, node_id) = (&broker.replication, broker.node_id);
-    let wait_ms = u64::try_from(config.replica_fetch_wait_max_ms).unwrap_or(0);
-    let request_timeout_ms = wait_ms.saturating_add(config.replica_socket_timeout_ms);
-    ClientConfig {
-        client_id: format!("broker-{node_id}-fetcher").into(),
-        request_timeout: Duration::from_millis(request_timeout_ms),
-        receive_buffer_bytes: broker.peers.replica_receive_buffer_bytes,
-        ..ClientConfig::for_peer(&broker.peers, security)
+impl PartitionFetchState {
+    /// Returns the partition's entry for the next fetch, or `None` if it must leave the session for now.
+    fn next_fetch(
+        &mut self,
+        replicas: &Arc<ReplicaManager>,
+        ids: &mut StreamIds,
+    ) -> Option<FetchPartition> {
+        let (mut position, log) = (position(&self.partition)?, self.partition.log()?);
+        let end = (position.leader_epoch, log.log_end_offset());
+        let id = self.stream.id_for_fetch(position.offset, end, ids);
+        if position.offset < end.1 && !self.await_fsync(replicas, Some(position.offset)) {
+            replicas.fetchers().report_synced(&self.partition);
+        }
+        position.tags.stream = id?.get();
+        Some(position.encode())
+    }
+
+    /// Has the fetcher notified of the fsync that the log needs before it can acknowledge more than `acknowledged`, or all
+    /// of its records. Returns `false` if there is nothing to wait for.
+    fn await_fsync(&self, replicas: &Arc<ReplicaManager>, acknowledged: Option<Offset>) -> bool {
+        let Some(log) = self.partition.log() else { return false };
+        let acknowledged = acknowledged.unwrap_or_else(|| log.acknowledgeable_end());
+        if acknowledged >= log.log_end_offset() {
+            return false;
+        }
+        let (replicas, partition) = (Arc::downgrade(replicas), Arc::downgrade(&self.partition));
+        log.after_next_sync(move || {
+            if let Some((replicas, partition)) = replicas.upgrade().zip(partition.upgrade()) {
+                replicas.fetchers().report_synced(&partition);
+            }
+        });
+        if !self.stream.is_open() {
+            // The task that has appended the records may be stuck on another disk before it could queue their fsync.
+            log.sync_queue().push(log);
+        }
+        log.acknowledgeable_end() == acknowledged
     }
 }
 
@@ -502,7 +418,9 @@ mod tests {
     use protocol_codec::messages::fetch::FetchTopic;
 
     use super::*;
-    use broker_config::Sources;
+    use crate::replica_manager::fetcher::connection::client_config;
+    use broker_client::Security;
+    use broker_config::{BrokerConfig, Sources};
 
     #[test]
     fn fetch_requests_use_configured_limits() {

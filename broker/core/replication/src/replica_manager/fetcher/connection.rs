@@ -1,0 +1,152 @@
+//! A fetcher's connection to its leader, and the fetches in flight on it.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use broker_client::{Client, ClientConfig, ClientError, Security};
+use broker_config::BrokerConfig;
+use node_common::address::Address;
+use protocol_codec::BrokerId;
+use protocol_codec::messages::fetch::{Request, Response};
+use tokio::time::{Instant, timeout_at};
+
+use crate::fetch_session::next_epoch;
+use crate::node::NodeContext;
+
+/// The Fetch version used between brokers.
+const FETCH_VERSION: i16 = 17;
+
+/// How often a pending fetch checks whether the leader has restarted.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A connection to the address that a leader has registered. Dropping it abandons its fetches.
+#[derive(Debug)]
+pub(super) struct LeaderConnection {
+    leader: BrokerId,
+    client: Client,
+    /// The oldest fetch is first.
+    in_flight: VecDeque<PendingFetch>,
+}
+
+struct PendingFetch {
+    response: Pin<Box<dyn Future<Output = Result<Response, ClientError>> + Send + Sync>>,
+    /// The leader's broker epoch when the fetch was sent.
+    broker_epoch: Option<i64>,
+    check_at: Instant,
+}
+
+/// The reason why a connection must be replaced.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FetchFailure {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("the leader has restarted")]
+    LeaderRestarted,
+    /// A new connection notices the end of the fault sooner than TCP's retransmissions do.
+    #[error("the leader is unreachable")]
+    LeaderUnreachable,
+}
+
+impl LeaderConnection {
+    /// Starts to connect. Returns `None` if the leader has no inter-broker endpoint in the metadata.
+    pub(super) fn open(node: &NodeContext, leader: BrokerId) -> Option<Self> {
+        let config = client_config(&node.config(), node.to_brokers.clone());
+        let client = Client::connect(address_of(node, leader)?, config);
+        Some(Self { leader, client, in_flight: VecDeque::new() })
+    }
+
+    /// Returns whether the leader still has the address of this connection.
+    pub(super) fn is_current(&self, node: &NodeContext) -> bool {
+        let (config, image, address) = (node.config(), node.image(), self.client.address());
+        let broker = image.brokers.get(self.leader);
+        let endpoint = broker.and_then(|broker| broker.endpoint(&config.listeners.inter_broker));
+        endpoint.is_some_and(|it| it.host == address.host && it.port == address.port)
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Sends a fetch. Its session epoch is the one after the last response, and is advanced past the fetches in flight.
+    pub(super) fn send(
+        &mut self,
+        node: &NodeContext,
+        mut request: Request,
+    ) -> Result<(), FetchFailure> {
+        request.session_epoch =
+            self.in_flight.iter().fold(request.session_epoch, |epoch, _| next_epoch(epoch));
+        let response = Box::pin(self.client.try_send(FETCH_VERSION, &request)?.response());
+        let (broker_epoch, check_at) =
+            (self.broker_epoch(node), Instant::now() + LEADER_CHECK_INTERVAL);
+        self.in_flight.push_back(PendingFetch { response, broker_epoch, check_at });
+        Ok(())
+    }
+
+    /// Waits for the next response. It is cancel safe.
+    pub(super) async fn receive(&mut self, node: &NodeContext) -> Result<Response, FetchFailure> {
+        loop {
+            let Some(oldest) = self.in_flight.front() else { return std::future::pending().await };
+            let (broker_epoch, check_at) = (oldest.broker_epoch, oldest.check_at);
+            match timeout_at(check_at, poll_fn(|cx| self.poll_receive(cx))).await {
+                Ok(result) => return result,
+                Err(_) if self.broker_epoch(node) != broker_epoch => {
+                    return Err(FetchFailure::LeaderRestarted);
+                }
+                Err(_) if node.connectivity.is_unreachable(self.leader) => {
+                    return Err(FetchFailure::LeaderUnreachable);
+                }
+                Err(_) => {}
+            }
+            if let Some(oldest) = self.in_flight.front_mut() {
+                oldest.check_at = Instant::now() + LEADER_CHECK_INTERVAL;
+            }
+        }
+    }
+
+    /// Returns the next response if it has arrived.
+    pub(super) fn try_receive(&mut self) -> Option<Result<Response, FetchFailure>> {
+        match self.poll_receive(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(result) => Some(result),
+            Poll::Pending => None,
+        }
+    }
+
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Response, FetchFailure>> {
+        let Some(oldest) = self.in_flight.front_mut() else { return Poll::Pending };
+        let result = ready!(oldest.response.as_mut().poll(cx));
+        self.in_flight.pop_front();
+        Poll::Ready(Ok(result?))
+    }
+
+    fn broker_epoch(&self, node: &NodeContext) -> Option<i64> {
+        node.image().brokers.get(self.leader).map(|broker| broker.epoch)
+    }
+}
+
+impl fmt::Debug for PendingFetch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PendingFetch").finish_non_exhaustive()
+    }
+}
+
+fn address_of(node: &NodeContext, leader: BrokerId) -> Option<Address> {
+    let (config, image) = (node.config(), node.image());
+    let endpoint = image.brokers.get(leader)?.endpoint(&config.listeners.inter_broker)?;
+    Some(Address { host: endpoint.host.clone(), port: endpoint.port })
+}
+
+pub(super) fn client_config(broker: &BrokerConfig, security: Security) -> ClientConfig {
+    let (config, node_id) = (&broker.replication, broker.node_id);
+    let wait_ms = u64::try_from(config.replica_fetch_wait_max_ms).unwrap_or(0);
+    let request_timeout_ms = wait_ms.saturating_add(config.replica_socket_timeout_ms);
+    ClientConfig {
+        client_id: format!("broker-{node_id}-fetcher").into(),
+        request_timeout: Duration::from_millis(request_timeout_ms),
+        receive_buffer_bytes: broker.peers.replica_receive_buffer_bytes,
+        ..ClientConfig::for_peer(&broker.peers, security)
+    }
+}
