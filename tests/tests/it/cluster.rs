@@ -28,6 +28,7 @@ mod list_offsets;
 mod metrics;
 mod missed_tombstones;
 mod network_faults;
+mod pipelining;
 mod rate_limit;
 mod readiness;
 mod reassignment;

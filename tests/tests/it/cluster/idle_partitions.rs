@@ -15,9 +15,8 @@ const TOPIC: &str = "idle";
 const PARTITIONS: usize = 1_500;
 const LAG_TIME_MAX_MS: i32 = 4_000;
 
-/// Followers fetch every 20 ms for two seconds after a topic is created, which reads the idle partitions too. The
-/// partitions must stay idle for the lag time after that.
-const IDLE_MS: i32 = 2_000 + LAG_TIME_MAX_MS + 1_000;
+/// The partitions must stay idle for longer than the lag time.
+const IDLE_MS: i32 = LAG_TIME_MAX_MS + 1_000;
 
 /// The last version that identifies topics by name.
 const VERSION: i16 = 12;

@@ -49,6 +49,21 @@ impl Scenario {
         self.leader.fetched(fetch, self.log.end, now_ms)
     }
 
+    /// Records a fetch of broker 1, to which the leader has already sent later records.
+    fn acknowledge(&mut self, offset: i64, now_ms: i64) {
+        let fetch = FollowerFetch {
+            broker_id: BrokerId(1),
+            broker_epoch: 7,
+            offset: Offset(offset),
+            log_start: Some(Offset::ZERO),
+            tags: FollowerTags::default(),
+            is_isr_eligible: true,
+            is_disk_full: false,
+            has_records_in_flight: true,
+        };
+        self.leader.fetched(fetch, self.log.end, now_ms).unwrap();
+    }
+
     fn committed(&self, now_ms: i64) -> CommitLimit {
         self.leader.committed(self.log, self.min_isr, now_ms)
     }
@@ -276,6 +291,30 @@ fn lagging_follower_leaves_the_isr() {
     assert_eq!(scenario.proposed(LAG_MAX_MS + 1), Some(vec![0, 1]));
     // The high watermark waits for the follower until its removal is confirmed.
     assert_eq!(scenario.committed(LAG_MAX_MS + 1), CommitLimit::UpTo(Offset(12)));
+}
+
+#[test]
+fn a_follower_that_trails_by_several_fetches_stays_in_sync_until_it_stalls() {
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    for step in 0..100 {
+        scenario.log.end = Offset(15 + step);
+        scenario.acknowledge(10 + step, step * 500);
+        assert_eq!(scenario.proposed(step * 500), None, "at step {step}");
+    }
+    scenario.acknowledge(109, 50_000 + LAG_MAX_MS);
+    assert_eq!(scenario.proposed(50_000 + LAG_MAX_MS), Some(vec![0]));
+}
+
+#[test]
+fn a_joining_follower_that_only_repeats_its_acknowledgement_does_not_block_commits() {
+    let mut scenario = Scenario::with_isr(&[0]);
+    scenario.fetch(1, 10, 0);
+    scenario.log.end = Offset(20);
+    scenario.acknowledge(10, 1);
+    scenario.acknowledge(10, 2);
+    assert_eq!(scenario.committed(2), CommitLimit::Alone { limit: Offset(10) });
+    scenario.acknowledge(10, 2 + JOIN_WAIT_MS);
+    assert_eq!(scenario.committed(2 + JOIN_WAIT_MS), CommitLimit::Alone { limit: Offset::MAX });
 }
 
 /// apache/fluss#3698: a new leader must not count lag from before its election.
