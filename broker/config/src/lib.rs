@@ -126,7 +126,6 @@ pub struct BrokerConfig {
     pub mirror_config_dir: PathBuf,
     /// `None` if tiered storage is disabled on this node.
     pub tier: Option<TierConfig>,
-    pub durability: Durability,
     pub validate_compressed: ValidateCompressed,
     /// `barnabas.validate.max.decompressed.bytes`.
     pub max_decompressed_batch_bytes: i64,
@@ -544,7 +543,6 @@ impl BrokerConfig {
             deliver: DeliverConfig::read(&read),
             mirror_config_dir: read.text("barnabas.mirror.config.dir").unwrap_or_default().into(),
             tier: TierConfig::read(&read, roles)?,
-            durability: read.durability(),
             validate_compressed: read.validate_compressed(),
             max_decompressed_batch_bytes: read.number("barnabas.validate.max.decompressed.bytes"),
             clock_confirm_ms: read.number("barnabas.clock.confirm.ms"),

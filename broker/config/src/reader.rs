@@ -21,8 +21,8 @@ use super::settings::{Layers, Origin};
 use super::table::{self, Scope};
 use super::value::Value;
 use super::{
-    BuiltInRegistryConfig, ControllerConfig, Durability, Endpoint, FetchConfig, GroupConfig,
-    HttpConfig, NetworkConfig, ObservabilityConfig, OffsetsConfig, ProducerConfig, QuotaConfig,
+    BuiltInRegistryConfig, ControllerConfig, Endpoint, FetchConfig, GroupConfig, HttpConfig,
+    NetworkConfig, ObservabilityConfig, OffsetsConfig, ProducerConfig, QuotaConfig,
     ReplicaSelector, ReplicationConfig, ShareConfig, StorageConfig, TopicDefaults,
     TransactionsConfig, ValidateCompressed,
 };
@@ -454,14 +454,6 @@ impl<'a> Reader<'a> {
         let given = self.layers.get(ADD_SCRAM);
         let users = given.map_or(Ok(Vec::new()), |setting| bootstrap_users::parse(&setting.value));
         users.map_err(|reason| ConfigError::rejected(ADD_SCRAM, given, reason))
-    }
-
-    pub(super) fn durability(&self) -> Durability {
-        match self.text("barnabas.durability").as_deref() {
-            Some("kafka") => Durability::Kafka,
-            Some("fsync") => Durability::Fsync,
-            _ => Durability::PowerLoss,
-        }
     }
 
     pub(super) fn validate_compressed(&self) -> ValidateCompressed {

@@ -89,7 +89,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
     let default = LogManagerConfig::default();
     LogManagerConfig {
         // If only flush.messages and flush.ms require durability, the segment files are fsynced directly.
-        journal_bytes_max: match config.durability {
+        journal_bytes_max: match config.log.durability {
             Durability::PowerLoss | Durability::Fsync => default.journal_bytes_max,
             Durability::Kafka => None,
         },

@@ -35,7 +35,8 @@ fn a_batch_does_not_wait_for_the_acknowledgement_of_the_previous_one() {
     create_topic_on(client, "orders", &[1, 2]);
     configs::set(client, (TOPIC, "orders"), &[("retention.ms", "-1")]);
     (0..10).for_each(|_| produce(client, "orders", -1));
-    let sent = || value(&scrape(&http), "kafka_server_brokertopicmetrics_replicationbytesout_total");
+    let sent =
+        || value(&scrape(&http), "kafka_server_brokertopicmetrics_replicationbytesout_total");
 
     cluster.freeze(2);
     for _ in 0..3 {
@@ -54,8 +55,11 @@ fn new_partitions_size_limits_and_fsyncs_do_not_wait_for_an_earlier_fetch() {
     let cluster = Cluster::start(&[LONG_FETCHES, &[("replica.fetch.max.bytes", "2500")]].concat());
     cluster.wait_until_healthy();
     let client = &mut Client::connect(&cluster.bootstrap_of(1));
-    let configs =
-        [("barnabas.durability", "fsync"), ("flush.messages", "7"), ("barnabas.durability", "power-loss")];
+    let configs = [
+        ("barnabas.durability", "fsync"),
+        ("flush.messages", "7"),
+        ("barnabas.durability", "power-loss"),
+    ];
     for (index, config) in configs.into_iter().enumerate() {
         let topic = &format!("topic-{index}");
         create_topic_on(client, topic, &[1, 2, 3]);
