@@ -38,6 +38,7 @@ pub mod process;
 pub mod proxy;
 pub mod reassignment;
 pub mod registry;
+pub mod relay;
 pub mod replica;
 pub mod runbook;
 pub mod schedule;
