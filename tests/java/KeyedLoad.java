@@ -2,9 +2,13 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.ByteBuffer;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import java.util.SplittableRandom;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 
@@ -19,39 +23,43 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Runs a producer and a consumer with default configs for tests/bench/src/clients.rs. One JVM serves many measurements,
- * so that its code stays compiled. It prints one line for each of these commands, and exits after any error.
+ * Runs producers and a consumer for tests/bench/src/clients.rs. One JVM serves many measurements, so that its code stays
+ * compiled. It prints one line for each of these commands, whose words are separated by tabs, and exits after any error.
  *
  * <pre>
+ * configure PRODUCERS [KEY=VALUE]...
  * connect BOOTSTRAP TOPIC PARTITIONS
  * run SECONDS RECORDS_PER_SECOND
  * disconnect
  * </pre>
  */
 public class KeyedLoad {
-    private static final byte[] VALUE = new byte[1024];
+    private static final int VALUE_BYTES = 1024;
     private static final Duration CONSUME_TIMEOUT = Duration.ofSeconds(120);
 
+    private static final Map<String, Object> configs = new HashMap<>();
+    private static int producerCount = 1;
+
     private final String topic;
-    private final KafkaProducer<byte[], byte[]> producer;
+    private final List<Sender> senders = new ArrayList<>();
     private final KafkaConsumer<byte[], byte[]> consumer;
     private final Thread consumerThread = new Thread(this::consume);
-    private final Histogram latencyNanos = new Histogram(3);
+    private final Histogram endToEndNanos = new Histogram(3);
     /** The keys count from 1, so this is also the last key. */
-    private long sent;
+    private final AtomicLong sent = new AtomicLong();
     private volatile long consumed;
     private volatile long consumedKeySum;
 
     public static void main(String[] args) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> fail(error));
-        new Random(1).nextBytes(VALUE);
         var input = new BufferedReader(new InputStreamReader(System.in));
         KeyedLoad load = null;
         String line;
         for (int number = 1; (line = input.readLine()) != null; number++) {
-            String[] words = line.split(" ");
+            String[] words = line.split("\t");
             String result = "";
             switch (words[0]) {
+                case "configure" -> configure(words);
                 case "connect" -> load = new KeyedLoad(words[1], words[2], Integer.parseInt(words[3]));
                 case "run" -> result = load.run(Double.parseDouble(words[1]), Integer.parseInt(words[2]));
                 case "disconnect" -> load.disconnect();
@@ -62,6 +70,15 @@ public class KeyedLoad {
         System.exit(0);
     }
 
+    private static void configure(String[] words) {
+        producerCount = Integer.parseInt(words[1]);
+        configs.clear();
+        for (int i = 2; i < words.length; i++) {
+            String[] pair = words[i].split("=", 2);
+            configs.put(pair[0], pair[1]);
+        }
+    }
+
     private static void fail(Throwable error) {
         error.printStackTrace();
         Runtime.getRuntime().halt(1);
@@ -69,48 +86,89 @@ public class KeyedLoad {
 
     private KeyedLoad(String bootstrap, String topic, int partitions) throws InterruptedException {
         this.topic = topic;
-        Map<String, Object> configs = Map.of("bootstrap.servers", bootstrap);
-        producer = new KafkaProducer<>(configs, new ByteArraySerializer(), new ByteArraySerializer());
+        configs.put("bootstrap.servers", bootstrap);
+        for (int i = 0; i < producerCount; i++) {
+            senders.add(new Sender());
+        }
         consumer = new KafkaConsumer<>(configs, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         List<TopicPartition> all = IntStream.range(0, partitions).mapToObj(p -> new TopicPartition(topic, p)).toList();
         consumer.assign(all);
-        for (TopicPartition partition : all) {
-            consumer.seek(partition, 0);
-            send(partition.partition(), System.nanoTime());
+        all.forEach(partition -> consumer.seek(partition, 0));
+        for (Sender sender : senders) {
+            all.forEach(partition -> sender.send(partition.partition(), System.nanoTime()));
+            sender.producer.flush();
         }
-        producer.flush();
         consumerThread.start();
         awaitConsumer();
     }
 
-    /** Returns the number of records, the seconds until the last acknowledgement, and the p99 latency in ms. */
+    /**
+     * Returns the number of records, the seconds until the last acknowledgement, and the p50 and p99 in ms of the publish
+     * latency and then of the end-to-end latency. The rate applies to each producer, and 0 means no limit.
+     */
     private String run(double seconds, int rate) throws InterruptedException {
-        latencyNanos.reset();
+        endToEndNanos.reset();
+        long sentBefore = sent.get();
         long start = System.nanoTime();
-        long records = 0;
-        for (long now = start; now - start < seconds * 1e9; now = System.nanoTime()) {
-            long due = rate == 0 ? now : start + records * 1_000_000_000 / rate;
-            if (due > now) {
-                LockSupport.parkNanos(1_000_000);
-            } else {
-                send(null, due);
-                records++;
-            }
+        List<Thread> threads = senders.stream().map(sender -> new Thread(() -> sender.run(start, seconds, rate))).toList();
+        threads.forEach(Thread::start);
+        for (Thread thread : threads) {
+            thread.join();
         }
-        producer.flush();
         double elapsed = (System.nanoTime() - start) / 1e9;
         awaitConsumer();
-        return records + " " + elapsed + " " + latencyNanos.getValueAtPercentile(99) / 1e6;
+        var publishNanos = new Histogram(3);
+        senders.forEach(sender -> publishNanos.add(sender.latencyNanos));
+        return (sent.get() - sentBefore) + " " + elapsed + " " + percentiles(publishNanos) + " " + percentiles(endToEndNanos);
     }
 
-    private void send(Integer partition, long due) {
-        byte[] key = ByteBuffer.allocate(Long.BYTES).putLong(++sent).array();
-        producer.send(new ProducerRecord<>(topic, partition, key, VALUE), (metadata, error) -> {
-            if (error != null) {
-                fail(error);
+    private static String percentiles(Histogram nanos) {
+        return nanos.getValueAtPercentile(50) / 1e6 + " " + nanos.getValueAtPercentile(99) / 1e6;
+    }
+
+    /** A producer. Each value starts with the time of its scheduled send. */
+    private class Sender {
+        final KafkaProducer<byte[], byte[]> producer =
+            new KafkaProducer<>(configs, new ByteArraySerializer(), new ByteArraySerializer());
+        final Histogram latencyNanos = new Histogram(3);
+        /** The producer copies the value before `send` returns, so one buffer serves all records. */
+        private final ByteBuffer value = ByteBuffer.allocate(VALUE_BYTES);
+        /** With compression, half of each value is new, so that a batch shrinks to about half of its size. */
+        private final int changingBytes = configs.containsKey("compression.type") ? VALUE_BYTES / 2 : 0;
+        private final SplittableRandom random = new SplittableRandom();
+
+        Sender() {
+            new Random(1).nextBytes(value.array());
+        }
+
+        void run(long start, double seconds, int rate) {
+            latencyNanos.reset();
+            long records = 0;
+            for (long now = start; now - start < seconds * 1e9; now = System.nanoTime()) {
+                long due = rate == 0 ? now : start + records * 1_000_000_000 / rate;
+                if (due > now) {
+                    LockSupport.parkNanos(1_000_000);
+                } else {
+                    send(null, due);
+                    records++;
+                }
             }
-            latencyNanos.recordValue(System.nanoTime() - due);
-        });
+            producer.flush();
+        }
+
+        void send(Integer partition, long due) {
+            byte[] key = ByteBuffer.allocate(Long.BYTES).putLong(sent.incrementAndGet()).array();
+            value.putLong(0, due);
+            for (int at = Long.BYTES; at < changingBytes; at += Long.BYTES) {
+                value.putLong(at, random.nextLong());
+            }
+            producer.send(new ProducerRecord<>(topic, partition, key, value.array()), (metadata, error) -> {
+                if (error != null) {
+                    fail(error);
+                }
+                latencyNanos.recordValue(System.nanoTime() - due);
+            });
+        }
     }
 
     private void consume() {
@@ -125,15 +183,18 @@ public class KeyedLoad {
 
     private void poll() {
         var records = consumer.poll(Duration.ofSeconds(1));
+        long now = System.nanoTime();
         long sum = 0;
         for (var record : records) {
             sum += ByteBuffer.wrap(record.key()).getLong();
+            endToEndNanos.recordValue(now - ByteBuffer.wrap(record.value()).getLong());
         }
         consumedKeySum += sum;
         consumed += records.count();
     }
 
     private void awaitConsumer() throws InterruptedException {
+        long sent = this.sent.get();
         long start = System.nanoTime();
         while (consumed < sent && System.nanoTime() - start < CONSUME_TIMEOUT.toNanos()) {
             Thread.sleep(2);
@@ -147,7 +208,7 @@ public class KeyedLoad {
 
     private void disconnect() throws InterruptedException {
         consumer.wakeup();
-        producer.close();
+        senders.forEach(sender -> sender.producer.close());
         consumerThread.join();
     }
 }

@@ -1,6 +1,6 @@
-//! One producer and one consumer of a real client library, with default configs.
+//! Producers and one consumer of a real client library, by default with default configs.
 //!
-//! The producer writes values of [`VALUE_BYTES`] with distinct keys. The consumer is assigned all partitions and
+//! The producers write values of [`VALUE_BYTES`] with distinct keys. The consumer is assigned all partitions and
 //! commits no offsets. Every method panics if a record is rejected, or if the count or the sum of the consumed keys is
 //! wrong.
 
@@ -21,11 +21,16 @@ pub struct Produced {
     pub records: u64,
     /// The time until the last acknowledgement.
     pub seconds: f64,
-    /// The 99th percentile of the time from a record's scheduled send to its acknowledgement.
+    /// The median time from a record's scheduled send to its acknowledgement.
+    pub p50_ms: f64,
+    /// The 99th percentile of that time.
     pub p99_ms: f64,
+    /// The median and the 99th percentile of the time from the scheduled send until the consumer has the record. Only
+    /// the Java clients measure them.
+    pub end_to_end_ms: Option<[f64; 2]>,
 }
 
-/// A producer and a consumer, which can be used for several topics in turn.
+/// Producers and a consumer, which can be used for several topics in turn.
 pub trait Clients {
     /// Connects to an empty topic. It also writes and reads one record in each partition, so that the files exist.
     fn connect(&mut self, bootstrap: &str, topic: &str, partitions: usize);

@@ -101,8 +101,13 @@ fn default_clients_run_on_both_brokers() {
         "Ratio to Kafka 4.4",
         "12 partitions: slow fsync",
         "1 partition: flush.messages=1, slow fsync",
+        "100 partitions: defaults",
+        "8 producers, 1 partition: defaults",
     ];
-    assert_measures("java/12p librdkafka-durability/1p", &rows);
+    assert_measures(
+        "java/12p java-durability/1p-slow-flush java-producers/1p librdkafka/100p",
+        &rows,
+    );
 }
 
 #[test]
@@ -114,4 +119,20 @@ fn default_clients_run_on_a_cluster_and_a_cloud_volume() {
         "disk writes/s",
     ];
     assert_measures("--only barnabas java-cluster/12p java-cloud/12p", &rows);
+}
+
+#[test]
+#[ignore = "needs Java; run ./test full"]
+fn java_clients_run_with_tls_fsync_follower_fetching_and_zones() {
+    let rows = [
+        "12 partitions: defaults",
+        "3 nodes, 1 partition: fsync on every replica",
+        "3 nodes, 100 partitions at 5,000 records/s: follower fetching",
+        "end-to-end p99 ms",
+        "3 nodes, 1 partition: relay with 2 ms round trip",
+        "limit MB/s",
+    ];
+    let groups =
+        "java-secured/12p java-fsync/1p-fsync java-followers/paced-follower java-zones/1p-2ms";
+    assert_measures(&format!("--only barnabas {groups}"), &rows);
 }

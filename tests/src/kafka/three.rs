@@ -17,6 +17,13 @@ impl ThreeKafkas {
     /// If Kafka cannot be formatted or started.
     #[must_use]
     pub fn start_like_production(properties: &[(&str, &str)]) -> Self {
+        Self::start_each([properties; 3])
+    }
+
+    /// Like [`ThreeKafkas::start_like_production`], with separate properties for each node. In values, `{address}`
+    /// stands for the node's client address and `{quorum}` for its controller address.
+    #[must_use]
+    pub fn start_each(properties: [&[(&str, &str)]; 3]) -> Self {
         let ports: Vec<(u16, u16)> = (0..3).map(|_| (free_port(), free_port())).collect();
         let voters: Vec<String> = (1..)
             .zip(&ports)
@@ -24,7 +31,8 @@ impl ThreeKafkas {
             .collect();
         let stopped: Vec<StoppedKafka> = (1..)
             .zip(&ports)
-            .map(|(id, ports)| formatted(id, *ports, &voters.join(","), properties))
+            .zip(properties)
+            .map(|((id, ports), properties)| formatted(id, *ports, &voters.join(","), properties))
             .collect();
         let started = std::thread::scope(|scope| {
             let starts: Vec<_> =
@@ -58,7 +66,10 @@ fn formatted(
         ("min.insync.replicas", "2"),
         ("offsets.topic.replication.factor", replicas),
     ];
-    all.extend(properties);
+    let (address, quorum) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{controller}"));
+    let resolve = |value: &str| value.replace("{address}", &address).replace("{quorum}", &quorum);
+    let values: Vec<String> = properties.iter().map(|(_, value)| resolve(value)).collect();
+    all.extend(properties.iter().zip(&values).map(|((key, _), value)| (*key, value.as_str())));
     StoppedKafka { port, ..format(PRODUCTION, &features(ELR_OFF), &all) }
 }
 

@@ -20,6 +20,16 @@ pub fn create_with(bootstrap: &str, topic: &str, partitions: i32, configs: &[(&s
 /// Creates a topic with a replica on each of these nodes, given as ID and address. Leaders are assigned round-robin,
 /// starting with the first node.
 pub fn create_replicated(nodes: &[(i32, String)], topic: &str, partitions: usize) {
+    create_replicated_with(nodes, topic, partitions, &[]);
+}
+
+/// Like [`create_replicated`], with topic configs.
+pub fn create_replicated_with(
+    nodes: &[(i32, String)],
+    topic: &str,
+    partitions: usize,
+    configs: &[(&str, &str)],
+) {
     let ids: Vec<i32> = nodes.iter().map(|(id, _)| *id).collect();
     let replicas = |partition: usize| {
         let mut replicas = ids.clone();
@@ -27,7 +37,7 @@ pub fn create_replicated(nodes: &[(i32, String)], topic: &str, partitions: usize
         replicas
     };
     let assignments: Vec<Vec<i32>> = (0..partitions).map(replicas).collect();
-    send_create_topics(&nodes[0].1, topic, (-1, -1), &assignments, &[]);
+    send_create_topics(&nodes[0].1, topic, (-1, -1), &assignments, configs);
     for (at, (_, address)) in nodes.iter().enumerate().take(partitions) {
         let led = (at..partitions).step_by(nodes.len());
         let led: Vec<i32> =

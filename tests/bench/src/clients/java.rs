@@ -3,27 +3,43 @@
 use std::process::Command;
 use std::time::Duration;
 
-use tests::environment::{kafka_libs, workspace};
+use tempfile::TempDir;
+use tests::environment::kafka_libs;
 use tests::kafka::PRODUCTION;
 use tests::process::{Process, TEST_TIMEOUT};
 
 use super::{Clients, Produced};
+
+/// The source is embedded, so that a copy of a benchmark still works after another commit is checked out.
+const SOURCE: &str = include_str!("../../../java/KeyedLoad.java");
 
 /// Kafka's Java clients. Their JVM keeps running between topics, so that it needs only one warm-up.
 #[derive(Debug)]
 pub struct JavaClients {
     process: Process,
     commands: usize,
+    _source_directory: TempDir,
 }
 
 impl JavaClients {
     /// Starts the JVM.
     #[must_use]
     pub fn start() -> Self {
+        let directory = tempfile::tempdir().expect("the temporary directory is writable");
+        let source = directory.path().join("KeyedLoad.java");
+        std::fs::write(&source, SOURCE).expect("the temporary directory is writable");
         let mut java = Command::new("java");
-        java.args(PRODUCTION).arg("-cp").arg(kafka_libs());
-        java.arg(workspace().join("tests/java/KeyedLoad.java"));
-        Self { process: Process::start("the Java clients", &mut java), commands: 0 }
+        java.args(PRODUCTION).arg("-cp").arg(kafka_libs()).arg(source);
+        let process = Process::start("the Java clients", &mut java);
+        Self { process, commands: 0, _source_directory: directory }
+    }
+
+    /// Sets the number of producers and the configs of all clients for the next connections. The default is one
+    /// producer and no configs.
+    pub fn configure(&mut self, producers: usize, configs: &[(String, String)]) {
+        let mut words = vec!["configure".to_owned(), producers.to_string()];
+        words.extend(configs.iter().map(|(key, value)| format!("{key}={value}")));
+        self.call(&words.join("\t"), Duration::ZERO);
     }
 
     /// Sends a command that takes at least `duration`, and returns the numbers in its result.
@@ -38,13 +54,20 @@ impl JavaClients {
 
 impl Clients for JavaClients {
     fn connect(&mut self, bootstrap: &str, topic: &str, partitions: usize) {
-        self.call(&format!("connect {bootstrap} {topic} {partitions}"), Duration::ZERO);
+        self.call(&format!("connect\t{bootstrap}\t{topic}\t{partitions}"), Duration::ZERO);
     }
 
     fn run(&mut self, duration: Duration, records_per_second: Option<u32>) -> Produced {
-        let command = format!("run {} {}", duration.as_secs_f64(), records_per_second.unwrap_or(0));
+        let command =
+            format!("run\t{}\t{}", duration.as_secs_f64(), records_per_second.unwrap_or(0));
         let result = self.call(&command, duration);
-        Produced { records: result[0] as u64, seconds: result[1], p99_ms: result[2] }
+        Produced {
+            records: result[0] as u64,
+            seconds: result[1],
+            p50_ms: result[2],
+            p99_ms: result[3],
+            end_to_end_ms: Some([result[4], result[5]]),
+        }
     }
 
     fn disconnect(&mut self) {

@@ -6,12 +6,17 @@ pub(crate) mod session;
 pub(crate) mod table;
 
 use self::Library::{Java, Librdkafka};
-use self::Variant::{Flush, NoFsync, OneNode, Slow, SlowFlush, Untuned};
+use self::Variant::{
+    Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
+};
 
 pub(crate) const WRITTEN_BACK: &str = "MB/s with writeback";
 pub(crate) const CPU_PER_RECORD: &str = "CPU µs/record";
 pub(crate) const DISK_BYTES: &str = "disk bytes/byte";
 pub(crate) const DISK_WRITES: &str = "disk writes/s";
+pub(crate) const END_TO_END: [&str; 2] = ["end-to-end p50 ms", "end-to-end p99 ms"];
+pub(crate) const ROUND_TRIP: &str = "round trip ms";
+pub(crate) const WINDOW_LIMIT: &str = "limit MB/s";
 pub(crate) const COMPILER_SHARE: &str = "JIT share";
 
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +29,11 @@ pub(crate) enum Library {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Setup {
     Single,
+    /// One node whose clients use TLS, SASL and LZ4.
+    Secured,
     Cluster,
+    /// Three nodes that replicate through relays.
+    Zones,
     /// One node on a disk with the limits of a cloud volume.
     Cloud,
 }
@@ -42,10 +51,34 @@ pub(crate) enum Variant {
     SlowFlush,
     /// Like `NoFsync`, as the reference for the cost of replication.
     OneNode,
+    /// Every replica fsyncs before a record is acknowledged.
+    FsyncAll,
+    /// The relays add no delay.
+    Relayed,
+    /// The relays add a round trip of 2 ms.
+    Delayed,
+    /// The consumer reads all partitions from the first node.
+    FollowerFetching,
 }
 
 impl Variant {
-    /// Returns the name in the saved results and in the progress output.
+    /// Returns the name on the command line and in the progress output.
+    fn key(self) -> &'static str {
+        match self {
+            Untuned => "defaults",
+            Slow => "slow",
+            NoFsync => "no-fsync",
+            Flush => "flush",
+            SlowFlush => "slow-flush",
+            OneNode => "one-node",
+            FsyncAll => "fsync",
+            Relayed => "0ms",
+            Delayed => "2ms",
+            FollowerFetching => "follower",
+        }
+    }
+
+    /// Returns the name in the saved results.
     fn name(self) -> &'static str {
         match self {
             Untuned => "defaults",
@@ -54,6 +87,10 @@ impl Variant {
             Flush => "flush.messages=1",
             SlowFlush => "flush.messages=1, slow fsync",
             OneNode => "one node without fsync",
+            FsyncAll => "fsync on every replica",
+            Relayed => "relay without delay",
+            Delayed => "relay with 2 ms round trip",
+            FollowerFetching => "follower fetching",
         }
     }
 }
@@ -65,6 +102,8 @@ pub(crate) struct Load {
     key: &'static str,
     pub(crate) name: &'static str,
     partitions: usize,
+    /// The number of producers. Only the Java clients support more than one.
+    producers: usize,
     records_per_second: Option<u32>,
     /// Whether one long round replaces the usual ones, so that it includes the tasks that run once a minute.
     is_long: bool,
@@ -72,7 +111,12 @@ pub(crate) struct Load {
 
 impl Load {
     const fn unthrottled(key: &'static str, name: &'static str, partitions: usize) -> Self {
-        Self { key, name, partitions, records_per_second: None, is_long: false }
+        Self { key, name, partitions, producers: 1, records_per_second: None, is_long: false }
+    }
+
+    /// Returns the key of the scenario, such as `12p-defaults`.
+    fn scenario_key(&self, variant: Variant) -> String {
+        format!("{}-{}", self.key, variant.key())
     }
 
     fn row_name(&self, variant: Variant) -> String {
@@ -102,6 +146,18 @@ pub(crate) const REPLICATED: [Load; 3] = [
     },
 ];
 
+const REPLICATED_ONE: Load = Load::unthrottled("1p", "3 nodes, 1 partition", 1);
+const REPLICATED_PACED: Load = Load {
+    records_per_second: Some(5000),
+    ..Load::unthrottled("paced", "3 nodes, 100 partitions at 5,000 records/s", 100)
+};
+
+const EIGHT_PRODUCERS: [Load; 3] = [
+    Load { producers: 8, ..Load::unthrottled("1p", "8 producers, 1 partition", 1) },
+    Load { producers: 8, ..Load::unthrottled("12p", "8 producers, 12 partitions", 12) },
+    Load { producers: 8, ..Load::unthrottled("100p", "8 producers, 100 partitions", 100) },
+];
+
 /// The measurements of a group: every load on every variant.
 #[derive(Debug)]
 pub(crate) struct Suite {
@@ -120,8 +176,30 @@ const HEADLINE: Suite = Suite {
 };
 const DURABILITY: Suite = Suite { barnabas: &[NoFsync], kafka: &[Flush, SlowFlush], ..HEADLINE };
 const PARTITIONS: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned], ..HEADLINE };
+const PRODUCERS: Suite = Suite { loads: &EIGHT_PRODUCERS, ..PARTITIONS };
+const LIBRDKAFKA: Suite = Suite { loads: &[UNTHROTTLED[0], UNTHROTTLED[2]], ..PARTITIONS };
+const SECURED: Suite =
+    Suite { setup: Setup::Secured, loads: &[UNTHROTTLED[1], UNTHROTTLED[2]], ..PARTITIONS };
 const CLUSTER: Suite =
     Suite { setup: Setup::Cluster, loads: &REPLICATED, barnabas: &[Untuned, OneNode], ..HEADLINE };
+const FSYNC: Suite = Suite {
+    setup: Setup::Cluster,
+    loads: &[REPLICATED_ONE, REPLICATED[0], REPLICATED_PACED],
+    barnabas: &[Untuned, FsyncAll],
+    kafka: &[FsyncAll],
+};
+const FOLLOWERS: Suite = Suite {
+    setup: Setup::Cluster,
+    loads: &[REPLICATED[0], REPLICATED_PACED],
+    barnabas: &[Untuned, FollowerFetching],
+    kafka: &[],
+};
+const ZONES: Suite = Suite {
+    setup: Setup::Zones,
+    loads: &[REPLICATED_ONE, REPLICATED[0]],
+    barnabas: &[Relayed, Delayed],
+    kafka: &[Relayed, Delayed],
+};
 const CLOUD: Suite =
     Suite { setup: Setup::Cloud, loads: &[UNTHROTTLED[1], UNTHROTTLED[3], SPARSE], ..PARTITIONS };
 
@@ -130,11 +208,13 @@ pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[
     ("java", Java, HEADLINE),
     ("java-durability", Java, DURABILITY),
     ("java-partitions", Java, PARTITIONS),
-    ("librdkafka", Librdkafka, HEADLINE),
-    ("librdkafka-durability", Librdkafka, DURABILITY),
-    ("librdkafka-partitions", Librdkafka, PARTITIONS),
+    ("java-producers", Java, PRODUCERS),
+    ("librdkafka", Librdkafka, LIBRDKAFKA),
+    ("java-secured", Java, SECURED),
     ("java-cluster", Java, CLUSTER),
-    ("librdkafka-cluster", Librdkafka, CLUSTER),
+    ("java-fsync", Java, FSYNC),
+    ("java-followers", Java, FOLLOWERS),
+    ("java-zones", Java, ZONES),
     ("java-cloud", Java, CLOUD),
 ];
 

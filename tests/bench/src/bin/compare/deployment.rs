@@ -13,6 +13,8 @@ use tests::load::measure::{child_of, cpu_seconds, resident_mb};
 use tests::load::produce::{self, Load, LoadTotals};
 use tests::load::{batches, topic};
 use tests::ports::free_port;
+use tests::relay::Relay;
+use tests::secured::Secured;
 
 /// Removes the files of a deleted topic before the kernel writes them back during a later measurement. Kafka
 /// would otherwise also remove none in its first 30 s.
@@ -36,6 +38,10 @@ pub(crate) struct Deployment {
     pub(crate) binary: Option<PathBuf>,
     /// The plaintext address of each node, ordered by node ID from 1.
     pub(crate) addresses: Vec<String>,
+    /// The relay in front of each node's inter-broker listener, if the nodes are in separate zones.
+    pub(crate) relays: Vec<Relay>,
+    /// The address of the `SASL_SSL` listener, if the node has one.
+    pub(crate) secured_address: Option<String>,
     pids: Vec<u32>,
     log_dirs: Vec<PathBuf>,
     /// The handles of the processes and their directories.
@@ -64,15 +70,32 @@ impl Deployment {
             let kafka = Kafka::start_like_production(&properties, runner);
             let (addresses, pids) = (vec![kafka.bootstrap()], vec![child_of(kafka.pid())]);
             let log_dirs = vec![log_dir.unwrap_or_else(|| kafka.data())];
-            return Self { binary: None, addresses, pids, log_dirs, _handles: Box::new(kafka) };
+            return Self::new(None, addresses, pids, log_dirs, Box::new(kafka));
         };
         let mut node = Node::new().run_by(runner);
-        let (address, quorum) = (node.bootstrap(), format!("127.0.0.1:{}", free_port()));
-        for (key, value) in properties {
-            node.set(key, &value.replace("{address}", &address).replace("{quorum}", &quorum));
-        }
+        set_all(&mut node, &format!("127.0.0.1:{}", free_port()), &properties);
         let log_dirs = vec![log_dir.unwrap_or_else(|| node.data())];
         Self::start(binary, vec![node], log_dirs)
+    }
+
+    /// Starts one node that has a `SASL_SSL` listener for the clients, and a plaintext one for creating topics.
+    pub(crate) fn one_secured_node(binary: Option<&Path>, secured: &Secured) -> Self {
+        let address = format!("127.0.0.1:{}", free_port());
+        let listeners =
+            format!("PLAINTEXT://{{address}},SASL_SSL://{address},CONTROLLER://{{quorum}}");
+        let mut properties = secured.properties();
+        properties.extend([
+            ("process.roles", "broker,controller"),
+            ("listeners", listeners.as_str()),
+            (
+                "listener.security.protocol.map",
+                "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
+            ),
+            ("inter.broker.listener.name", "PLAINTEXT"),
+        ]);
+        let mut node = Self::one_node(binary, &properties);
+        node.secured_address = Some(address);
+        node
     }
 
     /// Starts three nodes of this binary, or of Kafka, with `min.insync.replicas=2`.
@@ -82,19 +105,51 @@ impl Deployment {
 
     /// Like [`Deployment::three_nodes`], with additional broker configs.
     pub(crate) fn three_nodes_with(binary: Option<&Path>, properties: &[(&str, &str)]) -> Self {
-        let properties = [PROMPT_DELETION, properties].concat();
+        Self::three_different_nodes(binary, [properties; 3])
+    }
+
+    /// Like [`Deployment::three_nodes`], but the brokers reach each other through relays. Clients and controllers
+    /// connect directly.
+    pub(crate) fn three_zones(binary: Option<&Path>) -> Self {
+        let zones = NODES.map(|_| {
+            let internal = format!("127.0.0.1:{}", free_port());
+            let listeners =
+                format!("PLAINTEXT://{{address}},BROKER://{internal},CONTROLLER://{{quorum}}");
+            let relay = Relay::start(internal);
+            let advertised = format!("PLAINTEXT://{{address}},BROKER://{}", relay.address());
+            (relay, listeners, advertised)
+        });
+        let properties = zones.each_ref().map(|(_, listeners, advertised)| {
+            [
+                ("listeners", listeners.as_str()),
+                ("advertised.listeners", advertised.as_str()),
+                (
+                    "listener.security.protocol.map",
+                    "PLAINTEXT:PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
+                ),
+                ("inter.broker.listener.name", "BROKER"),
+            ]
+        });
+        let mut nodes =
+            Self::three_different_nodes(binary, properties.each_ref().map(|own| &own[..]));
+        nodes.relays = zones.map(|(relay, ..)| relay).into();
+        nodes
+    }
+
+    fn three_different_nodes(binary: Option<&Path>, properties: [&[(&str, &str)]; 3]) -> Self {
+        let properties = properties.map(|own| [PROMPT_DELETION, own].concat());
         let Some(binary) = binary else {
-            let kafkas = ThreeKafkas::start_like_production(&properties);
+            let kafkas = ThreeKafkas::start_each(properties.each_ref().map(Vec::as_slice));
             let addresses = kafkas.nodes().iter().map(Kafka::bootstrap).collect();
             let pids = kafkas.nodes().iter().map(|node| child_of(node.pid())).collect();
             let log_dirs = kafkas.nodes().iter().map(Kafka::data).collect();
-            return Self { binary: None, addresses, pids, log_dirs, _handles: Box::new(kafkas) };
+            return Self::new(None, addresses, pids, log_dirs, Box::new(kafkas));
         };
         // `Cluster` is not used, because its adjustable clock makes every read of the time more expensive.
         let controllers = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
         let mut nodes = NODES.map(|id| configured(Node::new(), id, &controllers));
-        for (key, value) in properties {
-            nodes.iter_mut().for_each(|node| node.set(key, value));
+        for ((node, quorum), own) in nodes.iter_mut().zip(&controllers).zip(&properties) {
+            set_all(node, quorum, own);
         }
         let log_dirs = nodes.iter().map(Node::data).collect();
         Self::start(binary, nodes.into(), log_dirs)
@@ -106,13 +161,20 @@ impl Deployment {
         for broker in &mut brokers {
             let _ = broker.process().wait_for_line("Kafka Server started");
         }
-        Self {
-            binary: Some(binary.to_owned()),
-            addresses: nodes.iter().map(Node::bootstrap).collect(),
-            pids: brokers.iter_mut().map(|broker| broker.process().pid()).collect(),
-            log_dirs,
-            _handles: Box::new((brokers, nodes)),
-        }
+        let addresses = nodes.iter().map(Node::bootstrap).collect();
+        let pids = brokers.iter_mut().map(|broker| broker.process().pid()).collect();
+        Self::new(Some(binary.to_owned()), addresses, pids, log_dirs, Box::new((brokers, nodes)))
+    }
+
+    fn new(
+        binary: Option<PathBuf>,
+        addresses: Vec<String>,
+        pids: Vec<u32>,
+        log_dirs: Vec<PathBuf>,
+        handles: Box<dyn Any>,
+    ) -> Self {
+        let (relays, secured_address) = (Vec::new(), None);
+        Self { binary, addresses, relays, secured_address, pids, log_dirs, _handles: handles }
     }
 
     pub(crate) fn brokers(&self) -> Brokers<'_> {
@@ -126,8 +188,18 @@ impl Deployment {
 
     /// Creates a topic with a replica on every node. The nodes lead the partitions in turn.
     pub(crate) fn create_empty(&self, topic: &str, partitions: usize) {
+        self.create_empty_with(topic, partitions, &[]);
+    }
+
+    /// Like [`Deployment::create_empty`], with topic configs.
+    pub(crate) fn create_empty_with(
+        &self,
+        topic: &str,
+        partitions: usize,
+        configs: &[(&str, &str)],
+    ) {
         let nodes: Vec<(i32, String)> = (1..).zip(self.addresses.iter().cloned()).collect();
-        topic::create_replicated(&nodes, topic, partitions);
+        topic::create_replicated_with(&nodes, topic, partitions, configs);
     }
 
     /// Creates a topic and writes to each partition, so that its files exist and its followers are fetching.
@@ -207,6 +279,13 @@ impl Drop for Deployment {
                 let _ = kill_process(pid, Signal::KILL);
             }
         }
+    }
+}
+
+fn set_all(node: &mut Node, quorum: &str, properties: &[(&str, &str)]) {
+    let address = node.bootstrap();
+    for (key, value) in properties {
+        node.set(key, &value.replace("{address}", &address).replace("{quorum}", quorum));
     }
 }
 

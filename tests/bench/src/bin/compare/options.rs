@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::clients;
 use crate::report::PERFORMANCE;
 use crate::results::Contestant;
 
-const DEFAULT_GROUPS: [&str; 5] =
-    ["java", "java-durability", "java-partitions", "librdkafka", "java-cluster"];
 const ROUNDS: u32 = 3;
 const DURATION: Duration = Duration::from_millis(1500);
 const CLIENT_DURATION: Duration = Duration::from_secs(10);
@@ -16,8 +15,8 @@ const CLIENT_DURATION: Duration = Duration::from_secs(10);
 const USAGE: &str = "\
 Usage: compare [OPTION]... [GROUP | GROUP/SCENARIO]...
 
-Measures the given groups, or the default ones. SCENARIO selects the scenarios whose key contains it.
-The progress output shows the keys. Run the command in the root of the repository.
+Measures the given groups, or all groups with real clients. SCENARIO selects the scenarios whose key
+contains it. The progress output shows the keys. Run the command in the root of the repository.
 
   --baseline BINARY  Also measure this older broker, and the `compaction` benchmark next to it.
                      Its results are printed, but not saved.
@@ -25,7 +24,7 @@ The progress output shows the keys. Run the command in the root of the repositor
   --rounds N         The number of measurements of each scenario. The default is 3.
   --seconds S        The duration of a measurement. The default is 10, or 1.5 for a microbenchmark.
   --warm-up S        The longest warm-up of Kafka on one node. The default is 160.
-                     Three nodes get twice as long, and the log cleaner a third.
+                     Three nodes get twice as long, the clients of a group half, and the log cleaner a third.
   --rate N           The records per second in `workload` and `soak`. The default is 300.
   --soak S           The duration of `soak`, which measures only Barnabas. The default is 900.
   --note TEXT        A sentence for the documents, for example about the build profile.
@@ -90,15 +89,15 @@ impl Options {
                 _ => {
                     let (group, scenario) = word.split_once('/').unwrap_or((&word, ""));
                     if !groups.contains(&group) {
-                        let (all, default) = (groups.join(", "), DEFAULT_GROUPS.join(", "));
-                        return Err(format!("{USAGE}\n\nGroups: {all}\nDefault: {default}"));
+                        return Err(format!("{USAGE}\n\nGroups: {}", groups.join(", ")));
                     }
                     options.filters.push((group.to_owned(), scenario.to_owned()));
                 }
             }
         }
         if options.filters.is_empty() {
-            options.filters.extend(DEFAULT_GROUPS.map(|group| (group.to_owned(), String::new())));
+            let groups = clients::GROUPS.iter().map(|(group, ..)| (*group).to_owned());
+            options.filters.extend(groups.map(|group| (group, String::new())));
         }
         if let Some(missing) = options.baseline.as_ref().filter(|path| !path.is_file()) {
             return Err(format!("The baseline {} does not exist.", missing.display()));
@@ -127,7 +126,7 @@ impl Options {
 
     /// Returns whether the group runs completely, so that its results replace the saved ones.
     pub(crate) fn saves(&self, group: &str) -> bool {
-        let (duration, default) = if crate::clients::is_group(group) {
+        let (duration, default) = if clients::is_group(group) {
             (self.client_duration, CLIENT_DURATION)
         } else {
             (self.duration, DURATION)

@@ -6,22 +6,33 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bench::clients::{Clients, JavaClients, LibrdkafkaClients, Produced, VALUE_BYTES};
+use tests::cluster::rack;
 use tests::disk::{DiskLimits, FsyncDelay, SlowDisk};
 use tests::load::measure::disk_writes;
-use tests::load::topic;
+use tests::relay::Relay;
+use tests::secured::Secured;
 use tests::tool::output_of;
 
-use super::Variant::{self, Flush, NoFsync, OneNode, Slow, SlowFlush, Untuned};
+use super::Variant::{
+    self, Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Slow, SlowFlush, Untuned,
+};
 use super::{
-    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, Library, Load, Setup, Suite,
-    UNTHROTTLED, WRITTEN_BACK,
+    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Library, Load, ROUND_TRIP,
+    Setup, Suite, UNTHROTTLED, WINDOW_LIMIT, WRITTEN_BACK,
 };
 use crate::deployment::{Deployment, compiler_cpu_seconds};
 use crate::results::Contestant;
 use crate::run::{COMPILER_SHARE_MAX, Run};
-use crate::scenarios::{MB_PER_SECOND, P99, Samples};
+use crate::scenarios::{MB_PER_SECOND, P50, P99, Samples};
 
 const FSYNC_DELAY: Duration = Duration::from_millis(2);
+
+const ZONE_ROUND_TRIP: Duration = Duration::from_millis(2);
+
+/// The Java producer has at most five batches of a partition in flight, and a batch of 16 KiB holds 15 records.
+const WINDOW_RECORDS: usize = 5 * 15;
+
+const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// The throughput and the IOPS are the baseline of an Amazon EBS gp3 volume.
 const CLOUD_LIMITS: DiskLimits =
@@ -38,6 +49,7 @@ pub(crate) struct Session {
     librdkafka: LibrdkafkaClients,
     setup: Option<Setup>,
     kafka: Option<Rc<Deployment>>,
+    secured: Option<Secured>,
     topics: usize,
     fsync_delay: FsyncDelay,
     cloud_disk: Option<SlowDisk>,
@@ -61,20 +73,22 @@ struct Pass {
     compiler_share: f64,
     /// The average number of cores that the JIT compilers of the clients used.
     client_compiler_cores: f64,
+    /// The mean time in seconds that the relays added to a round trip, if there are any.
+    round_trip: Option<f64>,
 }
 
 impl Session {
     pub(crate) fn measure(&mut self, run: &mut Run<'_>, library: Library, suite: &Suite) {
-        let loads: Vec<&Load> = suite.loads.iter().filter(|load| run.selects(load.key)).collect();
-        assert!(!loads.is_empty(), "no scenario key matches the filter");
         if self.setup.replace(suite.setup) != Some(suite.setup) {
             self.kafka = None;
+            self.secured = (suite.setup == Setup::Secured).then(|| Secured::new("SASL_SSL"));
             self.cloud_disk = (suite.setup == Setup::Cloud).then(|| SlowDisk::new(CLOUD_MEBIBYTES));
         }
         run.table.notes.push(describe_disk(&self.directory()));
         let entrants = self.start_all(run, library, suite);
+        assert!(!entrants.is_empty(), "no scenario key matches the filter");
         let mut time_for_repeats = self.warm_up_limit(run) / 2;
-        for load in loads {
+        for load in suite.loads {
             let (rounds, duration) = (run.options.rounds, run.options.client_duration);
             // The default of three rounds of 10 s becomes one of 65 s.
             let long = (1, duration * rounds as u32 * 65 / 30);
@@ -82,7 +96,10 @@ impl Session {
             for round in 0..rounds {
                 // Each entrant goes first in turn.
                 for entrant in entrants.iter().cycle().skip(round).take(entrants.len()) {
-                    let key = format!("{} ({})", load.key, entrant.variant.name());
+                    let key = load.scenario_key(entrant.variant);
+                    if !run.selects(&key) {
+                        continue;
+                    }
                     let (mut samples, mut share) = self.sample(entrant, load, duration);
                     while share > COMPILER_SHARE_MAX && time_for_repeats >= duration {
                         run.progress(&format!(
@@ -98,19 +115,23 @@ impl Session {
     }
 
     fn start_all(&mut self, run: &mut Run<'_>, library: Library, suite: &Suite) -> Vec<Entrant> {
-        let mut entrants = Vec::new();
+        let (mut entrants, mut time_for_clients) = (Vec::new(), run.options.warm_up / 2);
         // Kafka comes first, because its startup and warm-up could starve the other nodes of CPU.
         for contestant in run.options.contestants().into_iter().rev() {
             let is_kafka = contestant == Contestant::Kafka;
             let variants = if is_kafka { suite.kafka } else { suite.barnabas };
             for &variant in variants {
+                let is_selected = |load: &&Load| run.selects(&load.scenario_key(variant));
+                let Some(load) = suite.loads.iter().find(is_selected) else { continue };
                 let nodes = if is_kafka {
                     self.warm_kafka(run, library)
                 } else {
                     self.start(run, contestant, variant)
                 };
                 let entrant = Entrant { contestant, variant, nodes, library };
-                self.warm_up_clients(run, &entrant);
+                let started = Instant::now();
+                self.warm_up_clients(run, &entrant, load, time_for_clients);
+                time_for_clients = time_for_clients.saturating_sub(started.elapsed());
                 entrants.push(entrant);
             }
         }
@@ -119,8 +140,21 @@ impl Session {
 
     fn start(&self, run: &Run<'_>, contestant: Contestant, variant: Variant) -> Rc<Deployment> {
         let binary = run.binary(contestant);
+        if let Some(secured) = &self.secured {
+            return Rc::new(Deployment::one_secured_node(binary.as_deref(), secured));
+        }
+        if self.setup == Some(Setup::Zones) {
+            return Rc::new(Deployment::three_zones(binary.as_deref()));
+        }
         if self.setup == Some(Setup::Cluster) && variant != OneNode {
-            return Rc::new(Deployment::three_nodes(binary.as_deref()));
+            let properties: &[_] = match (variant, contestant) {
+                (FsyncAll, Contestant::Barnabas) => &[("barnabas.durability", "fsync")],
+                // Every build supports this key.
+                (FsyncAll, _) => &[("log.flush.interval.messages", "1")],
+                (FollowerFetching, _) => &[("replica.selector.class", RACK_AWARE)],
+                _ => &[],
+            };
+            return Rc::new(Deployment::three_nodes_with(binary.as_deref(), properties));
         }
         let log_dir = self
             .cloud_disk
@@ -139,7 +173,8 @@ impl Session {
     }
 
     fn warm_up_limit(&self, run: &Run<'_>) -> Duration {
-        run.options.warm_up * if self.setup == Some(Setup::Cluster) { 2 } else { 1 }
+        run.options.warm_up
+            * if matches!(self.setup, Some(Setup::Cluster | Setup::Zones)) { 2 } else { 1 }
     }
 
     fn warm_kafka(&mut self, run: &mut Run<'_>, library: Library) -> Rc<Deployment> {
@@ -157,12 +192,20 @@ impl Session {
         Rc::clone(self.kafka.insert(entrant.nodes))
     }
 
-    /// Runs short passes until the clients' JIT compilers are quiet. The first also creates the broker's internal
-    /// state.
-    fn warm_up_clients(&mut self, run: &mut Run<'_>, entrant: &Entrant) {
+    /// Runs short passes that resemble `load` until the clients' JIT compilers are quiet or `limit` has passed. The
+    /// first pass always runs, because it also creates the broker's internal state.
+    fn warm_up_clients(
+        &mut self,
+        run: &mut Run<'_>,
+        entrant: &Entrant,
+        load: &Load,
+        limit: Duration,
+    ) {
+        // Creating more partitions would take longer than the pass.
+        let load = Load { partitions: load.partitions.min(100), records_per_second: None, ..*load };
         let (started, duration) = (Instant::now(), run.options.client_duration / 5);
         loop {
-            let cores = self.warm_up_pass(entrant, &UNTHROTTLED[1], duration).client_compiler_cores;
+            let cores = self.warm_up_pass(entrant, &load, duration).client_compiler_cores;
             run.progress(&format!(
                 "clients of {}: warm-up, {cores:.2} cores for JIT",
                 entrant.contestant.key()
@@ -170,10 +213,11 @@ impl Session {
             if cores <= COMPILER_SHARE_MAX {
                 return;
             }
-            if started.elapsed() >= run.options.warm_up / 2 {
-                run.table
-                    .notes
-                    .push("The warm-up of the clients reached its time limit.".to_owned());
+            if started.elapsed() >= limit {
+                let note = "The warm-up of the clients reached its time limit.".to_owned();
+                if !run.table.notes.contains(&note) {
+                    run.table.notes.push(note);
+                }
                 return;
             }
         }
@@ -203,17 +247,12 @@ impl Session {
             (pass, writeback_seconds, writes)
         });
         entrant.nodes.wait_until_quiet(duration / 2);
-        let Produced { records, seconds, p99_ms } = pass.produced;
+        let Produced { records, seconds, .. } = pass.produced;
         let megabytes = records as f64 * VALUE_BYTES as f64 / 1e6;
-        let mut samples = vec![
-            (MB_PER_SECOND, megabytes / seconds),
-            match load.records_per_second {
-                Some(_) => (P99, p99_ms),
-                None => (WRITTEN_BACK, megabytes / (seconds + writeback_seconds)),
-            },
-            (CPU_PER_RECORD, pass.cpu_micros * (1.0 - pass.compiler_share)),
-            ("final consumer lag s", pass.lag_seconds),
-        ];
+        let mut samples = pass.rates_and_latencies(load, entrant.variant);
+        if load.records_per_second.is_none() {
+            samples.push((WRITTEN_BACK, megabytes / (seconds + writeback_seconds)));
+        }
         if let Some((before, after)) = writes {
             let stored = megabytes * entrant.nodes.addresses.len() as f64;
             let requests = (after.requests - before.requests) as f64;
@@ -239,26 +278,44 @@ impl Session {
     ) -> T {
         self.topics += 1;
         let (name, nodes) = (format!("load{}", self.topics), &entrant.nodes);
-        if matches!(entrant.variant, Flush | SlowFlush) {
-            topic::create_with(
-                nodes.address(),
-                &name,
-                load.partitions as i32,
-                &[("flush.messages", "1")],
-            );
-        } else {
-            nodes.create_empty(&name, load.partitions);
+        // One Kafka serves all variants, so the topic selects its fsyncs.
+        let flushes = entrant.contestant == Contestant::Kafka
+            && matches!(entrant.variant, Flush | SlowFlush | FsyncAll);
+        let configs: &[_] = if flushes { &[("flush.messages", "1")] } else { &[] };
+        nodes.create_empty_with(&name, load.partitions, configs);
+        for relay in &nodes.relays {
+            relay.set_round_trip(ZONE_ROUND_TRIP * u32::from(entrant.variant == Delayed));
         }
-        self.clients(entrant.library).connect(nodes.address(), &name, load.partitions);
+        if matches!(entrant.library, Library::Java) {
+            let configs = self.client_configs(entrant.variant);
+            self.java.get_or_insert_with(JavaClients::start).configure(load.producers, &configs);
+        }
+        let bootstrap = nodes.secured_address.as_deref().unwrap_or(nodes.address());
+        self.clients(entrant.library).connect(bootstrap, &name, load.partitions);
         let result = work(self);
         self.clients(entrant.library).disconnect();
         nodes.delete(&name);
         result
     }
 
+    fn client_configs(&self, variant: Variant) -> Vec<(String, String)> {
+        let mut configs = Vec::new();
+        if let Some(secured) = &self.secured {
+            configs = secured.admin().java();
+            configs.push(("compression.type".to_owned(), "lz4".to_owned()));
+        }
+        if variant == FollowerFetching {
+            configs.push(("client.rack".to_owned(), rack(1)));
+        }
+        configs
+    }
+
     fn pass(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> Pass {
         let (clients, nodes) = (self.clients(entrant.library), &entrant.nodes);
         let before = compiler_cpu_seconds(clients.pid());
+        for relay in &nodes.relays {
+            relay.take_totals();
+        }
         let ((produced, usage), compiler_share) = nodes
             .with_compiler_share(|| nodes.timed(|| clients.run(duration, load.records_per_second)));
         Pass {
@@ -267,6 +324,7 @@ impl Session {
             cpu_micros: usage.cpu * 1e6 / produced.records as f64,
             compiler_share,
             client_compiler_cores: (compiler_cpu_seconds(clients.pid()) - before) / usage.wall,
+            round_trip: round_trip(nodes, produced.records),
         }
     }
 
@@ -288,6 +346,42 @@ impl Session {
     fn directory(&self) -> PathBuf {
         self.cloud_disk.as_ref().map_or_else(std::env::temp_dir, |disk| disk.path())
     }
+}
+
+impl Pass {
+    fn rates_and_latencies(&self, load: &Load, variant: Variant) -> Samples {
+        let Produced { records, seconds, p50_ms, p99_ms, end_to_end_ms } = self.produced;
+        let (rate, megabytes_per_record) = (records as f64 / seconds, VALUE_BYTES as f64 / 1e6);
+        let mut samples = vec![(MB_PER_SECOND, rate * megabytes_per_record), ("records/s", rate)];
+        // Without a fixed rate, the latency is only the time in the producer's queue.
+        if load.records_per_second.is_some() {
+            samples.extend([(P50, p50_ms), (P99, p99_ms)]);
+            samples.extend(END_TO_END.into_iter().zip(end_to_end_ms.into_iter().flatten()));
+        }
+        if let Some(round_trip) = self.round_trip {
+            samples.push((ROUND_TRIP, round_trip * 1e3));
+            if variant == Delayed {
+                let window = (WINDOW_RECORDS * load.partitions) as f64 * megabytes_per_record;
+                samples.push((WINDOW_LIMIT, window / round_trip));
+            }
+        }
+        samples.push((CPU_PER_RECORD, self.cpu_micros * (1.0 - self.compiler_share)));
+        samples.push(("final consumer lag s", self.lag_seconds));
+        samples
+    }
+}
+
+/// Returns twice the mean seconds for which the relays held their data since the last call, or `None` without relays.
+fn round_trip(nodes: &Deployment, records: u64) -> Option<f64> {
+    if nodes.relays.is_empty() {
+        return None;
+    }
+    let (mut bytes, mut chunks, mut held) = (0, 0, Duration::ZERO);
+    for totals in nodes.relays.iter().map(Relay::take_totals) {
+        (bytes, chunks, held) = (bytes + totals.bytes, chunks + totals.chunks, held + totals.held);
+    }
+    assert!(bytes >= records * VALUE_BYTES as u64, "the replication bypassed the relays");
+    Some(2.0 * held.as_secs_f64() / chunks as f64)
 }
 
 /// Writes the dirty pages of these file systems to their disks, and returns the seconds that this took.

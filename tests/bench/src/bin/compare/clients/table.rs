@@ -1,30 +1,53 @@
 //! Pairs the results of the default clients, and formats them as Markdown.
 
-use super::Variant::{self, Flush, NoFsync, OneNode, Slow, SlowFlush, Untuned};
+use std::collections::BTreeSet;
+
+use super::Variant::{
+    self, Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Relayed, Slow, SlowFlush,
+    Untuned,
+};
 use super::{
-    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, Load, REPLICATED, SPARSE, UNTHROTTLED,
-    WRITTEN_BACK,
+    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, GROUPS, Load, ROUND_TRIP,
+    WINDOW_LIMIT, WRITTEN_BACK,
 };
 use crate::report::{markdown_row, number, paragraph};
 use crate::results::Contestant::{self, Barnabas, Kafka};
 use crate::results::{Results, Row, Table};
 use crate::run::COMPILER_SHARE_MAX;
-use crate::scenarios::{MB_PER_SECOND, P99};
+use crate::scenarios::{MB_PER_SECOND, P50, P99};
 
 pub(crate) type Side = (Contestant, Variant);
 
 /// The name, the dividend and the divisor of each comparison.
-const CASES: [(&str, Side, Side); 6] = [
+const CASES: [(&str, Side, Side); 12] = [
     ("Defaults", (Barnabas, Untuned), (Kafka, Untuned)),
     ("Slow fsync", (Barnabas, Slow), (Kafka, Untuned)),
     ("Neither fsyncs", (Barnabas, NoFsync), (Kafka, Untuned)),
     ("Both fsync", (Barnabas, Untuned), (Kafka, Flush)),
     ("Both fsync slowly", (Barnabas, Slow), (Kafka, SlowFlush)),
     ("Against one node", (Barnabas, Untuned), (Barnabas, OneNode)),
+    ("Every replica fsyncs", (Barnabas, FsyncAll), (Kafka, FsyncAll)),
+    ("Against no fsync", (Barnabas, FsyncAll), (Barnabas, Untuned)),
+    ("No delay", (Barnabas, Relayed), (Kafka, Relayed)),
+    ("2 ms round trip", (Barnabas, Delayed), (Kafka, Delayed)),
+    ("Against no delay", (Barnabas, Delayed), (Barnabas, Relayed)),
+    ("Against leaders only", (Barnabas, FollowerFetching), (Barnabas, Untuned)),
 ];
 
-const UNITS: [&str; 6] =
-    [MB_PER_SECOND, WRITTEN_BACK, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, P99];
+/// The columns. A table has only those for which it has results.
+const UNITS: [&str; 11] = [
+    MB_PER_SECOND,
+    WINDOW_LIMIT,
+    ROUND_TRIP,
+    WRITTEN_BACK,
+    CPU_PER_RECORD,
+    DISK_BYTES,
+    DISK_WRITES,
+    P50,
+    P99,
+    END_TO_END[0],
+    END_TO_END[1],
+];
 
 pub(crate) const NOT_WARM: &str = "not warm";
 
@@ -32,12 +55,18 @@ pub(crate) const NOT_WARM: &str = "not warm";
 pub(crate) struct Merged<'a> {
     tables: Vec<&'a Table>,
     missing: Vec<&'a str>,
+    loads: Vec<&'static Load>,
 }
 
 impl<'a> Merged<'a> {
     /// Looks up the groups, whose names are separated by spaces.
     pub(crate) fn new(results: &'a Results, groups: &'a str) -> Self {
+        let mut seen = BTreeSet::new();
+        let selected =
+            GROUPS.iter().filter(|(name, ..)| groups.split(' ').any(|group| group == *name));
+        let loads = selected.flat_map(|(.., suite)| suite.loads);
         Self {
+            loads: loads.filter(|load| seen.insert(load.name)).collect(),
             tables: groups.split(' ').filter_map(|group| results.0.get(group)).collect(),
             missing: groups.split(' ').filter(|group| !results.0.contains_key(*group)).collect(),
         }
@@ -83,10 +112,17 @@ impl<'a> Merged<'a> {
         })
     }
 
-    fn line(&self, load: &Load, (case, ours, theirs): (&str, Side, Side)) -> Option<String> {
+    fn line(
+        &self,
+        load: &Load,
+        units: &[&str],
+        (case, ours, theirs): (&str, Side, Side),
+    ) -> Option<String> {
         let noise = self.noise(load, ours)?.max(self.noise(load, theirs)?);
         let mut cells = vec![case.to_owned(), load.name.to_owned()];
-        cells.extend(UNITS.map(|unit| self.cell(load, ours, theirs, unit).unwrap_or_default()));
+        cells.extend(
+            units.iter().map(|unit| self.cell(load, ours, theirs, unit).unwrap_or_default()),
+        );
         cells.push(if load.is_long { String::new() } else { format!("{noise:.0} %") });
         Some(markdown_row(&cells))
     }
@@ -98,13 +134,16 @@ impl<'a> Merged<'a> {
 
     /// Returns a table of all cases that have results on both sides, followed by the notes.
     pub(crate) fn markdown(&self) -> String {
-        let loads = [&UNTHROTTLED[..], &[SPARSE], &REPLICATED].concat();
+        let has_results = |unit: &&str| {
+            self.tables.iter().flat_map(|table| &table.rows).any(|row| row.unit == *unit)
+        };
+        let units: Vec<&str> = UNITS.into_iter().filter(has_results).collect();
         let mut text = String::new();
         for case in CASES {
-            text.extend(loads.iter().filter_map(|load| self.line(load, case)));
+            text.extend(self.loads.iter().filter_map(|load| self.line(load, &units, case)));
         }
         if !text.is_empty() {
-            let header = [&["Case", "Load"][..], &UNITS, &["Noise"]].concat();
+            let header = [&["Case", "Load"][..], &units[..], &["Noise"]].concat();
             text = markdown_row(&header) + &markdown_row(&vec!["---"; header.len()]) + &text + "\n";
         }
         let mut notes = self.origins();
@@ -117,6 +156,6 @@ impl<'a> Merged<'a> {
 }
 
 fn distinct(sentences: impl Iterator<Item = String>) -> Vec<String> {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     sentences.filter(|sentence| seen.insert(sentence.clone())).collect()
 }
