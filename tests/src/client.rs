@@ -56,6 +56,12 @@ impl Client {
         Self::try_connect(&address, None, TEST_TIMEOUT).expect("the broker listens")
     }
 
+    /// Like [`Client::connect`], but returns `None` if the connection fails.
+    #[must_use]
+    pub fn connect_if_running(bootstrap: &str) -> Option<Self> {
+        Self::try_connect(&bootstrap.parse().expect("an address"), None, TEST_TIMEOUT).ok()
+    }
+
     /// Connects and authenticates to a secured listener.
     ///
     /// # Panics

@@ -7,21 +7,10 @@ use rustix::fs::{major, minor};
 /// Returns the user and system CPU seconds that the process has used.
 #[must_use]
 pub fn cpu_seconds(pid: u32) -> f64 {
-    seconds(&format!("/proc/{pid}/stat"), 11)
-}
-
-/// Returns the CPU seconds of all child processes that have exited and been waited for.
-#[must_use]
-pub fn cpu_seconds_of_children() -> f64 {
-    seconds("/proc/self/stat", 13)
-}
-
-/// Sums two clock tick fields of a stat line, as seconds. They follow the command name after `skipped` other fields.
-fn seconds(path: &str, skipped: usize) -> f64 {
-    let stat = std::fs::read_to_string(path).expect("the process runs");
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process runs");
     // The command name is in parentheses and may contain spaces.
     let after_name = stat.rsplit_once(')').expect("a stat line").1;
-    let ticks = after_name.split_whitespace().skip(skipped).take(2);
+    let ticks = after_name.split_whitespace().skip(11).take(2);
     let ticks: f64 = ticks.map(|field| field.parse::<f64>().expect("ticks")).sum();
     ticks / rustix::param::clock_ticks_per_second() as f64
 }
