@@ -65,6 +65,7 @@ impl LogManager {
                 ManagedDir::new(&config, data_dir, &fs, &open_files, &flush_timer, &producer_count);
             dirs.push(dir.map_err(OpenError::Thread)?);
         }
+        dirs.iter().for_each(ManagedDir::enable_sync_all);
         let copies = complete_committed_moves(&dirs, &mut markers);
         let mut loaders = Vec::new();
         for (index, (dir, is_clean)) in dirs.iter().zip(markers).enumerate() {
@@ -188,6 +189,15 @@ impl ManagedDir {
             has_lost_journal,
             durable_ends: started.durable_ends,
         })
+    }
+
+    /// Lets the cache of open files use `syncfs`, if the file system supports it.
+    fn enable_sync_all(&self) {
+        let (fs, path) = (Arc::clone(&self.context.fs), self.log_dir().path().to_owned());
+        if fs.can_sync_all() {
+            let sync_all = Box::new(move || fs.sync_all(&path));
+            self.context.open_files.enable_sync_all(self.log_dir(), sync_all);
+        }
     }
 }
 

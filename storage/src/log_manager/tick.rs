@@ -8,9 +8,8 @@ use std::{io, mem};
 
 use super::parallel::for_each;
 use super::writeback::Writeback;
-use super::{LogManager, LogManagerConfig, ManagedDir};
+use super::{LogManager, LogManagerConfig};
 use crate::clock_reading::ClockReading;
-use crate::data_dirs::log_dir::LogDir;
 use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::log::idle_producers::evict_longest_idle;
@@ -123,9 +122,7 @@ impl LogManager {
             catch_panic(task, || self.maintain_log(log, now, producers, retention)) == Some(true)
         });
         self.delete_segments(logs, now);
-        catch_panic("eviction of open files", || {
-            self.open_files.evict_ahead(&|dir, files| self.try_sync_filesystem(dir, files));
-        });
+        catch_panic("eviction of open files", || self.open_files.evict_ahead());
         catch_panic("the removal of deleted logs", || self.remove_due(now.wall_ms));
         catch_panic("journal maintenance", || self.maintain_journals(recovery_points));
         if recovery_points {
@@ -212,12 +209,6 @@ impl LogManager {
                 log.tick(now.wall_ms);
             });
         });
-    }
-
-    fn try_sync_filesystem(&self, log_dir: &LogDir, files: usize) -> bool {
-        let is_same = |dir: &&ManagedDir| std::ptr::eq(&**dir.log_dir(), log_dir);
-        let dir = self.dirs.iter().find(is_same);
-        dir.is_some_and(|dir| dir.should_sync_filesystem(files) && dir.sync_filesystem())
     }
 
     /// Writes the journals' pending entries. With `flush`, starts to fsync the segment files of journaled data, so

@@ -8,7 +8,7 @@
 //! - An [`OpenFile`] stays valid regardless of its handle. A file that is in use is never closed.
 //! - A file with unsynced writes is never closed. The kernel reports a write-back error only to the descriptors that
 //!   are open at the time, so after a reopen the next fsync could wrongly succeed. Such a file is fsynced first, and a
-//!   failure takes its log directory offline.
+//!   failure takes its log directory offline. Many such files share one `syncfs`.
 //! - After a failed fsync or writeback, all later ones of that file fail. The kernel reports an error to only one call,
 //!   so they run one at a time. Otherwise an eviction could consume the error while a commit succeeds.
 //! - Reading or writing an open file takes no lock.
@@ -20,6 +20,7 @@
 //! ring.
 
 mod clock;
+mod dir_sync;
 #[cfg(test)]
 mod tests;
 
@@ -37,6 +38,7 @@ use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
 use crate::fs::watch::{IoMutex, IoWatch};
 use crate::fs::{File, WritebackMode};
 use clock::ClockRing;
+use dir_sync::{DirSync, SyncAll};
 
 /// Maximum number of files that the CLOCK hand examines in a first attempt to evict one.
 const SCAN_MAX: usize = 128;
@@ -60,6 +62,7 @@ struct FileCache {
     /// Number of open descriptors, including those that only a reader still holds.
     open: AtomicUsize,
     clock: Mutex<ClockRing>,
+    dirs: Mutex<Vec<Arc<DirSync>>>,
 }
 
 /// A segment's reference to one of its files.
@@ -103,7 +106,13 @@ impl OpenFiles {
     /// Creates a cache that keeps at most `budget` files open, and at least one.
     pub fn new(budget: usize) -> Self {
         let (budget, open) = (budget.max(1), AtomicUsize::new(0));
-        Self { shared: Arc::new(FileCache { budget, open, clock: Mutex::default() }) }
+        let (clock, dirs) = (Mutex::default(), Mutex::default());
+        Self { shared: Arc::new(FileCache { budget, open, clock, dirs }) }
+    }
+
+    /// Lets evictions call `sync_all` instead of fsyncing many files of `log_dir`.
+    pub(crate) fn enable_sync_all(&self, log_dir: &Arc<LogDir>, sync_all: SyncAll) {
+        self.shared.dirs.lock().push(Arc::new(DirSync::new(Arc::clone(log_dir), sync_all)));
     }
 
     /// Returns the number of open files.
@@ -135,10 +144,7 @@ impl OpenFiles {
 
     /// Evicts files down to 3/4 of the budget once 7/8 of it is used. Call this where blocking on the disk is
     /// acceptable.
-    ///
-    /// `sync_together` gets each log directory and its number of dirty files. It returns `true` if it has synced the
-    /// whole directory. Otherwise the files are fsynced individually.
-    pub fn evict_ahead(&self, sync_together: &dyn Fn(&LogDir, usize) -> bool) {
+    pub fn evict_ahead(&self) {
         let budget = self.shared.budget;
         if self.count() < budget - budget / 8 {
             return;
@@ -147,12 +153,9 @@ impl OpenFiles {
         let (closed, mut unsynced) = self.shared.clock.lock().close_unused(count, usize::MAX);
         unsynced.truncate(count.saturating_sub(closed.len()));
         drop(closed);
-        while let Some(first) = unsynced.first() {
-            let dir = Arc::clone(&first.log_dir);
-            let is_in_dir = |slot: &Arc<Slot>| Arc::ptr_eq(&slot.log_dir, &dir);
-            let (in_dir, elsewhere) = unsynced.into_iter().partition(is_in_dir);
-            self.shared.sync_and_close_all(&dir, in_dir, sync_together);
-            unsynced = elsewhere;
+        self.shared.sync_dirs(&unsynced);
+        for slot in &unsynced {
+            self.shared.sync_and_close(slot);
         }
     }
 }
@@ -168,33 +171,26 @@ impl FileCache {
         }
     }
 
-    /// Closes up to `count` files and returns whether it closed any. If all candidates are dirty, it fsyncs and closes
-    /// one.
+    /// Closes up to `count` files and returns whether it closed any. If all candidates are dirty, it makes them durable
+    /// and closes one.
     fn close_some(&self, count: usize, scan_max: usize) -> bool {
         for scan_max in [scan_max, usize::MAX] {
             let (closed, unsynced) = self.clock.lock().close_unused(count, scan_max);
-            if !closed.is_empty() || unsynced.iter().any(|slot| self.sync_and_close(slot)) {
+            if !closed.is_empty() {
+                return true;
+            }
+            self.sync_dirs(&unsynced);
+            if unsynced.iter().any(|slot| self.sync_and_close(slot)) {
                 return true;
             }
         }
         false
     }
 
-    fn sync_and_close_all(
-        &self,
-        dir: &LogDir,
-        slots: Vec<Arc<Slot>>,
-        sync_together: &dyn Fn(&LogDir, usize) -> bool,
-    ) {
-        let written: Vec<u64> =
-            slots.iter().map(|slot| slot.written.load(Ordering::Acquire)).collect();
-        let together = sync_together(dir, slots.len());
-        for (slot, written) in slots.iter().zip(written) {
-            if together {
-                slot.synced.fetch_max(written, Ordering::AcqRel);
-            }
-            self.sync_and_close(slot);
-        }
+    /// Makes the log directories durable that have many of the `unsynced` files.
+    fn sync_dirs(&self, unsynced: &[Arc<Slot>]) {
+        let dirs = self.dirs.lock().clone();
+        dirs.iter().for_each(|dir| dir.sync_if_many(self, unsynced));
     }
 
     /// Returns `false` if the file is in use or the fsync fails.

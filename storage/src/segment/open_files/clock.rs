@@ -21,6 +21,10 @@ impl ClockRing {
         self.slots.push(Arc::clone(slot));
     }
 
+    pub(super) fn slots(&self) -> impl Iterator<Item = &Arc<Slot>> {
+        self.slots.iter()
+    }
+
     pub(super) fn remove(&mut self, slot: &Slot) {
         let index = slot.ring_index.swap(NOT_IN_RING, Ordering::Relaxed);
         if index >= self.slots.len() {

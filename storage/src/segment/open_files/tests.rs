@@ -16,6 +16,7 @@ struct Inode {
     /// Number of times the file was closed with unsynced writes.
     lost: AtomicU32,
     sync_fails: AtomicBool,
+    fsyncs: AtomicU32,
 }
 
 impl Inode {
@@ -54,6 +55,7 @@ impl File for Descriptor {
         if self.inode.sync_fails.load(Ordering::SeqCst) {
             return Err(io::Error::from_raw_os_error(5));
         }
+        self.inode.fsyncs.fetch_add(1, Ordering::SeqCst);
         self.inode.sync();
         Ok(())
     }
@@ -109,6 +111,25 @@ impl Dir {
 
     fn opened(&self, at: usize) -> u32 {
         self.inodes[at].opened.load(Ordering::SeqCst)
+    }
+
+    /// Enables `syncfs`, which calls `after` with its number and returns the result. Returns the number of its calls.
+    fn enable_sync_all(
+        &self,
+        after: impl Fn(u32) -> io::Result<()> + Send + Sync + 'static,
+    ) -> Arc<AtomicU32> {
+        let calls = Arc::new(AtomicU32::new(0));
+        let (inodes, counter) = (self.inodes.clone(), Arc::clone(&calls));
+        let sync_all = move || {
+            inodes.iter().for_each(|inode| inode.sync());
+            after(counter.fetch_add(1, Ordering::SeqCst))
+        };
+        self.files.enable_sync_all(&self.log_dir, Box::new(sync_all));
+        calls
+    }
+
+    fn fsyncs(&self) -> u32 {
+        self.inodes.iter().map(|inode| inode.fsyncs.load(Ordering::SeqCst)).sum()
     }
 
     fn lost(&self) -> u32 {
@@ -230,33 +251,52 @@ fn evicts_ahead_of_need() {
     for at in 0..14 {
         dir.write(at);
     }
-    let calls = Mutex::new(Vec::new());
-    dir.files.evict_ahead(&|log_dir, count| {
-        calls.lock().push((log_dir.path().to_owned(), count));
-        false
-    });
-    assert_eq!((dir.files.count(), dir.lost()), (12, 0));
-    assert_eq!(*calls.lock(), [("/logs".into(), 2)]);
-    // The count is now below the threshold.
-    dir.files.evict_ahead(&|_, _| unreachable!("nothing needs an fsync"));
+    let calls = dir.enable_sync_all(|_| Ok(()));
+    // The second call finds the count below the threshold.
+    for _ in 0..2 {
+        dir.files.evict_ahead();
+        assert_eq!((dir.files.count(), dir.lost(), dir.fsyncs()), (12, 0, 2));
+    }
+    assert_eq!(calls.load(Ordering::SeqCst), 0, "two files do not justify a syncfs");
 }
 
 #[test]
-fn does_not_fsync_files_covered_by_filesystem_sync() {
-    let dir = Dir::new(16, 30);
-    for at in 0..16 {
-        dir.write(at);
-        dir.inodes[at].sync_fails.store(true, Ordering::SeqCst);
-    }
-    dir.files.evict_ahead(&|_, _| {
-        dir.inodes.iter().for_each(|inode| inode.sync());
-        // This write comes after the sync and is not covered.
-        dir.write(0);
-        true
+fn writes_to_many_files_share_one_syncfs_per_budget() {
+    let dir = Dir::new(500, 5_000);
+    let calls = dir.enable_sync_all(|_| Ok(()));
+    (0..5_000).for_each(|at| dir.write(at));
+    assert_eq!((dir.files.count(), dir.lost(), dir.fsyncs()), (500, 0, 0));
+    let calls = calls.load(Ordering::SeqCst);
+    assert!((9..=20).contains(&calls), "{calls}");
+}
+
+#[test]
+fn a_write_during_a_syncfs_needs_its_own_fsync() {
+    let dir = Dir::new(200, 200);
+    (0..200).for_each(|at| dir.write(at));
+    let slots: Vec<_> = dir.handles.iter().map(|it| Arc::clone(it.slot.get().unwrap())).collect();
+    let calls = dir.enable_sync_all(move |_| {
+        for slot in slots.iter().step_by(2) {
+            slot.open.load_full().unwrap().write_at(&[IoSlice::new(b"bytes")], 0)?;
+        }
+        Ok(())
     });
-    assert!(!dir.log_dir.is_offline() || dir.handles[0].get().is_some());
-    assert_eq!((dir.lost(), dir.inodes.len()), (0, 30));
-    assert!(dir.files.count() < 14, "{}", dir.files.count());
+    dir.files.evict_ahead();
+    assert_eq!((dir.files.count(), dir.lost(), dir.fsyncs()), (150, 0, 25));
+    assert_eq!(calls.load(Ordering::SeqCst), 1);
+}
+
+#[test]
+fn a_failed_syncfs_is_not_repeated() {
+    for (error, is_offline) in [(rustix::io::Errno::IO, true), (rustix::io::Errno::NOSPC, false)] {
+        let dir = Dir::new(200, 300);
+        let calls =
+            dir.enable_sync_all(move |call| if call == 0 { Err(error.into()) } else { Ok(()) });
+        (0..300).for_each(|at| dir.write(at));
+        assert_eq!((calls.load(Ordering::SeqCst), dir.log_dir.is_offline()), (1, is_offline));
+        let expected = if is_offline { (300, 0) } else { (200, 100) };
+        assert_eq!((dir.files.count(), dir.fsyncs()), expected);
+    }
 }
 
 /// Several threads write, read and fsync. Each file has one writer at a time, as under a log's lock.

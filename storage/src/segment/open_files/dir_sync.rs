@@ -1,0 +1,64 @@
+//! Makes all files of a log directory durable with one `syncfs`, so that they can be closed without an fsync each.
+//!
+//! Invariant: no `syncfs` counts after one has failed. Its error may belong to any file, which only that file's own fsync
+//! can still report.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::{fmt, io};
+
+use super::{FileCache, Slot};
+use crate::data_dirs::log_dir::LogDir;
+use crate::fs::watch::IoMutex;
+
+/// Fewer files are fsynced individually, because `syncfs` also waits for unrelated data.
+const DIRTY_FILES_MIN: usize = 32;
+
+/// Makes a whole log directory durable, like [`crate::fs::Fs::sync_all`].
+pub(crate) type SyncAll = Box<dyn Fn() -> io::Result<()> + Send + Sync>;
+
+/// A log directory whose file system supports `syncfs`.
+pub(super) struct DirSync {
+    log_dir: Arc<LogDir>,
+    sync_all: SyncAll,
+    /// Held during a `syncfs`.
+    has_failed: IoMutex<bool>,
+}
+
+impl DirSync {
+    pub(super) fn new(log_dir: Arc<LogDir>, sync_all: SyncAll) -> Self {
+        Self { log_dir, sync_all, has_failed: IoMutex::new(false) }
+    }
+
+    /// Makes all open files of the directory durable, if enough of the `candidates` for eviction need that.
+    pub(super) fn sync_if_many(&self, cache: &FileCache, candidates: &[Arc<Slot>]) {
+        let is_dirty =
+            |slot: &&Arc<Slot>| Arc::ptr_eq(&slot.log_dir, &self.log_dir) && slot.is_dirty();
+        let are_many = || candidates.iter().filter(is_dirty).count() >= DIRTY_FILES_MIN;
+        if !are_many() {
+            return;
+        }
+        let Some(mut has_failed) = self.has_failed.lock_unless(|| self.log_dir.is_hung()) else {
+            return;
+        };
+        // The previous holder of the lock has probably covered the candidates.
+        if *has_failed || self.log_dir.is_offline() || !are_many() {
+            return;
+        }
+        let written = |slot: &Arc<Slot>| (Arc::clone(slot), slot.written.load(Ordering::Acquire));
+        let covered: Vec<_> = cache.clock.lock().slots().filter(is_dirty).map(written).collect();
+        if let Err(error) = (self.sync_all)() {
+            *has_failed = true;
+            return self.log_dir.handle_write_error(&error, "cannot sync");
+        }
+        for (slot, written) in covered {
+            slot.synced.fetch_max(written, Ordering::AcqRel);
+        }
+    }
+}
+
+impl fmt::Debug for DirSync {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DirSync").field("path", &self.log_dir.path()).finish_non_exhaustive()
+    }
+}
