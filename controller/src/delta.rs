@@ -119,8 +119,17 @@ impl MetadataDelta {
     /// Returns whether nothing but manifest pointers changed. Every upload causes such a delta on every broker.
     pub fn is_only_pointers(&self) -> bool {
         self.topics_created.is_empty()
-            && self.topics_deleted.is_empty()
             && self.partitions_changed.is_empty()
+            && self.is_only_pointers_and_partitions()
+    }
+
+    /// Returns whether nothing changed except that topics were created, and partitions were created or changed.
+    pub fn is_only_partitions(&self) -> bool {
+        self.pointers_changed.is_empty() && self.is_only_pointers_and_partitions()
+    }
+
+    fn is_only_pointers_and_partitions(&self) -> bool {
+        self.topics_deleted.is_empty()
             && self.configs_changed.is_empty()
             && self.brokers_changed.is_empty()
             && !self.has_deletions

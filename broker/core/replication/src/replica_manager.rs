@@ -58,8 +58,10 @@ pub struct ReplicaManager {
     assignments: DirectoryAssignments,
     log_reporter: LogReporter,
     topics: ArcSwap<LocalTopics>,
-    /// Incremented when a local partition is created or deleted, or gets a new log.
+    /// Incremented when a local partition is deleted or gets a new log.
     generation: AtomicU64,
+    /// See [`ReplicaManager::general_change_index`].
+    general_change_index: AtomicU64,
     /// The index of the last image that [`ReplicaManager::apply`] has received.
     applied_index: AtomicU64,
     fetchers: ReplicaFetchers,
@@ -97,6 +99,8 @@ struct LocalChanges {
     isr: Vec<(Arc<Partition>, IsrChanged)>,
     /// Partitions whose local replica was reassigned to other brokers.
     removed: Vec<Arc<Partition>>,
+    /// Whether an offline replica was replaced with another one.
+    has_replaced: bool,
 }
 
 impl ReplicaManager {
@@ -111,6 +115,7 @@ impl ReplicaManager {
             log_reporter: LogReporter::default(),
             topics: ArcSwap::default(),
             generation: AtomicU64::new(0),
+            general_change_index: AtomicU64::new(0),
             applied_index: AtomicU64::new(0),
             fetchers: ReplicaFetchers::default(),
             throttles: Throttles::default(),
@@ -192,10 +197,17 @@ impl ReplicaManager {
         self.topics.load()
     }
 
-    /// Returns a counter that changes whenever earlier partition lookups may be stale.
+    /// Returns a counter that changes whenever a partition that an earlier lookup has found may be stale.
     #[inline]
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
+    }
+
+    /// Returns the index of the last metadata change that may concern all partitions, or that of `image` if it is older.
+    /// Other changes wake the waiters of their partitions.
+    #[inline]
+    pub fn general_change_index(&self, image: &MetadataImage) -> u64 {
+        self.general_change_index.load(Ordering::Acquire).min(image.last_applied.index)
     }
 
     /// Returns a local partition by topic name.
@@ -216,6 +228,9 @@ impl ReplicaManager {
         now_ms: i64,
     ) {
         self.applied_index.store(image.last_applied.index, Ordering::Release);
+        if !delta.is_only_partitions() {
+            self.general_change_index.store(image.last_applied.index, Ordering::Release);
+        }
         // Only partitions that existed before this startup can have lost their logs.
         let is_startup = delta.previous.last_applied.index == 0;
         if is_startup {
@@ -277,9 +292,15 @@ impl ReplicaManager {
             let activity = format_args!("removing replica {}", partition.topic_partition());
             catch_panic(activity, || self.stop_replica(partition, now_ms));
         }
+        if changes.has_replaced || !changes.removed.is_empty() || !deleted.is_empty() {
+            self.invalidate_lookups(&deleted);
+        }
+    }
+
+    /// Makes fetches look their partitions up again, and completes the delayed ones of `deleted` topics immediately.
+    fn invalidate_lookups(&self, deleted: &[Arc<TopicReplicas>]) {
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.followers.wake_all();
-        // Complete the delayed fetches of deleted partitions immediately.
         for partition in deleted.iter().flat_map(|topic| topic.partitions.iter().flatten()) {
             partition.wake_waiters();
         }
@@ -381,7 +402,7 @@ impl ReplicaManager {
         let partition =
             Partition::new(topic_partition, topic.id, shared, log, registration, mode, counters);
         changes.updated.push(partition.clone());
-        *slot = Some(partition);
+        changes.has_replaced |= slot.replace(partition).is_some();
     }
 
     /// Starts fetching the partition if another broker leads it.

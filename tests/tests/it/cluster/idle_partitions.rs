@@ -1,6 +1,6 @@
 //! The fetch sessions of followers and consumers skip idle partitions, but miss no change of them.
 
-use protocol_codec::messages::fetch;
+use protocol_codec::messages::{create_partitions, fetch};
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -114,6 +114,48 @@ fn idle_partitions_are_not_read_but_stay_in_sync() {
         assert_eq!(consumed, [partition]);
     }
     assert_eq!(shrinks(), before, "a follower of an idle partition was removed from the ISR");
+}
+
+#[test]
+fn a_new_topic_does_not_make_a_session_read_its_idle_partitions() {
+    const COUNT: i32 = 500;
+    let http = format!("127.0.0.1:{}", free_port());
+    let node = Node::new().with("barnabas.http.listeners", &format!("http://{http}"));
+    let broker = node.start();
+    let mut admin = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut admin, TOPIC, COUNT, &[]);
+    let partitions: Vec<i32> = (0..COUNT).collect();
+    let client = Client::connect(&broker.bootstrap());
+    let mut session = Session { client, id: 0, epoch: 0, partitions: Vec::new() };
+    // The last of these partitions does not exist yet.
+    session.fetch(&[&partitions[..], &[COUNT]].concat(), 0, 0);
+    let reads = || {
+        let name = "kafka_server_brokertopicmetrics_totalfetchrequests_total{topic=\"idle\"}";
+        value(&scrape(&http), name).expect(name)
+    };
+    let before = reads();
+    for name in ["first", "second", "third"] {
+        let _ = create_topic(&mut admin, name, 1, &[]);
+        assert!(session.fetch(&[], 0, 0).is_empty());
+    }
+    let count = reads() - before;
+    assert!(count < f64::from(COUNT), "three fetches have read {count} partitions");
+
+    let topic = create_partitions::CreatePartitionsTopic {
+        name: TOPIC.into(),
+        count: COUNT + 1,
+        assignments: None,
+    };
+    let request = create_partitions::Request {
+        topics: vec![topic],
+        timeout_ms: 30_000,
+        validate_only: false,
+    };
+    assert_eq!(admin.call(3, &request).results[0].error_code, 0);
+    let records = [(0, vec![0])];
+    let _ = admin.call(9, &produce_request(BatchBuilder::new(), (TOPIC, &[COUNT]), &records));
+    assert_eq!(session.fetch(&[], 0, 10_000), [COUNT]);
+    broker.stop();
 }
 
 /// A follower ignores the offsets beside a diverging epoch, and needs the log start offset to rejoin the ISR.

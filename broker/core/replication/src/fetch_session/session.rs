@@ -59,7 +59,7 @@ pub struct FetchSession {
 pub struct SessionView {
     /// See [`crate::ReplicaManager::generation`].
     pub generation: u64,
-    /// The position of the metadata image, which includes the ACLs and the broker registrations.
+    /// See [`crate::ReplicaManager::general_change_index`]. It covers the ACLs, the configs and the broker registrations.
     pub metadata_index: u64,
     pub follower: Option<BrokerId>,
     pub read_committed: bool,
@@ -90,7 +90,7 @@ pub struct CachedPartition {
     pub name: Option<Arc<str>>,
     /// The local replica, or the error for the response.
     pub partition: Result<Arc<Partition>, ErrorCode>,
-    /// Whether `partition` was looked up in the current [`SessionView`].
+    /// Whether `partition` was found in the current [`SessionView`].
     pub is_resolved: bool,
     /// `None` forces the partition into the next response.
     pub sent: Option<SentOffsets>,

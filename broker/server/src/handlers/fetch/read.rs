@@ -104,7 +104,7 @@ impl FetchParams<'_> {
         let follower = self.reader.follower().map(Follower::broker_id);
         SessionView {
             generation: self.broker.replicas().generation(),
-            metadata_index: self.broker.image().last_applied.index,
+            metadata_index: self.broker.replicas().general_change_index(&self.broker.image()),
             follower,
             read_committed: self.read_committed,
             awaited: match follower {

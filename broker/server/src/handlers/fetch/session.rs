@@ -91,7 +91,7 @@ pub(super) fn resume<'a>(
     Ok(FetchContext { broker, owner, kind: FetchKind::Incremental, session })
 }
 
-/// Looks up the active partitions that are new, or whose lookup may be stale.
+/// Looks up the active partitions that are new, were not found, or whose lookup may be stale.
 pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
     if session.active().all(|entry| entry.is_resolved) {
         return;
@@ -99,7 +99,7 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
     let (topics, image) = (broker.replicas().topics(), broker.image());
     let by_id = session.uses_topic_ids;
     session.update_active(|entry| {
-        if std::mem::replace(&mut entry.is_resolved, true) {
+        if entry.is_resolved {
             return;
         }
         let FetchKey { topic, topic_id, partition } = &entry.key;
@@ -131,6 +131,7 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
             },
             (None, _) => Err(absent(metadata(), *partition)),
         };
+        entry.is_resolved = entry.partition.is_ok();
     });
 }
 
