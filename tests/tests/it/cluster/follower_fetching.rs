@@ -5,6 +5,8 @@ use std::process::Command;
 use protocol_codec::messages::fetch;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, rack};
+use tests::metrics::{scrape, value};
+use tests::ports::free_port;
 use tests::tool::{kcat, output_of};
 use tests::topics::create_topic;
 
@@ -51,7 +53,13 @@ fn only_partition(mut response: fetch::Response) -> fetch::PartitionData {
 #[ignore = "needs kcat; run ./test full"]
 fn consumers_read_from_the_replica_in_their_own_rack() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-    let cluster = Cluster::start(&[("replica.selector.class", selector)]);
+    let mut cluster = Cluster::new(&[("replica.selector.class", selector)]);
+    let http = NODES.map(|id| {
+        let address = format!("127.0.0.1:{}", free_port());
+        cluster.configure(id, "barnabas.http.listeners", &format!("http://{address}"));
+        address
+    });
+    cluster.start_all();
     let bootstrap = cluster.bootstrap();
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 1, &[]);
     let leader = cluster.leader(TOPIC, 0, -1);
@@ -79,6 +87,10 @@ fn consumers_read_from_the_replica_in_their_own_rack() {
         only_partition(at_follower.receive::<fetch::Request>(VERSION).expect("a response"));
     assert_eq!((response.error_code, response.high_watermark), (0, 2));
 
+    let metric = format!("kafka_server_brokertopicmetrics_bytesout_total{{topic=\"{TOPIC}\"}}");
+    let bytes_out =
+        || http.each_ref().map(|address| value(&scrape(address), &metric).unwrap_or(0.0));
+    let before = bytes_out();
     let mut consumer = Command::new("timeout");
     consumer.args(["30", "kcat", "-b", &bootstrap, "-C", "-t", TOPIC, "-o", "beginning", "-e"]);
     consumer.args(["-X", &format!("client.rack={}", rack(near)), "-X", "debug=topic"]);
@@ -86,4 +98,11 @@ fn consumers_read_from_the_replica_in_their_own_rack() {
     assert_eq!(read.stdout, "one\ntwo\n");
     let moved = format!("migrating from broker {leader} to {near}");
     assert!(read.stderr.contains(&moved), "{}", read.stderr);
+    for ((id, before), after) in NODES.into_iter().zip(before).zip(bytes_out()) {
+        assert_eq!(
+            after > before,
+            id == near,
+            "node {id} had sent {before} bytes, and now {after}"
+        );
+    }
 }
