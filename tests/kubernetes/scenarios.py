@@ -169,6 +169,12 @@ def invalid_values():
     assert_contains(template({"config": {"a": "\x01"}}, fails=True), "The config a contains a control character")
     values = {"config": {"a": '"b\\"\r\nc"', "d": [1000000, 2]}, "sasl": {"enabled": True, "superUsers": ["User:é"]}}
     assert_contains(template(values), r' a="b\\"\r\nc"' + "\n", " d=1000000,2\n", ";User:\\u00e9\n")
+    selector = " replica.selector.class=org.apache.kafka.common.replica."
+    for values in [{}, {"racks": ["a", "b", "c"]}, {"dedicatedControllers": {"enabled": True}}]:
+        rendered = template(values)
+        assert rendered.count(selector + "RackAwareReplicaSelector\n") == rendered.count(" broker.rack=") == 3
+    rendered = template({"config": {"replica.selector.class": "org.apache.kafka.common.replica.LeaderSelector"}})
+    assert selector + "LeaderSelector\n" in rendered and "RackAware" not in rendered
     assert "namespace: 123" not in run("helm", "template", "barnabas", CHART, "--namespace=123")
     assert_contains(template({"podMonitor": {"enabled": True}}), "kind: PodMonitor", "- port: http")
     monitored = {"sasl": {"enabled": True}, "podMonitor": {"enabled": True}}

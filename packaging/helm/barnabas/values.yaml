@@ -185,7 +185,8 @@ networkPolicy:
   metrics: []
 
 # The broker.rack of each pod, in order. By default, it is the zone of the pod's Kubernetes node, which needs
-# Kubernetes 1.35 or the feature gate PodTopologyLabelsAdmission.
+# Kubernetes 1.35 or the feature gate PodTopologyLabelsAdmission. A consumer that sets client.rack reads from a replica
+# in that rack.
 racks: []
 
 # Whether pods are spread across Kubernetes nodes and zones if possible (preferred), or stay pending otherwise (required).

@@ -18,6 +18,10 @@
   "share.coordinator.state.topic.min.isr" $minIsr
 -}}
 {{- if include "barnabas.hasSasl" $root }}{{ $_ := set $config "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}{{ end -}}
+{{- /* The selector affects only the consumers that set client.rack. */ -}}
+{{- if hasKey $managed "broker.rack" -}}
+  {{- $_ := set $config "replica.selector.class" "org.apache.kafka.common.replica.RackAwareReplicaSelector" -}}
+{{- end -}}
 
 {{- range $key, $value := $values.config -}}
   {{- if not (regexMatch "^[A-Za-z0-9._-]+$" $key) -}}
