@@ -120,12 +120,10 @@ pub(crate) async fn handle(
     }
     max_wait = max_wait.min(context.session_time());
     if !enough && !max_wait.is_zero() && !fetch.opened.session().is_empty() {
-        // No event wakes the fetch when a rate limit lets records pass again.
-        let throttle_times = reads.iter().map(|read| read.throttle_time);
-        let max_wait = throttle_times.filter(|time| !time.is_zero()).fold(max_wait, Duration::min);
+        let deadline = cap_to_throttles(received + max_wait, &reads);
         // Reads keep files open, so drop them while waiting.
         drop(reads);
-        reads = fetch.wait_for_enough(context, received + max_wait, keeps_session).await;
+        reads = fetch.wait_for_enough(context, deadline, keeps_session).await;
     }
     // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
     if is_broker && !may_replicate() {
@@ -265,7 +263,7 @@ impl Fetch<'_, '_> {
     async fn wait_for_enough(
         &mut self,
         context: &RequestContext,
-        deadline: Instant,
+        mut deadline: Instant,
         is_watching: bool,
     ) -> Vec<PartitionRead> {
         let (replicas, view) = (self.broker.replicas(), self.opened.session().view());
@@ -292,8 +290,15 @@ impl Fetch<'_, '_> {
             if enough || has_expired {
                 return reads;
             }
+            deadline = cap_to_throttles(deadline, &reads);
         }
     }
+}
+
+/// Returns the earlier of `deadline` and the time at which a rate limit lets records pass again, which no event reports.
+fn cap_to_throttles(deadline: Instant, reads: &[PartitionRead]) -> Instant {
+    let times = reads.iter().map(|read| read.throttle_time).filter(|time| !time.is_zero());
+    times.min().map_or(deadline, |time| deadline.min(Instant::now() + time))
 }
 
 /// Records the per-topic fetch metrics.

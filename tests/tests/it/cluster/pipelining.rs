@@ -8,8 +8,11 @@ use tests::configs::{self, TOPIC};
 use tests::coordinator::retry_transient;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
+use tests::reassignment::replica_size;
 use tests::topics::create_topic_on;
 use tests::transactions::produce_request;
+
+use super::rate_limit::reassign;
 
 const LONG_FETCHES: &[(&str, &str)] = &[
     ("replica.fetch.wait.max.ms", "600000"),
@@ -69,4 +72,27 @@ fn new_partitions_size_limits_and_fsyncs_do_not_wait_for_an_earlier_fetch() {
             produce(client, topic, -1);
         }
     }
+}
+
+/// Each batch exceeds the size limit, and so ends its stream.
+#[test]
+fn a_new_stream_does_not_wait_for_an_earlier_fetch() {
+    let cluster = Cluster::start(&[LONG_FETCHES, &[("replica.fetch.max.bytes", "500")]].concat());
+    cluster.wait_until_healthy();
+    let client = &mut Client::connect(&cluster.bootstrap_of(1));
+
+    // The acknowledgement of an fsync arrives while an earlier fetch waits, and the rate limit withholds the next batch.
+    create_topic_on(client, "throttled", &[1]);
+    configs::set_for_all_brokers(client, "leader.replication.throttled.rate", "10000");
+    let throttled = [
+        ("barnabas.durability", "fsync"),
+        ("leader.replication.throttled.replicas", "*"),
+        ("retention.ms", "-1"),
+    ];
+    configs::set(client, (TOPIC, "throttled"), &throttled);
+    (0..5).for_each(|_| produce(client, "throttled", -1));
+    reassign(client, "throttled", &[1, 3]);
+    wait_until("the new replica has all batches", || {
+        replica_size(&cluster.bootstrap_of(3), "throttled").filter(|size| *size > 5_000)
+    });
 }

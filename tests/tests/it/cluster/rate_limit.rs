@@ -20,7 +20,7 @@ use crate::commands::run_cli;
 const BACKLOG_BYTES: usize = 30 * BATCH_BYTES;
 
 /// Starts a reassignment as `kafka-reassign-partitions.sh` does, without the balancer.
-fn reassign(client: &mut Client, topic: &str, replicas: &[i32]) {
+pub(super) fn reassign(client: &mut Client, topic: &str, replicas: &[i32]) {
     let partition = ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
     let topics = vec![ReassignableTopic { name: topic.into(), partitions: vec![partition] }];
     let request = Request { topics, timeout_ms: 30_000, allow_replication_factor_change: true };
