@@ -12,6 +12,7 @@ use tests::reassignment::replica_size;
 use tests::topics::create_topic_on;
 use tests::transactions::produce_request;
 
+use super::incomplete_replicas::trim;
 use super::rate_limit::reassign;
 
 const LONG_FETCHES: &[(&str, &str)] = &[
@@ -80,6 +81,12 @@ fn a_new_stream_does_not_wait_for_an_earlier_fetch() {
     let cluster = Cluster::start(&[LONG_FETCHES, &[("replica.fetch.max.bytes", "500")]].concat());
     cluster.wait_until_healthy();
     let client = &mut Client::connect(&cluster.bootstrap_of(1));
+
+    // The follower must learn the log start offset, although its new stream has had no records.
+    create_topic_on(client, "trimmed", &[1, 2]);
+    configs::set(client, (TOPIC, "trimmed"), &[("retention.ms", "-1")]);
+    produce(client, "trimmed", -1);
+    assert_eq!(trim(&cluster, "trimmed", 1, 20_000), 0);
 
     // The acknowledgement of an fsync arrives while an earlier fetch waits, and the rate limit withholds the next batch.
     create_topic_on(client, "throttled", &[1]);

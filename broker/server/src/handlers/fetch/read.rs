@@ -175,7 +175,11 @@ pub(super) fn read_all(
             // The remaining partitions are served first in the next fetch.
             remaining = 0;
         }
+        // A new stream has no offsets with which to detect an update. A full request would start a new one each time.
+        let is_new_stream =
+            entry.sent.is_none() && entry.position.tags.stream != 0 && session.id != 0;
         let must_respond = read.diverging.is_some()
+            || is_new_stream
             || read.preferred.is_some()
             || params.has_update_for_follower(entry.sent, &read);
         enough |= read.error != ErrorCode::None || must_respond;
