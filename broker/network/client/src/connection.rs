@@ -21,7 +21,7 @@ use broker_transport::stream::Transport;
 use bytes::Bytes;
 use node_common::address::Address;
 use socket2::SockRef;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::sasl::SaslError;
@@ -146,13 +146,17 @@ impl Connection {
         }
     }
 
-    /// Processes calls until the connection closes, then fails all in-flight requests.
+    /// Processes calls until the connection closes, then fails all in-flight requests. It keeps `next_reauth` up to date.
     pub(super) async fn serve(
         &mut self,
         peer: &Address,
         calls: &mut mpsc::Receiver<Call>,
+        next_reauth: &watch::Sender<Option<Instant>>,
     ) -> CloseReason {
         let end = loop {
+            if *next_reauth.borrow() != self.reauth_at {
+                next_reauth.send_replace(self.reauth_at);
+            }
             if let Err(end) = self.handle_next_event(calls).await {
                 break end;
             }

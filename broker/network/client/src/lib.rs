@@ -38,6 +38,7 @@ use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use protocol_codec::{ApiKey, frame};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 /// A disconnected peer counts as lost when it refuses a new connection, or when none succeeds for this long. This
 /// detects a dead process much sooner than a request timeout.
@@ -199,6 +200,7 @@ struct Shared {
     client_id: Arc<str>,
     calls: mpsc::Sender<Call>,
     link: watch::Receiver<ConnectionState>,
+    reauth_at: watch::Receiver<Option<Instant>>,
     correlation_id: AtomicI32,
 }
 
@@ -260,11 +262,14 @@ impl Client {
     pub fn connect(address: Address, config: ClientConfig) -> Self {
         let (calls, waiting) = mpsc::channel(CALLS_WAITING_MAX);
         let (state, link) = watch::channel(ConnectionState::Connecting);
+        let (next_reauth, reauth_at) = watch::channel(None);
         let client_id = config.client_id.clone();
-        tokio::spawn(link::maintain(address.clone(), config, waiting, state));
+        tokio::spawn(link::maintain(address.clone(), config, waiting, state, next_reauth));
         // The handshake uses correlation id 0.
         let correlation_id = AtomicI32::new(1);
-        Self { shared: Arc::new(Shared { address, client_id, calls, link, correlation_id }) }
+        Self {
+            shared: Arc::new(Shared { address, client_id, calls, link, reauth_at, correlation_id }),
+        }
     }
 
     /// Returns the peer's address.
@@ -275,6 +280,13 @@ impl Client {
     /// Returns a receiver for the current and future connection state.
     pub fn link(&self) -> watch::Receiver<ConnectionState> {
         self.shared.link.clone()
+    }
+
+    /// Returns the time until the next SASL re-authentication (KIP-368), or `Duration::MAX` if there is none. From then on,
+    /// new requests wait for all requests in flight, so a long poll should end by that time.
+    pub fn time_to_reauth(&self) -> Duration {
+        let reauth_at = *self.shared.reauth_at.borrow();
+        reauth_at.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()))
     }
 
     /// Sends a request and waits for its response.

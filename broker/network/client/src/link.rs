@@ -38,6 +38,7 @@ pub(super) async fn maintain(
     config: ClientConfig,
     mut calls: mpsc::Receiver<Call>,
     link: watch::Sender<ConnectionState>,
+    next_reauth: watch::Sender<Option<Instant>>,
 ) {
     let mut backoff = Duration::ZERO;
     let mut phase = ConnectPhase::Initial;
@@ -45,7 +46,7 @@ pub(super) async fn maintain(
         let connected = connect(&address, &config, (phase, backoff), &mut calls, &link).await;
         let Some(mut connection) = connected else { return };
         link.send_replace(ConnectionState::Connected);
-        let end = connection.serve(&address, &mut calls).await;
+        let end = connection.serve(&address, &mut calls, &next_reauth).await;
         if let CloseReason::Unused = end {
             return;
         }

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use protocol_codec::messages::{api_versions, metadata};
+use node_common::sasl_mechanism::SaslMechanism;
+use protocol_codec::messages::{api_versions, metadata, sasl_authenticate, sasl_handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -64,6 +65,47 @@ async fn reconnects_after_peer_restart() {
         0,
         "dropping the last client closes the connection"
     );
+}
+
+/// Accepts a PLAIN authentication for a session of this lifetime.
+async fn grant_session(stream: &mut TcpStream, session_lifetime_ms: i64) {
+    next_request(stream).await;
+    let response = sasl_handshake::Response::default();
+    let response =
+        frame::encode_response::<sasl_handshake::Request>(BytesMut::new(), 1, 0, &response);
+    stream.write_all(&response.unwrap().buf).await.unwrap();
+    let request = next_request(stream).await;
+    let version = i16::from_be_bytes([request[2], request[3]]);
+    let response = sasl_authenticate::Response { session_lifetime_ms, ..Default::default() };
+    let response = frame::encode_response::<sasl_authenticate::Request>(
+        BytesMut::new(),
+        version,
+        0,
+        &response,
+    );
+    stream.write_all(&response.unwrap().buf).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_the_time_to_the_next_reauthentication() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = ClientConfig::default();
+    config.security.sasl.store(Some(Arc::new(SaslIdentity {
+        mechanism: SaslMechanism::Plain,
+        user: "node".to_owned(),
+        password: "secret".to_owned(),
+        is_delegation_token: false,
+        oauth: None,
+        kerberos: None,
+    })));
+    let client = Client::connect(address(listener.local_addr().unwrap()), config);
+    assert_eq!(client.time_to_reauth(), Duration::MAX);
+    let (mut stream, _) = listener.accept().await.unwrap();
+    grant_session(&mut stream, 1).await;
+    grant_session(&mut stream, 1_000_000).await;
+    let _pending = client.try_send(0, &api_versions::Request::default()).unwrap();
+    next_request(&mut stream).await;
+    assert!((1..=800).contains(&client.time_to_reauth().as_secs()));
 }
 
 #[tokio::test]

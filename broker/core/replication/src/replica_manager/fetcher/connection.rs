@@ -79,6 +79,9 @@ impl LeaderConnection {
     ) -> Result<(), FetchFailure> {
         request.session_epoch =
             self.in_flight.iter().fold(request.session_epoch, |epoch, _| next_epoch(epoch));
+        // A re-authentication delays all acknowledgements until the spare fetches have expired.
+        let reauth_ms = self.client.time_to_reauth().as_micros().div_ceil(1_000);
+        request.max_wait_ms = request.max_wait_ms.min(i32::try_from(reauth_ms).unwrap_or(i32::MAX));
         let response = Box::pin(self.client.try_send(FETCH_VERSION, &request)?.response());
         let (broker_epoch, check_at) =
             (self.broker_epoch(node), Instant::now() + LEADER_CHECK_INTERVAL);
