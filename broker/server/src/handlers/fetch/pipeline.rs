@@ -11,6 +11,7 @@ use broker_security::context::ConnectionInfo;
 use parking_lot::Mutex;
 use protocol_codec::messages::fetch::Request;
 use tokio::sync::{Mutex as FifoMutex, MutexGuard, Notify};
+use tokio::task::coop::unconstrained;
 
 use super::reader::Follower;
 
@@ -65,7 +66,8 @@ impl FetchPipeline {
         if is_behind_others {
             self.arrived.notify_one();
         }
-        Turn { place, _guard: self.turn.lock().await }
+        // A forced yield before the fetch has queued would let a later one overtake it, and leave a gap in the follower's log.
+        Turn { place, _guard: unconstrained(self.turn.lock()).await }
     }
 }
 
