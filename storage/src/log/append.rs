@@ -336,7 +336,11 @@ impl Log {
         }
     }
 
-    fn duplicate(&self, original: &BatchMetadata) -> AppendInfo {
+    fn duplicate(self: &Arc<Self>, original: &BatchMetadata) -> AppendInfo {
+        if self.acknowledgeable_end() <= original.last_offset {
+            // The task that has appended the original may be stuck on another disk before it could queue the fsync.
+            self.sync_queue().push(self);
+        }
         AppendInfo {
             base_offset: original.base_offset(),
             last_offset: original.last_offset,

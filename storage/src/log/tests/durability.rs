@@ -136,6 +136,22 @@ fn a_duplicate_waits_for_the_original() {
 }
 
 #[test]
+fn a_duplicate_queues_the_required_fsync_that_a_stuck_request_has_deferred() {
+    let disk = TestDisk::with(|config| config.durability = Durability::Fsync);
+    let log = disk.create();
+    log.set_committed(CommitLimit::UpTo(Offset(0)));
+    log.context().sync_queue.run_pending();
+    let _stuck = GroupCommitScope::enter();
+    append_all(&log, &idempotent(3, 0, 2));
+    log.set_committed(CommitLimit::UpTo(Offset(2)));
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert!(append_all(&log, &idempotent(3, 0, 2)).duplicate));
+    });
+    log.context().sync_queue.run_pending();
+    assert_eq!(log.high_watermark(), Offset(2));
+}
+
+#[test]
 fn an_ack_covers_every_earlier_byte_across_segments() {
     let size = batch(2, 0).size();
     let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
