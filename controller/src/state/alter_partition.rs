@@ -2,6 +2,8 @@
 //! eligible only with the broker epoch in which it fetched (KIP-903). Unlike in Kafka, an in-sync follower can also
 //! request the leadership ([`IsrChange::take_over`]), and a leader can give it up ([`IsrChange::resign`]).
 
+use std::collections::BTreeSet;
+
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +75,7 @@ impl Decide for AlterPartition {
         let Self { broker_id, broker_epoch, partitions: ref changes } = *self;
         checked_broker(image, broker_id, broker_epoch)?;
         let mut results = Vec::with_capacity(changes.len());
-        let mut changed = Vec::new();
+        let mut changed = BTreeSet::new();
         for change in changes {
             let IsrChange { topic_id, partition_id, .. } = *change;
             // Both proposals were based on the same state, and the first has changed it. A rejected proposal does not block
@@ -85,7 +87,7 @@ impl Decide for AlterPartition {
                 let logged = out.len();
                 let result = alter(image, broker_id, change, context, out);
                 if out.len() > logged {
-                    changed.push((topic_id, partition_id));
+                    changed.insert((topic_id, partition_id));
                 }
                 result
             };
