@@ -19,8 +19,8 @@
 //!   controller remove the other replicas.
 //!
 //! A follower is caught up if it has all records that the leader had at the follower's previous fetch. It joins the ISR
-//! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`. A fetch that leaves records in
-//! flight does not count as a new attempt to catch up, because the follower has not had a round trip to receive them.
+//! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`. With records in flight, one
+//! round trip spans several fetches, so the offset to reach stays the same until the follower has acknowledged it.
 
 use std::sync::Arc;
 

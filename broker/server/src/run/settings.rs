@@ -88,7 +88,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
     let storage = &config.storage;
     let default = LogManagerConfig::default();
     LogManagerConfig {
-        // If only flush.messages and flush.ms require durability, the segment files are fsynced directly.
+        // Without a journal, a topic whose config requires an fsync gets one of its own segment files.
         journal_bytes_max: match config.log.durability {
             Durability::PowerLoss | Durability::Fsync => default.journal_bytes_max,
             Durability::Kafka => None,

@@ -123,7 +123,7 @@ impl CachedPartition {
         }
     }
 
-    /// Returns whether a follower has been sent records that it has not acknowledged.
+    /// Returns whether a follower has been sent records that it has not acknowledged, or the end of its stream.
     #[inline]
     pub fn has_records_in_flight(&self) -> bool {
         match self.cursor {

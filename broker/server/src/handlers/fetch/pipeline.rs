@@ -35,13 +35,13 @@ struct Updates {
 /// The right to read the session and respond.
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
-    place: Place<'a>,
+    count: CountGuard<'a>,
     _guard: MutexGuard<'a, ()>,
 }
 
 /// Counts a fetch until it ends or is cancelled.
 #[derive(Debug)]
-struct Place<'a>(&'a FetchPipeline);
+struct CountGuard<'a>(&'a FetchPipeline);
 
 impl FetchPipeline {
     /// Returns the pipeline of a connection, and creates it if necessary.
@@ -57,7 +57,7 @@ impl FetchPipeline {
     /// Queues an incremental fetch, and waits until all earlier ones have their response.
     pub(super) async fn enter(&self, follower: Follower, request: Request) -> Turn<'_> {
         let is_behind_others = self.fetches.fetch_add(1, Relaxed) > 0;
-        let place = Place(self);
+        let count = CountGuard(self);
         {
             let mut updates = self.updates.lock();
             updates.end = (request.session_id, next_epoch(request.session_epoch));
@@ -67,40 +67,40 @@ impl FetchPipeline {
             self.arrived.notify_one();
         }
         // A forced yield before the fetch has queued would let a later one overtake it, and leave a gap in the follower's log.
-        Turn { place, _guard: unconstrained(self.turn.lock()).await }
+        Turn { count, _guard: unconstrained(self.turn.lock()).await }
     }
 }
 
 impl Turn<'_> {
     /// Returns the ID and the epoch that the session must have.
     pub(super) fn session(&self) -> (i32, i32) {
-        let updates = self.place.0.updates.lock();
+        let updates = self.count.0.updates.lock();
         updates.queue.front().map_or(updates.end, |(_, request)| session_of(request))
     }
 
     /// Removes the oldest request that has not been applied, if it continues `session`, which is an ID and an epoch.
     pub(super) fn next_update(&self, session: (i32, i32)) -> Option<(Follower, Request)> {
-        let queue = &mut self.place.0.updates.lock().queue;
+        let queue = &mut self.count.0.updates.lock().queue;
         queue.pop_front_if(|(_, request)| session_of(request) == session)
     }
 
     /// Discards the queued requests after a session error. Their fetches then fail too.
     pub(super) fn discard_updates(&self) {
-        *self.place.0.updates.lock() = Updates::default();
+        *self.count.0.updates.lock() = Updates::default();
     }
 
     /// Returns whether the follower needs a response before it can send another fetch.
     pub(super) fn is_full(&self) -> bool {
-        self.place.0.fetches() >= FOLLOWER_FETCHES_MAX
+        self.count.0.fetches() >= FOLLOWER_FETCHES_MAX
     }
 
     /// Waits for another fetch. It may also return without one.
     pub(super) async fn arrived(&self) {
-        self.place.0.arrived.notified().await;
+        self.count.0.arrived.notified().await;
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for CountGuard<'_> {
     fn drop(&mut self) {
         self.0.fetches.fetch_sub(1, Relaxed);
     }

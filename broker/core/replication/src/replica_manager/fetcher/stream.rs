@@ -34,7 +34,7 @@ pub(super) struct StreamIds(NonZeroI32);
 
 /// What to do with the response for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ResponseAction {
     Apply,
     /// It belongs to an earlier stream.
     Ignore,
@@ -72,11 +72,11 @@ impl FetchStream {
     }
 
     /// Decides whether a response of the stream `id` applies to a log that is at `end`.
-    pub(super) fn check(&self, id: i32, end: LogPosition) -> Verdict {
+    pub(super) fn check(&self, id: i32, end: LogPosition) -> ResponseAction {
         match self.0.filter(|stream| stream.id.get() == id && !stream.has_ended) {
-            None => Verdict::Ignore,
-            Some(stream) if stream.end == end => Verdict::Apply,
-            Some(_) => Verdict::Restart,
+            None => ResponseAction::Ignore,
+            Some(stream) if stream.end == end => ResponseAction::Apply,
+            Some(_) => ResponseAction::Restart,
         }
     }
 
@@ -124,7 +124,7 @@ mod tests {
         let id = follower.fetch(5, 5).unwrap();
         follower.0.advance(Offset(9), Some(Offset(9)));
         assert_eq!([follower.fetch(5, 9), follower.fetch(9, 9)], [Some(id); 2]);
-        assert_eq!(follower.0.check(id, at(9)), Verdict::Apply);
+        assert_eq!(follower.0.check(id, at(9)), ResponseAction::Apply);
     }
 
     #[test]
@@ -133,12 +133,12 @@ mod tests {
             let mut follower = Follower::new();
             let id = follower.fetch(5, 5).unwrap();
             follower.0.advance(Offset(9), next_offset);
-            assert_eq!(follower.0.check(id, at(9)), Verdict::Ignore);
+            assert_eq!(follower.0.check(id, at(9)), ResponseAction::Ignore);
             assert_eq!(follower.fetch(7, 9), Some(id));
             let new = follower.fetch(9, 9).unwrap();
             assert_eq!(
                 [id, new].map(|id| follower.0.check(id, at(9))),
-                [Verdict::Ignore, Verdict::Apply]
+                [ResponseAction::Ignore, ResponseAction::Apply]
             );
         }
     }
@@ -148,9 +148,9 @@ mod tests {
         let mut follower = Follower::new();
         let id = follower.fetch(5, 5).unwrap();
         for end in [at(4), at(6), (LeaderEpoch(3), Offset(5))] {
-            assert_eq!(follower.0.check(id, end), Verdict::Restart);
+            assert_eq!(follower.0.check(id, end), ResponseAction::Restart);
         }
         assert_ne!(follower.fetch(4, 4), Some(id));
-        assert_eq!(follower.0.check(id, at(5)), Verdict::Ignore);
+        assert_eq!(follower.0.check(id, at(5)), ResponseAction::Ignore);
     }
 }

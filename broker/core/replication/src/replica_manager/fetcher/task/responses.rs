@@ -15,7 +15,7 @@ use super::ReplicaFetcher;
 use crate::Partition;
 use crate::remote_log::BootstrapRole;
 use crate::replica_manager::fetcher::follow::{Followup, WRITE_FAILURE_BACKOFF};
-use crate::replica_manager::fetcher::stream::Verdict;
+use crate::replica_manager::fetcher::stream::ResponseAction;
 use crate::replica_manager::fetcher::{PartitionKey, RETRY_BACKOFF};
 use crate::throttle::Transfer;
 
@@ -83,9 +83,9 @@ impl ReplicaFetcher {
         let log_end = || partition.log().map_or(Offset::ZERO, |log| log.log_end_offset());
         let start = log_end();
         match followed.stream.check(data.barnabas_stream, (leadership.epoch, start)) {
-            Verdict::Apply => {}
-            Verdict::Ignore => return,
-            Verdict::Restart => return self.restart(key),
+            ResponseAction::Apply => {}
+            ResponseAction::Ignore => return,
+            ResponseAction::Restart => return self.restart(key),
         }
         match partition.follow(leadership.epoch, data, self.node.clock.wall_ms()) {
             Followup::UpToDate => {
