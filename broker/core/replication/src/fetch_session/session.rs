@@ -96,7 +96,7 @@ pub struct CachedPartition {
     pub sent: Option<SentOffsets>,
     /// Whether a fetch of this session has found the partition in the cluster.
     pub has_existed: bool,
-    /// Set if the session belongs to an in-sync follower that has all records.
+    /// Set if the session belongs to a follower that has all records, and is in the ISR or about to join it.
     pub idle_fetch: Option<IdleFetch>,
     slot: u32,
     is_active: bool,

@@ -49,8 +49,8 @@ impl Drop for IdleFetch {
 }
 
 impl LeaderState {
-    /// Starts to count the requests of `session` as fetches of a follower. Returns `None` unless the follower is in the
-    /// ISR and has all records up to `log_end`, because the fetches of any other follower can change the ISR.
+    /// Starts to count the requests of `session` as fetches of a follower. Returns `None` unless the follower has all
+    /// records up to `log_end` and is in the ISR or a pending proposal, because other fetches can change the ISR.
     pub(crate) fn start_idle_fetch(
         &mut self,
         broker_id: BrokerId,
@@ -58,7 +58,7 @@ impl LeaderState {
         session: &LastFetch,
     ) -> Option<IdleFetch> {
         let follower = self.followers.iter().find(|follower| follower.id == broker_id)?;
-        if follower.end != Some(log_end) || !self.is_in_sync(broker_id) {
+        if follower.end != Some(log_end) || !self.is_in_maximal_isr(broker_id) {
             return None;
         }
         let ended_ms = AtomicI64::new(i64::MAX);

@@ -417,6 +417,16 @@ fn follower_that_is_behind_or_out_of_sync_is_not_idle() {
 }
 
 #[test]
+fn a_joining_follower_is_idle_while_its_proposal_is_pending() {
+    let (mut scenario, session) = (Scenario::with_isr(&[0, 1]), LastFetch::default());
+    scenario.fetch(2, 10, 0);
+    assert_eq!(scenario.proposed(0), Some(vec![0, 1, 2]));
+    assert!(scenario.leader.start_idle_fetch(BrokerId(2), Offset(10), &session).is_some());
+    scenario.leader.on_proposal_result(1, ProposalResult::Rejected, 0);
+    assert!(scenario.leader.start_idle_fetch(BrokerId(2), Offset(10), &session).is_none());
+}
+
+#[test]
 fn a_follower_discards_its_log_only_while_two_other_replicas_are_in_sync() {
     let follower = BrokerId(2);
     assert!(!Scenario::with_isr(&[0, 2]).leader.start_recopy(follower, 1));

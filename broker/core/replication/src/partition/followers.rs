@@ -297,6 +297,10 @@ impl Partition {
         if let Some(state) = &mut *self.followers.lock() {
             state.on_proposal_result(partition_epoch, result, now_ms);
         }
+        if matches!(result, ProposalResult::Rejected) {
+            // The fetches of a follower that was about to join count again.
+            self.waiters.wake_all();
+        }
         self.update_hwm_and_isr();
     }
 }

@@ -113,6 +113,16 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
     }
 }
 
+/// A session skips an idle partition, so the follower would otherwise never be proposed again.
+#[tokio::test]
+async fn a_rejected_proposal_makes_the_sessions_read_the_partition_again() {
+    let logs = open_logs();
+    let (partition, changes) = (lead(&logs), Arc::default());
+    partition.purgatory().watch(&changes, 7, crate::purgatory::OffsetKind::LogEnd);
+    partition.on_proposal_result(0, ProposalResult::Rejected);
+    assert_eq!(changes.take(), [7]);
+}
+
 /// The client would write the committed batch again after an error.
 #[tokio::test(start_paused = true)]
 async fn a_committed_batch_succeeds_although_the_isr_shrinks_while_its_request_waits() {
