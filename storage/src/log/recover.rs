@@ -185,7 +185,7 @@ impl Log {
         loader.read_epochs()?;
         let next_offset = loader.next_offset()?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
-        let epochs_written = loader.write_epochs(next_offset)?;
+        let epochs_written = loader.write_epochs(next_offset, &names)?;
         loader.check_sealed_files(&checksums, &names)?;
         let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
         let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());

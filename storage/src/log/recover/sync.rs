@@ -9,6 +9,7 @@ use super::{LogLoader, OpenLogError};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::partition_metadata;
 use crate::fs::{OpenMode, replace_file, replace_file_unsynced, rewrite_at};
+use crate::log::checkpoint::SAVE_BYTES_MIN;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
@@ -58,8 +59,15 @@ impl LogLoader<'_> {
     }
 
     /// Writes the leader epochs if the scan changed them, because the recovery point will pass their batches. Returns
-    /// whether the file is up to date, which it is not on a full disk.
-    pub(super) fn write_epochs(&self, next_offset: Offset) -> Result<bool, OpenLogError> {
+    /// whether the file is up to date, which it is not on a full disk or if it can wait. `names` are the log's files.
+    pub(super) fn write_epochs(
+        &self,
+        next_offset: Offset,
+        names: &[String],
+    ) -> Result<bool, OpenLogError> {
+        if self.epochs_changed && self.can_defer_epochs(names) {
+            return Ok(false);
+        }
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         if !self.epochs_changed || self.segments.is_empty() {
             // A shutdown or a recovery that failed may have replaced the file without an fsync.
@@ -80,6 +88,15 @@ impl LogLoader<'_> {
             Err(error) if is_out_of_space(&error) => Ok(false),
             Err(source) => Err(OpenLogError::Io { path, source }),
         }
+    }
+
+    /// Returns whether this is one of many small logs that have never been flushed. Creating a file for each takes longer
+    /// than scanning them again after another crash, so they stay without a recovery point until their first flush.
+    fn can_defer_epochs(&self, names: &[String]) -> bool {
+        self.open.sync_later
+            && self.open.durable_end() == Offset::ZERO
+            && matches!(&self.segments[..], [only] if only.size() < SAVE_BYTES_MIN)
+            && !names.iter().any(|name| name == LEADER_EPOCH_CHECKPOINT)
     }
 
     fn rewrite_epochs(&self, path: &Path) -> io::Result<()> {

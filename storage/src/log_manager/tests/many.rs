@@ -68,6 +68,31 @@ fn many_logs_are_recovered_with_one_sync() {
     }
 }
 
+#[test]
+fn recovery_creates_no_files_for_small_logs_that_were_never_flushed() {
+    let machine = Machine::new(&["/a"]);
+    drop(many(&machine));
+    let listings = || (0..MANY).map(|number| machine.names(&format!("/a/orders-{number}")));
+    let before: Vec<_> = listings().collect();
+    let start = |recovery_point: i64| {
+        let (manager, _) = machine.start();
+        for number in 0..MANY {
+            let log = manager.get(&partition(number)).unwrap();
+            assert_eq!(log.log_end_offset(), Offset(2));
+            assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(number));
+            assert_eq!(log.recovery_point(), Offset(recovery_point));
+        }
+        manager
+    };
+    machine.crash(start(0));
+    let manager = start(0);
+    assert_eq!(listings().collect::<Vec<_>>(), before);
+    assert!(manager.close(EPOCH));
+    machine.crash(manager);
+    assert!(listings().all(|names| names.contains(&"leader-epoch-checkpoint".to_owned())));
+    drop(start(2));
+}
+
 /// Creating and removing files is slow, so shutdown overwrites existing files.
 #[test]
 fn shutdown_after_recovery_creates_and_removes_no_files() {
