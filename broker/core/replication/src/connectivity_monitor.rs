@@ -59,8 +59,14 @@ pub async fn run(node: Arc<NodeContext>) {
         for (id, address) in peers.into_iter().filter(|(id, _)| silent.contains(id)) {
             probes.entry(id).or_insert_with(|| Probe::connect(&node, address)).send(&node, id);
         }
-        sleep(TICK).await;
+        sleep(until_next_tick(node.clock.wall_ms())).await;
     }
+}
+
+/// Returns between half a tick and one and a half. All brokers tick at the same system time, so each wakes up once for all
+/// probes. That time is halfway between two expiries of idle fetches.
+fn until_next_tick(wall_ms: i64) -> Duration {
+    Duration::from_millis((TICK_MS + TICK_MS / 2 - wall_ms.rem_euclid(TICK_MS)).unsigned_abs())
 }
 
 /// Returns the inter-broker addresses of the other active brokers.
@@ -133,4 +139,15 @@ impl Probe {
 async fn reports_fenced(peer: &Client, node_id: BrokerId) -> bool {
     let response = peer.call(0, &describe_cluster::Request::default()).await;
     response.is_ok_and(|cluster| cluster.brokers.iter().all(|listed| listed.broker_id != node_id.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_coincide_and_no_system_time_shortens_one_below_half() {
+        let waits = [7_000, 7_250, 7_499, -1].map(|wall_ms| until_next_tick(wall_ms).as_millis());
+        assert_eq!(waits, [750, 500, 251, 251]);
+    }
 }

@@ -266,6 +266,8 @@ impl ReplicaFetcher {
         if !is_established && !self.is_sessionless {
             // No change can be sent before the response has named the session.
             request.max_wait_ms = 0;
+        } else if !has_changes && in_flight == 0 {
+            request.max_wait_ms = aligned_wait_ms(request.max_wait_ms, self.node.clock.wall_ms());
         }
         request.barnabas_state_full = self.replicas.logs().producer_count().is_full();
         request.replica_state.replica_id = self.node.node_id.0;
@@ -407,6 +409,13 @@ fn apply_fetch_limits(request: &mut Request, config: &ReplicationConfig) {
     }
 }
 
+/// Shortens the wait of an idle fetch, so that it ends when the system time is a multiple of `max_wait_ms`. The idle fetches
+/// of a cluster then expire together, and a broker wakes up once for all of them.
+fn aligned_wait_ms(max_wait_ms: i32, wall_ms: i64) -> i32 {
+    let elapsed_ms = wall_ms.checked_rem_euclid(max_wait_ms.into()).unwrap_or(0);
+    max_wait_ms.saturating_sub(i32::try_from(elapsed_ms).unwrap_or(0))
+}
+
 /// Doubles the backoff after each failure, up to `replica.fetch.backoff.ms`. It starts low because most failures are
 /// brief.
 fn backoff(failures: u32, max: Duration) -> Duration {
@@ -443,6 +452,13 @@ mod tests {
         assert_eq!(request.topics[0].partitions[0].partition_max_bytes, 14);
         assert_eq!(client.request_timeout, Duration::from_millis(11 + 15));
         assert_eq!(client.receive_buffer_bytes, Some(16));
+    }
+
+    #[test]
+    fn idle_fetches_expire_together_and_within_the_configured_wait() {
+        let waits = [7_000, 7_001, 7_499, -1].map(|wall_ms| aligned_wait_ms(500, wall_ms));
+        assert_eq!(waits, [500, 499, 1, 1]);
+        assert_eq!(aligned_wait_ms(0, 7_001), 0);
     }
 
     #[test]
