@@ -24,6 +24,7 @@ use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use super::meta_properties::META_PROPERTIES_FILE;
 use super::names::LOG_SUFFIX;
@@ -35,6 +36,9 @@ pub const RUNNING_MARKER_FILE: &str = "barnabas-running";
 
 /// The timestamps that one system call sets on a directory and on its entry differ by less than this.
 const TIMESTAMP_TOLERANCE_NS: i128 = 10_000_000;
+
+/// Starting a thread pays off only for about this many partition directories.
+const PARTITIONS_PER_THREAD_MIN: usize = 1_000;
 
 /// Marks `dir` as in use by the broker registration `broker_epoch`.
 ///
@@ -93,18 +97,34 @@ fn identity(dir: &Path) -> io::Result<String> {
 /// Returns whether another program replaced an active segment after the marker was written. An append sets the
 /// change time and the modification time to the same value; a restore sets the latter to an older one.
 fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
+    let mut partitions = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_name().to_str().and_then(TopicPartition::from_dir_name).is_none() {
-            continue;
-        }
-        let Some(segment) = active_segment(&entry.path())? else { continue };
-        let segment = fs::metadata(segment)?;
-        if changed(&segment) >= changed(marker) && changed(&segment) != modified(&segment) {
-            return Ok(true);
+        if entry.file_name().to_str().and_then(TopicPartition::from_dir_name).is_some() {
+            partitions.push(entry.path());
         }
     }
-    Ok(false)
+    let check = |partitions: &[PathBuf]| -> io::Result<bool> {
+        for partition in partitions {
+            let Some(segment) = active_segment(partition)? else { continue };
+            let segment = fs::metadata(segment)?;
+            if changed(&segment) >= changed(marker) && changed(&segment) != modified(&segment) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let share = partitions.len().div_ceil(cores).max(PARTITIONS_PER_THREAD_MIN);
+    thread::scope(|scope| {
+        let start = |part| thread::Builder::new().spawn_scoped(scope, move || check(part));
+        let threads = partitions.chunks(share).map(start).collect::<io::Result<Vec<_>>>()?;
+        let mut is_restored = false;
+        for thread in threads {
+            is_restored |= thread.join().map_err(|_| io::Error::other("a thread panicked"))??;
+        }
+        Ok(is_restored)
+    })
 }
 
 /// Returns whether the last change to `dir` removed an entry, such as a partition's folder, or restored the
@@ -184,7 +204,7 @@ mod tests {
             |dir| remove(dir).unwrap(),
             |dir| {
                 // The clock must pass the tolerance, as it does before an operator acts.
-                std::thread::sleep(Duration::from_millis(30));
+                thread::sleep(Duration::from_millis(30));
                 fs::remove_dir_all(dir.join("t-0")).unwrap();
             },
             |dir| {
@@ -198,6 +218,23 @@ mod tests {
         ];
         for (number, change) in changes.into_iter().enumerate() {
             assert_eq!(epoch_after(change), None, "change {number}");
+        }
+    }
+
+    #[test]
+    fn a_restored_segment_is_found_in_the_share_of_any_thread() {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, marker) = (root.path(), fs::metadata(root.path()).unwrap());
+        for number in 0..=PARTITIONS_PER_THREAD_MIN {
+            fs::create_dir(dir.join(format!("t-{number}"))).unwrap();
+        }
+        assert!(!has_restored_segment(dir, &marker).unwrap());
+        let listing: Vec<_> = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()).collect();
+        for partition in [&listing[0], &listing[PARTITIONS_PER_THREAD_MIN]] {
+            let segment = partition.join("00000000000000000000.log");
+            fs::File::create(&segment).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+            assert!(has_restored_segment(dir, &marker).unwrap());
+            fs::remove_file(segment).unwrap();
         }
     }
 }
