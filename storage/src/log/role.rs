@@ -32,7 +32,12 @@ impl Log {
         self.change_or_defer(move |log, writer| log.begin_leading(writer, epoch, is_copying));
     }
 
-    fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch, is_copying: bool) {
+    fn begin_leading(
+        self: &Arc<Self>,
+        mut writer: WriterGuard<'_>,
+        epoch: LeaderEpoch,
+        is_copying: bool,
+    ) {
         let next_offset = writer.next_offset;
         if is_copying {
             // An earlier local epoch without records can be higher than the epoch of the next copied batch.
@@ -44,6 +49,10 @@ impl Log {
         writer.commit.become_leader(epoch, is_copying);
         writer.verifications = Verifications::default();
         self.waiters.lock().begin_term(epoch);
+        if writer.durability.first_required() < next_offset {
+            // The fetcher that has appended these records may be stuck on another disk before it could queue their fsync.
+            self.sync_queue().push(self);
+        }
     }
 
     /// Makes a leader reject further client appends, so that its successor can catch up completely.

@@ -152,6 +152,24 @@ fn a_duplicate_queues_the_required_fsync_that_a_stuck_request_has_deferred() {
 }
 
 #[test]
+fn a_new_leader_queues_the_required_fsync_that_a_stuck_fetcher_has_deferred() {
+    let leader = TestDisk::new().create();
+    append(&leader, &batch(2, 0));
+    let disk = TestDisk::with(|config| config.durability = Durability::Fsync);
+    let log = disk.create();
+    log.become_follower(LeaderEpoch(1));
+    log.context().sync_queue.run_pending();
+    let _stuck = GroupCommitScope::enter();
+    log.append_as_follower(&read(&leader, 0), LeaderEpoch(1), 0).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| log.become_leader(LeaderEpoch(2)));
+    });
+    log.set_committed(CommitLimit::UpTo(Offset(2)));
+    log.context().sync_queue.run_pending();
+    assert_eq!(log.high_watermark(), Offset(2));
+}
+
+#[test]
 fn an_ack_covers_every_earlier_byte_across_segments() {
     let size = batch(2, 0).size();
     let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
