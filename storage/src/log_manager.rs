@@ -218,10 +218,9 @@ impl ManagedDir {
         logs >= SYNCFS_LOGS_MIN && self.is_online() && self.fs().can_sync_all()
     }
 
-    /// Makes the whole log directory durable and returns whether that succeeded. An I/O error takes the directory
-    /// offline, because it cannot be attributed to a file. Running out of file descriptors does not.
+    /// Makes the whole log directory durable and returns whether that succeeded. See [`LogDir::sync_all`].
     fn sync_filesystem(&self) -> bool {
-        let sync = || self.fs().sync_all(self.log_dir().path());
+        let sync = || self.log_dir().sync_all(|| self.fs().sync_all(self.log_dir().path()));
         let synced = self.context.open_files.with_descriptor(sync);
         if let Err(error) = &synced {
             self.log_dir().handle_write_error(error, "cannot sync");

@@ -43,6 +43,8 @@ pub struct LogDir {
     created_dirs: AtomicU64,
     /// The value of `created_dirs` that the last fsync of this directory has covered.
     synced_dirs: IoMutex<u64>,
+    /// Held during a `syncfs`. Only one of two concurrent calls would receive a write error.
+    syncfs_lock: IoMutex<()>,
     truncations_below_high_watermark: AtomicU64,
     /// The first reason for which the directory went offline.
     offline_reason: OnceLock<String>,
@@ -66,6 +68,7 @@ impl LogDir {
             io: Arc::default(),
             created_dirs: AtomicU64::new(1),
             synced_dirs: IoMutex::new(0),
+            syncfs_lock: IoMutex::default(),
             appended: AtomicU64::new(0),
             truncations_below_high_watermark: AtomicU64::new(0),
             offline_reason: OnceLock::new(),
@@ -279,7 +282,24 @@ impl LogDir {
         }
     }
 
-    /// Handles a failed write or fsync: marks a full disk, logs a lack of file descriptors or a name that is in use, and
+    /// Runs `syncfs`, which makes the whole directory durable.
+    ///
+    /// # Errors
+    /// The directory is offline, or the call has failed. Unless a file descriptor was missing, the directory then goes
+    /// offline. That includes ENOSPC, which here means that the kernel has dropped the writes of an unknown file.
+    pub(crate) fn sync_all(&self, syncfs: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let _lock = self.syncfs_lock.lock();
+        if self.is_offline() {
+            return Err(io::Error::other("the log directory is offline"));
+        }
+        syncfs().inspect_err(|error| {
+            if !is_out_of_descriptors(error) {
+                self.take_offline(&format!("cannot sync: {error}"));
+            }
+        })
+    }
+
+    /// Handles a failed write: marks a full disk, logs a lack of file descriptors or a name that is in use, and
     /// otherwise takes the directory offline. `operation` describes the call and names the file.
     pub fn handle_write_error(&self, error: &io::Error, operation: &str) {
         if is_out_of_space(error) {

@@ -130,6 +130,11 @@ fn shutdown_after_recovery_creates_and_removes_no_files() {
 
 #[test]
 fn failed_filesystem_sync_takes_directory_offline() {
+    fail_filesystem_syncs(Fault::Io);
+    fail_filesystem_syncs(Fault::NoSpace);
+}
+
+fn fail_filesystem_syncs(fault: Fault) {
     let machine = Machine::new(&["/a", "/b"]);
     machine.mem.create_dir_all(Path::new("/b")).unwrap();
     let (manager, _) = machine.start();
@@ -139,7 +144,7 @@ fn failed_filesystem_sync_takes_directory_offline() {
     let fail = || {
         machine.faulty.add(FaultRule {
             path_contains: "/a".to_owned(),
-            ..FaultRule::next(Op::SyncAll, 1, Fault::Io)
+            ..FaultRule::next(Op::SyncAll, 1, fault)
         });
     };
     fail();

@@ -1,7 +1,4 @@
 //! Makes all files of a log directory durable with one `syncfs`, so that they can be closed without an fsync each.
-//!
-//! Invariant: no `syncfs` counts after one has failed. Its error may belong to any file, which only that file's own fsync
-//! can still report.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,13 +18,13 @@ pub(crate) type SyncAll = Box<dyn Fn() -> io::Result<()> + Send + Sync>;
 pub(super) struct DirSync {
     log_dir: Arc<LogDir>,
     sync_all: SyncAll,
-    /// Held during a `syncfs`.
-    has_failed: IoMutex<bool>,
+    /// Held during a `syncfs`, so that concurrent evictions share it.
+    running: IoMutex<()>,
 }
 
 impl DirSync {
     pub(super) fn new(log_dir: Arc<LogDir>, sync_all: SyncAll) -> Self {
-        Self { log_dir, sync_all, has_failed: IoMutex::new(false) }
+        Self { log_dir, sync_all, running: IoMutex::default() }
     }
 
     /// Makes all open files of the directory durable, if enough of the `candidates` for eviction need that.
@@ -38,18 +35,16 @@ impl DirSync {
         if !are_many() {
             return;
         }
-        let Some(mut has_failed) = self.has_failed.lock_unless(|| self.log_dir.is_hung()) else {
-            return;
-        };
+        let Some(_running) = self.running.lock_unless(|| self.log_dir.is_hung()) else { return };
         // The previous holder of the lock has probably covered the candidates.
-        if *has_failed || self.log_dir.is_offline() || !are_many() {
+        if self.log_dir.is_offline() || !are_many() {
             return;
         }
         let written = |slot: &Arc<Slot>| (Arc::clone(slot), slot.written.load(Ordering::Acquire));
         let covered: Vec<_> = cache.clock.lock().slots().filter(is_dirty).map(written).collect();
-        if let Err(error) = (self.sync_all)() {
-            *has_failed = true;
-            return self.log_dir.handle_write_error(&error, "cannot sync");
+        if self.log_dir.sync_all(&self.sync_all).is_err() {
+            // If only a descriptor was missing, the files get an fsync each.
+            return;
         }
         for (slot, written) in covered {
             slot.synced.fetch_max(written, Ordering::AcqRel);

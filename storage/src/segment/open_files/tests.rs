@@ -286,17 +286,27 @@ fn a_write_during_a_syncfs_needs_its_own_fsync() {
     assert_eq!(calls.load(Ordering::SeqCst), 1);
 }
 
+/// The kernel reports a write error once, so a later `syncfs` would succeed, also after a restart.
 #[test]
-fn a_failed_syncfs_is_not_repeated() {
-    for (error, is_offline) in [(rustix::io::Errno::IO, true), (rustix::io::Errno::NOSPC, false)] {
+fn a_failed_syncfs_takes_the_directory_offline() {
+    for error in [rustix::io::Errno::IO, rustix::io::Errno::NOSPC] {
         let dir = Dir::new(200, 300);
         let calls =
             dir.enable_sync_all(move |call| if call == 0 { Err(error.into()) } else { Ok(()) });
         (0..300).for_each(|at| dir.write(at));
-        assert_eq!((calls.load(Ordering::SeqCst), dir.log_dir.is_offline()), (1, is_offline));
-        let expected = if is_offline { (300, 0) } else { (200, 100) };
-        assert_eq!((dir.files.count(), dir.fsyncs()), expected);
+        assert_eq!((calls.load(Ordering::SeqCst), dir.log_dir.is_offline()), (1, true));
+        assert_eq!((dir.files.count(), dir.fsyncs()), (300, 0));
+        assert!(dir.log_dir.sync_all(|| Ok(())).is_err());
     }
+}
+
+#[test]
+fn a_syncfs_without_a_descriptor_loses_nothing() {
+    let dir = Dir::new(200, 300);
+    dir.enable_sync_all(|_| Err(rustix::io::Errno::MFILE.into()));
+    (0..300).for_each(|at| dir.write(at));
+    assert!(!dir.log_dir.is_offline());
+    assert_eq!((dir.files.count(), dir.lost(), dir.fsyncs()), (200, 0, 100));
 }
 
 /// Several threads write, read and fsync. Each file has one writer at a time, as under a log's lock.
