@@ -226,11 +226,6 @@ impl Journal {
         self.dirty_table.lock().is_dirty(key)
     }
 
-    /// Returns roughly how many bytes of the partition are durable only in the journal.
-    pub(crate) fn dirty_bytes(&self, key: PartitionKey) -> u64 {
-        self.dirty_table.lock().dirty_bytes(key)
-    }
-
     /// Returns the dirty partitions, oldest first.
     pub(crate) fn dirty_partitions(&self) -> Vec<PartitionKey> {
         self.dirty_table.lock().dirty_partitions()

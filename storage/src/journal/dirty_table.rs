@@ -297,10 +297,6 @@ impl DirtyTable {
         self.partitions.get(&key).is_some_and(|entry| entry.needed.is_some())
     }
 
-    pub(super) fn dirty_bytes(&self, key: PartitionKey) -> u64 {
-        self.partitions.get(&key).map_or(0, |entry| entry.dirty_bytes)
-    }
-
     /// Returns the dirty partitions, oldest first.
     pub(super) fn dirty_partitions(&self) -> Vec<PartitionKey> {
         self.needs.iter().map(|(_, key)| *key).collect()

@@ -10,7 +10,6 @@
 //! It only tries to take the locks: a busy log waits for the next commit instead of delaying the others. Waiters are
 //! notified after all locks are released.
 
-mod experiment;
 pub(super) mod policy;
 pub(super) mod segments;
 
@@ -89,17 +88,9 @@ pub(super) fn commit<'a>(
             Err(outcome) => group.outcomes.push((log, outcome)),
         }
     }
-    let bytes = parts.iter().map(CommitPart::bytes).sum();
+    group.summary.bytes = parts.iter().map(CommitPart::bytes).sum();
+    group.summary.logs = parts.len();
     let direct = take_direct(journal, &mut parts, path);
-    let is_mixed = direct.iter().any(|part| journal.is_dirty(part.key));
-    let taken = if direct.is_empty() { CommitPath::Journal } else { CommitPath::Segments };
-    group.summary = CommitSummary {
-        bytes,
-        logs: parts.len() + direct.len(),
-        path: taken,
-        is_mixed,
-        journaled_bytes: 0,
-    };
     if direct.is_empty() {
         return group.write_frame(journal, parts).map(|()| group);
     }
@@ -159,7 +150,7 @@ impl<'a> GroupCommit<'a> {
                 parts.iter().for_each(|part| self.publish(part));
             }
             Err(CommitError::Full) => {
-                (self.is_full, self.summary.is_mixed) = (true, true);
+                self.is_full = true;
                 self.outcomes.extend(parts.into_iter().map(by_files));
             }
             Err(error) => return Err(error),

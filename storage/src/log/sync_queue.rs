@@ -444,12 +444,9 @@ impl SyncQueue {
                 }
             }
             SyncTask::FlushDirty(log) => {
-                let bytes = log.journal().map_or(0, |(journal, key)| journal.dirty_bytes(key));
-                let start = Instant::now();
                 // An error has been logged and has taken the directory offline.
                 let _ = log.isolated("flushed", || log.flush_dirty());
                 let mut queue = self.shared.queue.lock();
-                queue.policy.record_flush(bytes, start.elapsed());
                 queue.dirty_remaining -= 1;
                 let must_reclaim = queue.must_reclaim && queue.dirty_remaining == 0;
                 drop(queue);

@@ -1,36 +1,25 @@
-//! Adapts the group commit to the disk and the load. It does no I/O and reads no clock, and no choice affects
-//! durability.
+//! The rules that adapt the group commit to the load. This module does no I/O and reads no clock, and no rule affects
+//! durability. `docs/internals/profiling.md` has the measurements behind the constants.
 //!
 //! - **The path.** The journal costs one fsync and a second copy of each byte. The segments cost an fsync each, with
-//!   file metadata. The path that occupies the disk for less time is used.
+//!   file metadata. They are used while few logs have many bytes in flight.
 //! - **The commit delay.** A producer with five requests in flight sends the next ones as soon as a commit responds. A
-//!   commit that starts at once misses most of them, so each request waits for two fsyncs. With the delay, a commit
-//!   waits until as many requests have arrived as were in flight before. It is used while it raises the throughput.
+//!   commit that starts at once misses most of them, so each request waits for two fsyncs. While the segments are used
+//!   and each log has several requests in flight, a commit therefore waits until as many have arrived again. Under any
+//!   other load, the producers do not wait for the responses, and a delay would only add to their latency.
 //!
-//! Both depend on the device, the file system and the clients, so they are measured (`experiment.rs`).
-
-#[cfg(test)]
-mod tests;
+//! A request is in flight during a commit if the commit covers it, or if it arrives before the commit ends.
 
 use std::time::Duration;
 
-use super::experiment::Experiment;
-
-/// The segments are tried only if a commit has this many bytes per log on average. On ext4, an fsync writes about
-/// 12 KiB besides the records, so smaller ones save too little.
-const SEGMENT_BYTES_MIN: f64 = 24_576.0;
+/// The segments are used if each log has more bytes in flight on average. These are 2.5 full batches of a Java producer.
+const SEGMENT_BYTES_MIN: f64 = 40_960.0;
 /// A commit of more logs uses the journal.
 pub(super) const SEGMENTS_MAX: usize = 64;
-/// The segments win a near tie, because they leave bandwidth for reads and wear the disk less.
-const SEGMENTS_DISCOUNT: f64 = 0.8;
-/// The weights of the time without a delay. At equal throughput, the delay wins only if the disk is otherwise busy for
-/// two thirds of the time. On a less busy disk, the saved fsyncs do not justify the added latency.
-const BUSY_WEIGHT: f64 = 1.25;
-const IDLE_WEIGHT: f64 = 0.5;
-/// Producers that do not wait for responses keep sending during a commit, so the delay grows until it expires.
-const EXPIRY_PENALTY: f64 = 2.0;
+/// A commit is delayed only if each log has at least this many requests in flight on average.
+const DELAY_REQUESTS_MIN: f64 = 3.0;
 /// The delay lasts at most as long as this many commits, and at most [`DELAY_MAX`].
-const DELAY_COMMITS: f64 = 4.0;
+const DELAY_COMMITS: f64 = 2.0;
 const DELAY_MAX: Duration = Duration::from_millis(10);
 /// The delay ends after this percentage of the expected requests, because their number varies.
 const AWAITED_PERCENT: usize = 90;
@@ -42,10 +31,9 @@ const FLUSH_STEP_FACTOR_MAX: u64 = 4;
 const SMOOTHING: f64 = 0.125;
 
 /// The way in which a group commit makes the new bytes of its logs durable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitPath {
     /// One fsync of a copy in the journal.
-    #[default]
     Journal,
     /// Concurrent fsyncs of the active segments.
     Segments,
@@ -57,56 +45,51 @@ pub(in crate::log) struct CommitSummary {
     pub(in crate::log) bytes: u64,
     pub(in crate::log) journaled_bytes: u64,
     pub(in crate::log) logs: usize,
-    pub(in crate::log) path: CommitPath,
-    /// Logs were still leaving the journal, or it was full, so the cost is typical of neither path.
-    pub(in crate::log) is_mixed: bool,
 }
 
 /// The measurements of a commit.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct CommitSample {
     pub(in crate::log) summary: CommitSummary,
-    /// The time from the end of the previous commit to the start of this one.
-    pub(in crate::log) gap: Duration,
     pub(in crate::log) duration: Duration,
-    pub(in crate::log) has_delay_expired: bool,
-    /// The fsync requests of this commit, and those that arrived before it ended.
+    /// The fsync requests that the commit covers.
     pub(in crate::log) requests: usize,
+    /// The fsync requests that arrived before it ended.
+    pub(in crate::log) new_requests: usize,
 }
 
-/// The choices of one log directory.
+/// The recent commits of one log directory.
 #[derive(Debug, Default)]
 pub(in crate::log) struct CommitPolicy {
-    segments: Experiment,
-    delay: Experiment,
-    requests: usize,
-    /// Moving averages per commit.
+    /// The requests that were in flight during the last commit.
+    last_requests: usize,
+    // These are moving averages per commit.
     seconds: f64,
-    bytes: f64,
     logs: f64,
-    /// Moving averages per background flush.
-    flush_seconds: f64,
-    flush_bytes: f64,
+    bytes: f64,
+    requests: f64,
+    requests_in_flight: f64,
 }
 
 impl CommitPolicy {
     pub(in crate::log) fn path(&self) -> CommitPath {
-        if self.has_choice() && self.segments.is_on() {
+        // The size of a new request is not known yet, so it counts as an average one.
+        let bytes_in_flight = self.bytes * self.requests_in_flight / self.requests.max(1.0);
+        if self.logs <= SEGMENTS_MAX as f64 && bytes_in_flight > self.logs * SEGMENT_BYTES_MIN {
             CommitPath::Segments
         } else {
             CommitPath::Journal
         }
     }
 
-    fn has_choice(&self) -> bool {
-        self.logs <= SEGMENTS_MAX as f64 && self.bytes >= self.logs * SEGMENT_BYTES_MIN
-    }
-
     /// Returns the number of requests that the next commit waits for, and the timeout from the end of the previous one.
+    /// A request that finds the disk idle for longer does not wait.
     pub(in crate::log) fn delay(&self) -> Option<(usize, Duration)> {
-        let awaited = self.requests.saturating_mul(AWAITED_PERCENT).div_ceil(100);
+        let is_pipelined = self.requests_in_flight >= self.logs * DELAY_REQUESTS_MIN;
+        let awaited = self.last_requests.saturating_mul(AWAITED_PERCENT).div_ceil(100);
         let timeout = Duration::from_secs_f64(DELAY_COMMITS * self.seconds).min(DELAY_MAX);
-        (self.delay.is_on() && awaited > 1).then_some((awaited, timeout))
+        (self.path() == CommitPath::Segments && is_pipelined && awaited > 1)
+            .then_some((awaited, timeout))
     }
 
     /// Returns the journaled bytes between two background flushes.
@@ -114,45 +97,90 @@ impl CommitPolicy {
         FLUSH_STEP_BYTES * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEP_FACTOR_MAX)
     }
 
-    /// Records a background flush of `bytes` journaled bytes.
-    pub(in crate::log) fn record_flush(&mut self, bytes: u64, duration: Duration) {
-        smooth(&mut self.flush_bytes, bytes as f64);
-        smooth(&mut self.flush_seconds, duration.as_secs_f64());
-    }
-
     pub(in crate::log) fn record_commit(&mut self, sample: CommitSample) {
-        let CommitSummary { bytes, logs, path, is_mixed, .. } = sample.summary;
-        self.requests = if logs == 0 { 0 } else { sample.requests };
-        if logs == 0 || is_mixed {
+        let CommitSample { summary, duration, requests, new_requests } = sample;
+        if summary.logs == 0 {
+            self.last_requests = 0;
             return;
         }
-        let (bytes, seconds) = (bytes as f64, sample.duration.as_secs_f64());
-        // Each choice changes the cost of the other, so only one is on trial at a time.
-        let measures_path = self.has_choice() && path == self.path() && !self.delay.is_trial();
-        if !(measures_path && self.segments.is_trial()) {
-            let gap = sample.gap.as_secs_f64();
-            let cost = match (self.delay.is_on(), sample.has_delay_expired) {
-                (false, _) => IDLE_WEIGHT * gap + BUSY_WEIGHT * seconds,
-                (true, false) => gap + seconds,
-                (true, true) => EXPIRY_PENALTY * gap + seconds,
-            };
-            self.delay.record(cost, bytes, seconds);
-        }
-        if measures_path && !self.delay.is_trial() {
-            // The limit keeps one stalled flush from ruling the journal out.
-            let copy = (bytes * self.flush_seconds / self.flush_bytes.max(1.0)).min(2.0 * seconds);
-            let cost = match path {
-                CommitPath::Journal => seconds + copy,
-                CommitPath::Segments => seconds * SEGMENTS_DISCOUNT,
-            };
-            self.segments.record(cost, bytes, seconds);
-        }
-        smooth(&mut self.seconds, seconds);
-        smooth(&mut self.bytes, bytes);
-        smooth(&mut self.logs, logs as f64);
+        self.last_requests = requests.saturating_add(new_requests);
+        smooth(&mut self.seconds, duration.as_secs_f64());
+        smooth(&mut self.logs, summary.logs as f64);
+        smooth(&mut self.bytes, summary.bytes as f64);
+        smooth(&mut self.requests, requests as f64);
+        smooth(&mut self.requests_in_flight, self.last_requests as f64);
     }
 }
 
 fn smooth(average: &mut f64, value: f64) {
     *average += SMOOTHING * (value - *average);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CommitPath::{Journal, Segments};
+    use super::*;
+
+    const FULL_BATCH: u64 = 16_000;
+
+    /// Returns a commit of 2 ms. It covers `batches` of each log, and `new_batches` arrive during it.
+    fn sample(logs: usize, batch_bytes: u64, batches: usize, new_batches: usize) -> CommitSample {
+        let requests = logs * batches;
+        let summary =
+            CommitSummary { bytes: batch_bytes * requests as u64, journaled_bytes: 0, logs };
+        let duration = Duration::from_millis(2);
+        CommitSample { summary, duration, requests, new_requests: logs * new_batches }
+    }
+
+    fn steady(sample: CommitSample) -> CommitPolicy {
+        let mut policy = CommitPolicy::default();
+        (0..100).for_each(|_| policy.record_commit(sample));
+        policy
+    }
+
+    #[test]
+    fn the_path_and_the_delay_follow_the_requests_in_flight() {
+        let policy = CommitPolicy::default();
+        assert_eq!((policy.path(), policy.delay()), (Journal, None));
+        for (load, sample, path, is_delayed) in [
+            ("a full window", sample(12, FULL_BATCH, 5, 0), Segments, true),
+            ("a window that two commits share", sample(12, FULL_BATCH, 2, 3), Segments, true),
+            ("many logs", sample(100, FULL_BATCH, 5, 0), Journal, false),
+            ("a moderate rate", sample(12, FULL_BATCH, 1, 1), Journal, false),
+            ("many slow producers", sample(12, 1000, 8, 8), Journal, false),
+            ("large batches", sample(1, 100_000, 1, 1), Segments, false),
+        ] {
+            let policy = steady(sample);
+            assert_eq!((policy.path(), policy.delay().is_some()), (path, is_delayed), "{load}");
+        }
+    }
+
+    #[test]
+    fn one_unusual_commit_does_not_change_the_path() {
+        let mut policy = steady(sample(12, FULL_BATCH, 5, 0));
+        policy.record_commit(sample(12, FULL_BATCH, 1, 0));
+        assert_eq!(policy.path(), Segments);
+    }
+
+    #[test]
+    fn the_delay_follows_the_duration_of_the_commits_up_to_its_limit() {
+        let full = sample(12, FULL_BATCH, 5, 0);
+        let mut policy = steady(full);
+        let (awaited, timeout) = policy.delay().unwrap();
+        assert_eq!(awaited, 54);
+        assert!(timeout.abs_diff(Duration::from_millis(4)) < Duration::from_micros(1));
+        policy.record_commit(CommitSample { duration: Duration::from_secs(5), ..full });
+        assert_eq!(policy.delay(), Some((54, DELAY_MAX)));
+    }
+
+    #[test]
+    fn no_delay_follows_a_single_request_or_logs_outside_the_group() {
+        let full = sample(12, FULL_BATCH, 5, 0);
+        let outside = CommitSample { summary: CommitSummary::default(), ..full };
+        for last in [sample(1, FULL_BATCH, 1, 0), outside] {
+            let mut policy = steady(full);
+            policy.record_commit(last);
+            assert_eq!(policy.delay(), None);
+        }
+    }
 }

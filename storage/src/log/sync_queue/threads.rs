@@ -62,7 +62,7 @@ impl SyncQueue {
         let mut previous_end = Instant::now();
         let mut queue = self.shared.queue.lock();
         loop {
-            let has_delay_expired = self.delay_commit(&mut queue, previous_end);
+            self.delay_commit(&mut queue, previous_end);
             while queue.to_commit.is_empty() {
                 if queue.stopped {
                     return;
@@ -80,15 +80,8 @@ impl SyncQueue {
             let Some(CommitReport { summary, end, is_blocked, new_requests }) = report else {
                 continue;
             };
-            let (gap, duration) = (start - previous_end, end - start);
-            let requests = requests + new_requests;
-            queue.policy.record_commit(CommitSample {
-                summary,
-                gap,
-                duration,
-                has_delay_expired,
-                requests,
-            });
+            let duration = end - start;
+            queue.policy.record_commit(CommitSample { summary, duration, requests, new_requests });
             queue.totals.add(summary, duration);
             previous_end = end;
             if is_blocked && queue.requests == 0 && !queue.stopped {
@@ -97,18 +90,13 @@ impl SyncQueue {
         }
     }
 
-    /// Waits for the requests that the policy expects. Returns whether the timeout has expired without them.
-    fn delay_commit(
-        &self,
-        queue: &mut MutexGuard<'_, PendingSyncs>,
-        previous_end: Instant,
-    ) -> bool {
-        let Some((requests, timeout)) = queue.policy.delay() else { return false };
+    /// Waits for the requests that the policy expects, or for its timeout.
+    fn delay_commit(&self, queue: &mut MutexGuard<'_, PendingSyncs>, previous_end: Instant) {
+        let Some((requests, timeout)) = queue.policy.delay() else { return };
         let is_incomplete = |queue: &mut PendingSyncs| queue.requests < requests && !queue.stopped;
         queue.awaited_requests = requests;
         self.shared.wake_commit.wait_while_until(queue, is_incomplete, previous_end + timeout);
         queue.awaited_requests = 0;
-        queue.requests < requests
     }
 
     fn sync_until_stopped(&self) {

@@ -61,7 +61,7 @@ fn a_failed_writeback_counts_as_a_failed_fsync() {
     }
 }
 
-/// The policy tries each choice within its first 200 commits, regardless of their cost.
+/// Small batches use the journal, and large ones the segments.
 #[test]
 fn threads_use_both_paths_and_lose_nothing() {
     for threads in [1, 16] {
@@ -69,19 +69,26 @@ fn threads_use_both_paths_and_lose_nothing() {
         machine.config.sync_threads_per_data_dir = threads;
         let (manager, _) = machine.start();
         let logs: Vec<_> = (0..3).map(|number| log_of(&manager, number)).collect();
-        let batch = batch(2500);
-        let append = |log: &Arc<Log>| {
-            log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
-            when_durable(log, log.log_end_offset().0)
-        };
-        for _ in 0..200 {
-            let acks: Vec<_> = crate::with_group_commit(|| logs.iter().map(append).collect());
-            assert!(acks.iter().all(|ack| ack.recv().unwrap().is_ok()));
+        let journaled_bytes = || logs[0].sync_queue().commit_totals().journaled_bytes;
+        for (records, is_journaled) in [(100, true), (8000, false), (100, true)] {
+            let batch = batch(records);
+            let append = |log: &Arc<Log>| {
+                log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
+                when_durable(log, log.log_end_offset().0)
+            };
+            let [_, grew] = [30, 10].map(|commits| {
+                let before = journaled_bytes();
+                for _ in 0..commits {
+                    let acks: Vec<_> =
+                        crate::with_group_commit(|| logs.iter().map(append).collect());
+                    assert!(acks.iter().all(|ack| ack.recv().unwrap().is_ok()));
+                }
+                journaled_bytes() > before
+            });
+            assert_eq!(grew, is_journaled, "batches of {} bytes", batch.size());
         }
-        let journaled = logs[0].sync_queue().commit_totals().journaled_bytes / batch.size() as u64;
-        assert!((1..590).contains(&journaled), "{journaled} of 600 batches");
         machine.crash(manager);
         let (manager, _) = machine.start();
-        assert!((0..3).all(|number| log_of(&manager, number).log_end_offset() == Offset(500_000)));
+        assert!((0..3).all(|number| log_of(&manager, number).log_end_offset() == Offset(328_000)));
     }
 }

@@ -38,9 +38,9 @@ impl Pipeline {
         pipeline
     }
 
-    /// Sends [`IN_FLIGHT`] requests and then reads their responses. Returns `None` if one fails.
-    fn produce(&mut self, client: &mut Client) -> Option<()> {
-        let batches: Vec<_> = (self.acknowledged.len()..).take(IN_FLIGHT).map(batch).collect();
+    /// Sends `in_flight` requests and then reads their responses. Returns `None` if one fails.
+    fn produce(&mut self, client: &mut Client, in_flight: usize) -> Option<()> {
+        let batches: Vec<_> = (self.acknowledged.len()..).take(in_flight).map(batch).collect();
         for batch in &batches {
             let data = |index| produce::PartitionProduceData {
                 index,
@@ -67,9 +67,10 @@ impl Pipeline {
 
     /// Produces until the metrics show group commits that did, or did not, use the journal.
     fn produce_until_path(&mut self, client: &mut Client, http: &str, is_journaled: bool) {
+        let in_flight = if is_journaled { 1 } else { IN_FLIGHT };
         let mut before = commit_totals(http);
         for _ in 0..2000 {
-            self.produce(client).expect("the disk has power");
+            self.produce(client, in_flight).expect("the disk has power");
             let after = commit_totals(http);
             if after.0 > before.0 && (after.1 > before.1) == is_journaled {
                 return;
@@ -132,7 +133,7 @@ fn commit_totals(http: &str) -> (u64, u64) {
     )
 }
 
-/// The broker tries each path from time to time, whichever is faster.
+/// Single batches use the journal, and pipelined ones the segments.
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn pipelined_batches_survive_power_failures_on_both_commit_paths() {
@@ -157,7 +158,9 @@ fn pipelined_batches_survive_power_failures_on_both_commit_paths() {
                 match *round % 3 {
                     0 => {}
                     1 => pipeline.produce_until_path(&mut client, &http, true),
-                    _ => drop(scope.spawn(|| while pipeline.produce(&mut client).is_some() {})),
+                    _ => drop(
+                        scope.spawn(|| while pipeline.produce(&mut client, IN_FLIGHT).is_some() {}),
+                    ),
                 }
                 machine.cut_power(broker)
             });
