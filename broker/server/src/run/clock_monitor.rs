@@ -3,6 +3,7 @@
 //! [`Clock`] detects a jump whenever it is read, so a late check cannot cause a deletion. This task only decides when a
 //! new time is accepted; see [`node_common::clock::trust`].
 
+use std::collections::HashMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,12 +36,15 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of the local check, and of surveys while the clock is suspect.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The interval of surveys while nothing changes.
+/// The interval of surveys of all brokers while the clock is trusted.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The interval of saves between surveys. The time since the last one counts as downtime, so this must be well below the
 /// difference that clocks tolerate.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The clocks of the other brokers that have responded.
+type PeerClocks = HashMap<Address, PeerClock>;
 
 /// Creates the clock of a node. A dedicated controller expires nothing, so its clock is not checked.
 pub(super) fn open(config: &BrokerConfig, fs: &dyn Fs) -> Clock {
@@ -61,18 +65,24 @@ pub(super) async fn run(node: Arc<NodeContext>, fs: Arc<dyn Fs>) {
     let clock = node.clock;
     let mut saver = Saver::default();
     let (mut surveyed_at, mut last_inputs, mut was_suspect) = (Instant::now(), None, false);
+    let mut known = PeerClocks::new();
     while !node.is_draining() {
         let confirm_ms = node.config().clock_confirm_ms;
         let inputs = (if confirm_ms > 0 { peers(&node) } else { Vec::new() }, confirm_ms);
-        let needs_survey = was_suspect
+        let is_outdated = was_suspect
             || clock.problem().is_some()
             || clock.with_trust(|trust| trust.awaits_survey()) == Some(true)
-            || last_inputs.as_ref() != Some(&inputs)
             || surveyed_at.elapsed() >= SURVEY_INTERVAL;
+        if is_outdated {
+            known.clear();
+            surveyed_at = Instant::now();
+        }
+        let needs_survey = is_outdated || last_inputs.as_ref() != Some(&inputs);
         if needs_survey {
-            let peers = survey(&node, inputs.0.clone()).await;
+            survey(&node, &inputs.0, &mut known).await;
+            let peers: Vec<_> = inputs.0.iter().map(|peer| known.get(peer).copied()).collect();
             clock.with_trust(|trust| trust.update(&peers, confirm_ms));
-            (surveyed_at, last_inputs) = (Instant::now(), Some(inputs));
+            last_inputs = Some(inputs);
             let problem = clock.problem();
             if was_suspect != problem.is_some() {
                 was_suspect = problem.is_some();
@@ -101,31 +111,35 @@ fn peers(node: &NodeContext) -> Vec<Address> {
     endpoints.map(|endpoint| Address::new(endpoint.host.clone(), endpoint.port)).collect()
 }
 
-async fn survey(node: &NodeContext, addresses: Vec<Address>) -> Vec<Option<PeerClock>> {
-    let (mut requests, mut peers) = (JoinSet::new(), Vec::new());
-    for address in addresses {
+/// Forgets the brokers that have left, and returns the `peers` whose clocks are not `known`. If every broker asked all others
+/// whenever one joins or leaves, the restart of a rack would open tens of thousands of connections.
+fn peers_to_ask(peers: &[Address], known: &mut PeerClocks) -> Vec<Address> {
+    known.retain(|address, _| peers.contains(address));
+    peers.iter().filter(|address| !known.contains_key(address)).cloned().collect()
+}
+
+/// Completes `known` with the clocks of the `peers` that respond.
+async fn survey(node: &NodeContext, peers: &[Address], known: &mut PeerClocks) {
+    let mut requests = JoinSet::new();
+    for address in peers_to_ask(peers, known) {
         let config = ClientConfig {
             client_id: format!("broker-{}-clock", node.node_id).into(),
             ..ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone())
         };
         requests.spawn(async move {
-            let (client, request) = (Client::connect(address, config), clock_request());
+            let (client, request) = (Client::connect(address.clone(), config), clock_request());
             let response = timeout(REQUEST_TIMEOUT, client.call(VERSION, &request)).await;
-            Some((response.ok()?.ok()?, boot_ms()))
+            Some((address, response.ok()?.ok()?, boot_ms()))
         });
     }
     while let Some(result) = requests.join_next().await {
-        let Ok(Some((response, received_ms))) = result else {
-            peers.push(None);
-            continue;
-        };
+        let Ok(Some((address, response, received_ms))) = result else { continue };
         let offset = |ms: i64| (1..TIME_MS_MAX).contains(&ms).then(|| ms - received_ms);
         let earliest = offset(response.barnabas_trusted_time_ms);
-        let peer =
-            offset(response.barnabas_system_time_ms).map(|system| PeerClock { system, earliest });
-        peers.push(peer);
+        if let Some(system) = offset(response.barnabas_system_time_ms) {
+            known.insert(address, PeerClock { system, earliest });
+        }
     }
-    peers
 }
 
 /// Writes the file on a separate thread, so that a hung disk blocks neither the monitor nor the shutdown.
@@ -195,6 +209,15 @@ mod tests {
     use storage::fs::MemFs;
 
     use super::*;
+
+    #[test]
+    fn a_change_of_the_membership_asks_only_the_brokers_that_have_joined() {
+        let peers = [1, 2, 3].map(|port| Address::new("broker", port));
+        let clock = PeerClock { system: 0, earliest: None };
+        let mut known = PeerClocks::from(peers.clone().map(|address| (address, clock)));
+        assert!(peers_to_ask(&peers[..2], &mut known).is_empty());
+        assert_eq!(peers_to_ask(&peers, &mut known), peers[2..]);
+    }
 
     #[test]
     fn first_saved_time_survives_a_power_failure() {
