@@ -110,7 +110,20 @@ impl ClusterView {
                  address in advertised.listeners."
             )
         }));
+        advice.extend(self.missing_racks());
         advice
+    }
+
+    /// The placement treats the brokers without a rack as one more rack, so two replicas can share a zone.
+    fn missing_racks(&self) -> Option<String> {
+        let without_rack = self.brokers.iter().filter(|broker| broker.rack.is_none());
+        let ids: Vec<i32> = without_rack.map(|broker| broker.id).collect();
+        (1..self.brokers.len()).contains(&ids.len()).then(|| {
+            format!(
+                "Brokers {ids:?} have no rack although the others do, so replicas may share a zone. \
+                 Set broker.rack on all brokers."
+            )
+        })
     }
 }
 
@@ -138,5 +151,26 @@ impl PartitionView {
     /// Returns whether the ISR is smaller than [`Self::min_isr`], so that `acks=all` writes fail.
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.len() < self.min_isr()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn racks_need_advice_only_if_some_brokers_lack_one() {
+        let advice = |racks: [Option<&str>; 2]| {
+            let broker = |(id, rack): (i32, Option<&str>)| BrokerView {
+                id,
+                address: format!("h:{id}"),
+                rack: rack.map(str::to_owned),
+                is_fenced: false,
+            };
+            let brokers = (1..).zip(racks).map(broker).collect();
+            ClusterView { brokers, ..ClusterView::default() }.advice()
+        };
+        assert!(advice([None, None]).is_empty() && advice([Some("a"), Some("b")]).is_empty());
+        assert!(advice([Some("a"), None])[0].starts_with("Brokers [2] have no rack"));
     }
 }

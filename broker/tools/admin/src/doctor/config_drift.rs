@@ -21,9 +21,10 @@ const ACCESS: &str = "a client's permissions depend on the broker that it connec
 const SSO: &str = "single sign-on depends on the node that the load balancer chooses";
 const DURABILITY: &str = "the durability of a partition changes with its leader";
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
+const FOLLOWERS: &str = "follower fetching depends on the leader of a partition";
 
 /// The compared keys, each with the severity and the effect of a difference.
-const KEYS: [(&str, Level, &str); 20] = [
+const KEYS: [(&str, Level, &str); 21] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
@@ -44,6 +45,7 @@ const KEYS: [(&str, Level, &str); 20] = [
     ("share.coordinator.state.topic.min.isr", Level::Advice, NEW_TOPICS),
     ("num.partitions", Level::Advice, NEW_TOPICS),
     ("auto.create.topics.enable", Level::Advice, NEW_TOPICS),
+    ("replica.selector.class", Level::Advice, FOLLOWERS),
 ];
 
 /// The values of one broker by key. Unset and sensitive configs are absent.
