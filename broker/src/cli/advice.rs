@@ -45,7 +45,8 @@ pub(super) fn key_hint(scope: Scope, typed: &str) -> Option<String> {
 pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
     Some(match error {
         ClusterError::NoBrokerReachable(_) => {
-            "start the broker, or specify another one with -b HOST:PORT"
+            "start the broker, or specify another one with -b HOST:PORT; if it is running, check its \
+             log for refused connections"
         }
         ClusterError::Call(ClientError::Unreachable { .. }) => {
             "start that broker if it is stopped; if its advertised.listeners address is not \
