@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -75,11 +76,16 @@ struct Trial<'a> {
     fsync_delay: Duration,
 }
 
-fn main() {
+fn main() -> ExitCode {
     let mut words = std::env::args().skip(1);
-    let mut number = |default: f64| words.next().map_or(default, |w| w.parse().expect("a number"));
-    let duration = Duration::from_secs_f64(number(3.0));
-    let fsync_delay = Duration::from_secs_f64(number(0.0) / 1e3);
+    let mut time = |default: f64, unit: f64| {
+        let number = words.next().map_or(Some(default), |word| word.parse().ok())?;
+        Duration::try_from_secs_f64(number * unit).ok()
+    };
+    let (Some(duration), Some(fsync_delay)) = (time(3.0, 1.0), time(0.0, 1e-3)) else {
+        println!("Usage: disk_limit [SECONDS [FSYNC_DELAY_MS [LOAD]]]");
+        return ExitCode::FAILURE;
+    };
     let filter = words.next().unwrap_or_default();
     println!("| MB/s | Segments | Segments, overlapping | Journal | Journal, overlapping |");
     println!("|---|---|---|---|---|");
@@ -92,6 +98,7 @@ fn main() {
         }
         println!();
     }
+    ExitCode::SUCCESS
 }
 
 impl Trial<'_> {
