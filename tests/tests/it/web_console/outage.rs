@@ -162,7 +162,8 @@ fn groups_that_cannot_be_measured_are_not_healthy() {
     wait_until("the overview has the reason", || {
         errors().to_string().contains(reason).then_some(())
     });
-    assert!(get_json(&address, "/api/groups")["warnings"].to_string().contains(reason));
+    let warnings = get_json(&address, "/api/groups")["warnings"].clone();
+    assert!(warnings[0].to_string().contains(reason) && warnings[1].is_null(), "{warnings}");
     assert!(get_json(&address, "/api/doctor")["not_checked"].to_string().contains(reason));
     cluster.launch(leader);
     wait_until("all groups are checked again", || (errors() == json!([])).then_some(()));

@@ -145,13 +145,15 @@ pub(super) async fn list(
 ) -> Result<Json<GroupList>, ApiError> {
     let deadline = Instant::now() + INSPECTION_TIMEOUT;
     let ((_, sorts_by_detail, compare), is_descending) = sort_order(&query.sort, &SORT_ORDERS)?;
+    // The causes are requested from the brokers that the last Metadata response has named.
+    user.cluster.metadata(Some(&[])).await?;
     let (listed, (mut causes, cause_errors)) = tokio::join!(
         groups::list_available(&user.cluster, RESPONSE_TIMEOUT),
         groups::causes(&user.cluster, false),
     );
     let (all, errors) = listed?;
     let mut warnings = coordinators::warnings(&broker, OFFSETS_TOPIC, "groups", &errors);
-    if let Some((id, error)) = cause_errors.iter().find(|(id, _)| !errors.contains_key(id)) {
+    for (id, error) in cause_errors.iter().filter(|(id, _)| !errors.contains_key(id)) {
         warnings.push(format!("Causes of lag may be missing from broker {id}: {error}."));
     }
     let (matching, counts) = query.search(all, |entry| entry.group.clone());
