@@ -34,8 +34,8 @@ const CASES: [(&str, Side, Side); 12] = [
     ("Against leaders only", (Barnabas, FollowerFetching), (Barnabas, Untuned)),
 ];
 
-/// The columns. A table has only those for which it has results.
-const UNITS: [&str; 11] = [
+/// The columns of the first table, which also shows the noise.
+const THROUGHPUT_UNITS: [&str; 7] = [
     MB_PER_SECOND,
     WINDOW_LIMIT,
     ROUND_TRIP,
@@ -43,11 +43,10 @@ const UNITS: [&str; 11] = [
     CPU_PER_RECORD,
     DISK_BYTES,
     DISK_WRITES,
-    P50,
-    P99,
-    END_TO_END[0],
-    END_TO_END[1],
 ];
+
+/// The columns of the second table. Only the loads with a fixed rate have latencies.
+const LATENCY_UNITS: [&str; 4] = [P50, P99, END_TO_END[0], END_TO_END[1]];
 
 pub(crate) const NOT_WARM: &str = "not warm";
 
@@ -118,13 +117,36 @@ impl<'a> Merged<'a> {
         units: &[&str],
         (case, ours, theirs): (&str, Side, Side),
     ) -> Option<String> {
-        let noise = self.noise(load, ours)?.max(self.noise(load, theirs)?);
+        let values: Vec<_> = units.iter().map(|unit| self.cell(load, ours, theirs, unit)).collect();
+        if values.iter().all(Option::is_none) {
+            return None;
+        }
         let mut cells = vec![case.to_owned(), load.name.to_owned()];
-        cells.extend(
-            units.iter().map(|unit| self.cell(load, ours, theirs, unit).unwrap_or_default()),
-        );
-        cells.push(if load.is_long { String::new() } else { format!("{noise:.0} %") });
+        cells.extend(values.into_iter().map(Option::unwrap_or_default));
+        if units.contains(&MB_PER_SECOND) {
+            let noise = self.noise(load, ours)?.max(self.noise(load, theirs)?);
+            cells.push(if load.is_long { String::new() } else { format!("{noise:.0} %") });
+        }
         Some(markdown_row(&cells))
+    }
+
+    /// Returns a table of all cases that have results on both sides, or an empty string if there are none. It has
+    /// only the columns for which there are results.
+    fn table(&self, units: &[&str]) -> String {
+        let has_results = |unit: &&str| {
+            self.tables.iter().flat_map(|table| &table.rows).any(|row| row.unit == *unit)
+        };
+        let units: Vec<&str> = units.iter().copied().filter(has_results).collect();
+        let mut lines = String::new();
+        for case in CASES {
+            lines.extend(self.loads.iter().filter_map(|load| self.line(load, &units, case)));
+        }
+        if lines.is_empty() {
+            return lines;
+        }
+        let mut header = [&["Case", "Load"][..], &units[..]].concat();
+        header.extend(units.contains(&MB_PER_SECOND).then_some("Noise"));
+        markdown_row(&header) + &markdown_row(&vec!["---"; header.len()]) + &lines + "\n"
     }
 
     /// Returns a sentence for each distinct date and machine.
@@ -132,20 +154,9 @@ impl<'a> Merged<'a> {
         distinct(self.tables.iter().map(|table| format!("Measured on {}.", table.origin)))
     }
 
-    /// Returns a table of all cases that have results on both sides, followed by the notes.
+    /// Returns the tables of throughput and latency, followed by the notes.
     pub(crate) fn markdown(&self) -> String {
-        let has_results = |unit: &&str| {
-            self.tables.iter().flat_map(|table| &table.rows).any(|row| row.unit == *unit)
-        };
-        let units: Vec<&str> = UNITS.into_iter().filter(has_results).collect();
-        let mut text = String::new();
-        for case in CASES {
-            text.extend(self.loads.iter().filter_map(|load| self.line(load, &units, case)));
-        }
-        if !text.is_empty() {
-            let header = [&["Case", "Load"][..], &units[..], &["Noise"]].concat();
-            text = markdown_row(&header) + &markdown_row(&vec!["---"; header.len()]) + &text + "\n";
-        }
+        let text = self.table(&THROUGHPUT_UNITS) + &self.table(&LATENCY_UNITS);
         let mut notes = self.origins();
         notes.extend(distinct(self.tables.iter().flat_map(|table| table.notes.clone())));
         if !self.missing.is_empty() {
