@@ -9,8 +9,8 @@ on:
 permissions:
   contents: read
 concurrency:
-  # The event is part of the group, so that a push does not cancel the scheduled jobs.
-  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  # Only an update of a pull request cancels a run. A release needs the result for its own commit on `main`.
+  group: ${{ github.workflow }}-${{ github.event_name == 'pull_request' && github.ref || github.run_id }}
   cancel-in-progress: true
 
 jobs:
