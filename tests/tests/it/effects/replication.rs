@@ -18,7 +18,8 @@ fn followers_open_as_many_connections_as_configured() {
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     let client = &mut Client::connect(&cluster.bootstrap_of(1));
-    let _ = create_topic(client, "t", 48, &[]);
+    // The random topic ID decides the fetcher of each partition. Node 1 must lead enough of them to use most fetchers.
+    let _ = create_topic(client, "t", 240, &[]);
     let connections = || -> f64 {
         let text = scrape(&http);
         let line = text.lines().find(|line| line.starts_with(METRIC) && line.contains("PLAINTEXT"));
