@@ -54,6 +54,7 @@
 //! | `split.rs` | deleting the committed part of a segment on a full disk |
 //! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
+//! | `compacted_offset.rs` | the offset up to which segments may have gaps between them |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
 //! | `lost_markers.rs` | writing the markers of uploaded transactions again |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
@@ -70,6 +71,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod cleaning;
 pub(crate) mod close;
 mod commit;
+mod compacted_offset;
 pub(crate) mod copy;
 mod copying_leader;
 pub(crate) mod deferred_wakes;

@@ -183,7 +183,7 @@ impl Log {
         let checksums = loader.check_no_file_is_lost(&names)?;
         loader.verify_last_indexes(&names)?;
         loader.read_epochs()?;
-        let next_offset = loader.next_offset(&checksums)?;
+        let next_offset = loader.next_offset(stored_offsets.compacted)?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
         let epochs_written = loader.write_epochs(next_offset, &names)?;
         loader.check_sealed_files(&checksums, &names)?;
@@ -225,8 +225,8 @@ impl Log {
             Arc::new(Self::assemble(context, partition, segment_dir, config, segments, writer));
         log.start_at(open)?;
         log.start.update(|offsets| offsets.load(stored_offsets, log.log_end_offset()));
-        if is_copy_lost {
-            log.write_removal_offset();
+        if is_copy_lost || stored_offsets.compacted > log.log_end_offset() {
+            log.rewrite_stored_offsets();
         }
         log.record_opened_position();
         disputed_epochs.into_iter().for_each(|offset| log.suspect(offset, offset + 1));
@@ -439,7 +439,7 @@ impl<'a> LogLoader<'a> {
     }
 
     /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.
-    fn next_offset(&mut self, checksums: &SealedChecksums) -> Result<Offset, OpenLogError> {
+    fn next_offset(&mut self, compacted: Offset) -> Result<Offset, OpenLogError> {
         if self.segments.is_empty() {
             return self.check_end(Offset::ZERO).map(|()| Offset::ZERO);
         }
@@ -463,7 +463,7 @@ impl<'a> LogLoader<'a> {
             self.discard_epochs(&path, "it lacks the epoch of the last batch");
             self.epochs.clear();
         }
-        let scan = self.scan(checksums)?;
+        let scan = self.scan(compacted)?;
         if let Some(corruption) = scan.corruption {
             self.truncate(corruption, scan.next_offset)?;
         }

@@ -32,9 +32,8 @@ impl LogJob<'_> {
         drop(writer);
         let synced = created.and_then(|()| self.sync_metadata_and_dir());
         synced.and_then(|()| self.raise_removal_offset(offset)).map_err(|source| {
-            let path = self.path().join(START_OFFSETS_FILE);
-            self.dir().handle_write_error(&source, &format!("write of {}", path.display()));
-            SegmentError::Io { path, source }.into()
+            self.handle_store_error(&source);
+            SegmentError::Io { path: self.path().join(START_OFFSETS_FILE), source }.into()
         })
     }
 }
@@ -43,35 +42,34 @@ impl Log {
     /// Returns whether the log is compacted, or whether it or another replica may have been in the past.
     pub fn may_be_compacted(&self) -> bool {
         self.first_dirty_offset().is_some()
-            || self.removal_offset() > Offset::ZERO
+            || self.start.get().stored() != StoredOffsets::NONE
             || self.config().cleanup_policy.compact
     }
 
-    /// Creates the file if it is missing. Call it before the first dirty offset advances, which a startup would
-    /// otherwise use instead. A lagging follower would then discard its log, and a lagging mirror would fail.
-    pub(crate) fn store_removal_offset(&self) {
-        let _maintenance = self.maintenance_lock.lock();
+    /// Writes both files with the current values. The caller is opening the log.
+    pub(super) fn rewrite_stored_offsets(&self) {
+        if let Err(error) = self.store_offsets(self.start.get().stored()) {
+            self.handle_store_error(&error);
+        }
+    }
+
+    pub(super) fn handle_store_error(&self, error: &io::Error) {
         let path = self.path().join(START_OFFSETS_FILE);
-        if self.lock_to_write().is_ok() && !self.fs().exists(&path).unwrap_or(false) {
-            self.write_removal_offset();
-        }
+        self.dir().handle_write_error(error, &format!("write of {}", path.display()));
     }
 
-    /// Writes both files with the current value. The caller holds `maintenance_lock`, or is opening the log.
-    pub(super) fn write_removal_offset(&self) {
-        if let Err(error) = self.raise_removal_offset(Offset::ZERO) {
-            let path = self.path().join(START_OFFSETS_FILE);
-            self.dir().handle_write_error(&error, &format!("write of {}", path.display()));
-        }
-    }
-
-    /// Durably raises the removal offset. The caller holds `maintenance_lock`, which excludes a move and the deletion.
+    /// Durably raises the removal offset. The caller holds `maintenance_lock`.
     pub(super) fn raise_removal_offset(&self, offset: Offset) -> io::Result<()> {
-        let stored = StoredOffsets { removal: offset.max(self.removal_offset()) };
+        let stored = self.start.get().stored();
+        self.store_offsets(StoredOffsets { removal: offset.max(stored.removal), ..stored })
+    }
+
+    /// Writes both files, and then applies them. The caller holds `maintenance_lock`, which excludes a move and the deletion.
+    pub(super) fn store_offsets(&self, stored: StoredOffsets) -> io::Result<()> {
         for name in START_OFFSETS_FILES {
             replace_file(self.fs(), &self.path().join(name), &stored.encode())?;
         }
-        self.start.update(|offsets| offsets.raise_removal(stored.removal));
+        self.start.update(|offsets| offsets.on_stored(stored));
         Ok(())
     }
 }

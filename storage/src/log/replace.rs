@@ -110,9 +110,10 @@ impl Log {
             return Ok(ReplaceOutcome::SegmentsChanged);
         };
         let segments = self.segments.load_full();
-        if let (Some(first), Some(next)) = (old.first(), segments.get(index + old.len())) {
-            self.check_replacement(first.base_offset()..next.base_offset(), cleaned)?;
-        }
+        let (Some(first), Some(next)) = (old.first(), segments.get(index + old.len())) else {
+            return Ok(ReplaceOutcome::SegmentsChanged);
+        };
+        self.check_replacement(first.base_offset()..next.base_offset(), cleaned)?;
         for (number, segment) in old.iter().enumerate() {
             // Keep the file open for readers of the old segment list.
             segment.pin(self.fs())?;
@@ -126,6 +127,9 @@ impl Log {
         self.invalidate_replaced(below)?;
         drop(no_sync);
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
+        if cleaned.next_offset() < next.base_offset() {
+            self.raise_compacted_offset(next.base_offset()).map_err(failed)?;
+        }
         if let Some(offset) = cleaned.removal_offset {
             self.raise_removal_offset(offset).map_err(failed)?;
             if !self.view().are_replicas_in_sync {

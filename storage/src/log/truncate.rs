@@ -270,12 +270,15 @@ impl Log {
         bases.find(|base| *base <= offset).unwrap_or_default()
     }
 
-    /// Durably lowers the recovery point to `limit`. The caller holds `maintenance_lock`, so no flush raises it again.
+    /// Durably lowers the recovery point and the compacted offset to `limit`. The caller holds `maintenance_lock`, so
+    /// neither is raised again.
     fn lower_recovery_point(&self, limit: Offset) -> Result<(), TruncateError> {
         self.limit_recovery_point(limit);
         let lowered = [(self.topic_partition.clone(), limit)];
         if self.context().dir.lower_recovery_points(self.fs(), &lowered) {
-            return Ok(());
+            return self
+                .lower_compacted_offset(limit)
+                .map_err(|error| self.preparation_error(error));
         }
         self.check_writable()?;
         Err(TruncateError::NoSpace(self.topic_partition.to_string()))

@@ -134,7 +134,7 @@ impl LogManager {
         if !log.sync_partition_dir() {
             return;
         }
-        log.store_removal_offset();
+        log.store_compacted_offset(offset);
         log.set_first_dirty_offset(offset);
         if let Some((index, dir)) = self.dir_of(log) {
             self.write_cleaner_offsets(index, dir);

@@ -7,8 +7,6 @@ use protocol_codec::records::BatchHeader;
 
 use super::epochs::EpochScan;
 use super::{LogLoader, OpenLogError};
-use crate::files::names::LOG_SUFFIX;
-use crate::files::sealed_checksums::SealedChecksums;
 use crate::fs::read_file;
 use crate::segment::index_checkpoint::{
     INDEX_CHECKPOINT_BYTES_MAX, INDEX_CHECKPOINT_FILE, IndexCheckpoint,
@@ -37,10 +35,8 @@ pub(super) struct LogCorruption {
 }
 
 impl LogLoader<'_> {
-    pub(super) fn scan(
-        &mut self,
-        checksums: &SealedChecksums,
-    ) -> Result<RecoveryScan, OpenLogError> {
+    /// Scans a log with the compacted offset `compacted` up to its first corruption.
+    pub(super) fn scan(&mut self, compacted: Offset) -> Result<RecoveryScan, OpenLogError> {
         let mut saved = self.read_saved();
         // Without leader epochs, all batches must be read to rebuild them.
         let from =
@@ -54,7 +50,7 @@ impl LogLoader<'_> {
         for number in first..self.segments.len() {
             let Some(segment) = self.segments.get(number).map(Arc::clone) else { break };
             if number > first
-                && let Some(corruption) = self.gap_before(number, next_offset, checksums)
+                && let Some(corruption) = self.gap_before(number, next_offset, compacted)
             {
                 return Ok(RecoveryScan { first, next_offset, corruption: Some(corruption) });
             }
@@ -71,41 +67,26 @@ impl LogLoader<'_> {
         Ok(RecoveryScan { first, next_offset, corruption: None })
     }
 
-    /// Checks that a segment starts where the previous one ends. Compaction leaves gaps only below the recovery point;
-    /// the cleaner checkpoint and `checksums` are the fallbacks if that checkpoint is lost.
+    /// Checks that a segment starts where the previous one ends. A gap among durable segments is not a torn write, and
+    /// each of three offsets proves that, because any of them can be lost.
     fn gap_before(
         &self,
         number: usize,
         next_offset: Offset,
-        checksums: &SealedChecksums,
+        compacted: Offset,
     ) -> Option<LogCorruption> {
         let before = number.checked_sub(1)?;
         let (segment, next) = (self.segments.get(before)?, self.segments.get(number)?);
         // Even an empty segment's base offset proves that earlier records existed.
         let is_gap = next.base_offset() > next_offset;
-        let compacted =
-            self.open.recovery_point.max(self.open.first_dirty_offset.unwrap_or_default());
-        let is_compacted = next.base_offset() <= compacted;
-        if !is_gap || is_compacted || self.is_gap_sealed(before, checksums) {
+        let first_dirty = self.open.first_dirty_offset.unwrap_or_default();
+        let durable = self.open.recovery_point.max(first_dirty).max(compacted);
+        if !is_gap || next.base_offset() <= durable {
             return None;
         }
         let reason = format!("it ends at offset {next_offset}, but the next segment is {next}");
         let error = segment.corrupt(segment.size(), reason);
         Some(LogCorruption { segment: before, valid_bytes: segment.size(), error })
-    }
-
-    /// Returns whether `checksums` prove that the gap after the segment at index `before` is not a torn write.
-    ///
-    /// A segment gets an entry only once the recovery point has passed it, so all earlier segments were durable too. The
-    /// entry must belong to a segment after the gap, because a power failure can lose the whole file that follows a
-    /// sealed one. The segment before the gap needs no entry, since compaction may have just replaced it.
-    fn is_gap_sealed(&self, before: usize, checksums: &SealedChecksums) -> bool {
-        let mut sizes_match = self.segments.iter().skip(before).map(|segment| {
-            let recorded = checksums.get(&format!("{:020}{LOG_SUFFIX}", segment.base_offset()));
-            recorded.map(|recorded| recorded.bytes == segment.size())
-        });
-        let is_damaged = sizes_match.next().flatten() == Some(false);
-        !is_damaged && sizes_match.any(|matches| matches == Some(true))
     }
 
     /// Reads the active segment's indexes from the last checkpoint, if they are usable.

@@ -1,7 +1,7 @@
 //! The file `barnabas-start-offsets`, with the offsets that must be durable before a log relies on them.
 //!
-//! docs/reference/file-formats.md specifies the format. A value that is too high only causes copying or remote reads.
-//! Nothing else reveals a value that is too low, so the file exists twice.
+//! docs/reference/file-formats.md specifies the format. Nothing else reveals a value that is too low, so the file exists
+//! twice.
 
 use std::io;
 use std::path::Path;
@@ -28,6 +28,8 @@ const FILE_BYTES_MAX: u64 = 4096;
 pub(crate) struct StoredOffsets {
     /// The offset below which compaction may have removed tombstones and markers. See `removal_offset.rs`.
     pub(crate) removal: Offset,
+    /// The offset up to which compaction may have left gaps between segments. See `compacted_offset.rs`.
+    pub(crate) compacted: Offset,
 }
 
 /// An error reading [`START_OFFSETS_FILE`].
@@ -40,15 +42,14 @@ enum ReadError {
 
 impl StoredOffsets {
     /// The offsets of a log that needs no file.
-    pub(crate) const NONE: Self = Self { removal: Offset::ZERO };
-
-    /// The offsets that are safe whatever a corrupt file contained.
-    pub(super) const UNKNOWN: Self = Self { removal: Offset::MAX };
+    pub(crate) const NONE: Self = Self { removal: Offset::ZERO, compacted: Offset::ZERO };
 
     /// Returns the contents of the file.
     pub(crate) fn encode(self) -> Vec<u8> {
-        let removal = self.removal;
-        with_checksum(&format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\n"))
+        let Self { removal, compacted } = self;
+        with_checksum(&format!(
+            "{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\ncompacted {compacted}\n"
+        ))
     }
 
     fn read(fs: &dyn Fs, path: &Path) -> Result<Self, ReadError> {
@@ -76,7 +77,7 @@ impl StoredOffsets {
             Ok(version) if version > VERSION => return Err(ReadError::NewerVersion(version)),
             _ => return Err(ReadError::Corrupt),
         }
-        Ok(Self { removal: offset(field("removal")?)? })
+        Ok(Self { removal: offset(field("removal")?)?, compacted: offset(field("compacted")?)? })
     }
 }
 
@@ -92,16 +93,16 @@ pub(in crate::log) fn load(
     names: &[String],
 ) -> Result<(StoredOffsets, bool), OpenLogError> {
     let mut valid = Vec::new();
-    // Kafka removes tombstones without writing the files.
-    let mut fallback =
-        (StoredOffsets { removal: open.first_dirty_offset.unwrap_or_default() }, false);
+    // Kafka compacts a log without writing the files.
+    let first_dirty = open.first_dirty_offset.unwrap_or_default();
+    let mut fallback = StoredOffsets { removal: first_dirty, compacted: first_dirty };
     for name in names.iter().filter(|name| START_OFFSETS_FILES.contains(&name.as_str())) {
         let path = open.path.join(name);
         match StoredOffsets::read(fs, &path) {
             Ok(stored) => valid.push(stored),
             Err(ReadError::Corrupt) => {
                 tracing::warn!(path = %path.display(), "Replacing a corrupt file of start offsets");
-                fallback = (StoredOffsets::UNKNOWN, true);
+                fallback.removal = Offset::MAX;
             }
             Err(ReadError::NewerVersion(version)) => {
                 return Err(OpenLogError::NewerFormat { path, version, supported: VERSION });
@@ -109,8 +110,14 @@ pub(in crate::log) fn load(
             Err(ReadError::Io(source)) => return Err(OpenLogError::Io { path, source }),
         }
     }
-    let highest = valid.iter().copied().max_by_key(|stored| stored.removal);
-    Ok(highest.map_or(fallback, |highest| (highest, valid != [highest; 2])))
+    let highest = valid.iter().copied().reduce(|first, second| StoredOffsets {
+        removal: first.removal.max(second.removal),
+        compacted: first.compacted.max(second.compacted),
+    });
+    Ok(match highest {
+        Some(highest) => (highest, valid != [highest; 2]),
+        None => (fallback, fallback != StoredOffsets::NONE),
+    })
 }
 
 #[cfg(test)]
@@ -119,8 +126,8 @@ mod tests {
 
     #[test]
     fn decodes_what_it_encodes_and_detects_every_flipped_bit() {
-        let some = StoredOffsets { removal: Offset(1200) };
-        for stored in [some, StoredOffsets::NONE, StoredOffsets::UNKNOWN] {
+        let some = StoredOffsets { removal: Offset(1200), compacted: Offset(1500) };
+        for stored in [some, StoredOffsets::NONE, StoredOffsets { removal: Offset::MAX, ..some }] {
             let bytes = stored.encode();
             assert_eq!(StoredOffsets::decode(&bytes).unwrap(), stored);
             for bit in 0..bytes.len() * 8 {

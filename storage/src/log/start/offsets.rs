@@ -110,6 +110,12 @@ impl StartOffsets {
         self.truncate_to(log_end);
     }
 
+    /// Records that the file has the contents `stored`.
+    pub(crate) fn on_stored(&mut self, stored: StoredOffsets) {
+        self.raise_removal(stored.removal);
+        self.stored.compacted = stored.compacted;
+    }
+
     /// Raises the removal offset to a value that the file already has.
     pub(crate) fn raise_removal(&mut self, offset: Offset) {
         self.stored.removal = self.stored.removal.max(offset);
@@ -179,6 +185,7 @@ impl StartOffsets {
         self.durable_base = self.durable_base.min(log_end);
         self.checkpointed = self.checkpointed.min(log_end);
         self.stored.removal = self.stored.removal.min(log_end);
+        self.stored.compacted = self.stored.compacted.min(log_end);
     }
 
     /// Records that the log is empty, and starts and ends at `offset`.

@@ -498,33 +498,6 @@ fn crash_at_any_operation_preserves_last_values() {
 }
 
 #[test]
-fn recovery_accepts_compaction_gaps_without_recovery_point() {
-    let disk = disk();
-    let log = disk.create();
-    // One batch per segment, too large to merge. The second segment is emptied.
-    let value = "value".repeat(50);
-    for key in ["a", "b", "b", "c"] {
-        put(&log, BatchBuilder::new(), &[(key, Some(&value))]);
-        log.roll().unwrap();
-    }
-    log.flush().unwrap();
-    clean(&log, 10_000);
-    assert_eq!(batches(&log, 0), [0, 2, 3]);
-    // A topic's cleanup policy is not known yet when its logs are opened.
-    let config = Arc::new(LogConfig::default());
-    let first_dirty_offset = log.first_dirty_offset();
-    let open =
-        OpenLogParams { config, recovery_point: Offset(0), first_dirty_offset, ..disk.open_log() };
-    let (log, recovery) = Log::open(disk.context(), &open).unwrap();
-    assert_eq!((batches(&log.lead_alone(0), 0), recovery.bytes_truncated), (vec![0, 2, 3], 0));
-    // Without a cleaner checkpoint or checksums, a gap means lost data.
-    let (log, recovery) =
-        Log::open(disk.context(), &OpenLogParams { first_dirty_offset: None, ..open }).unwrap();
-    assert_eq!(batches(&log.lead_alone(0), 0), [0]);
-    assert!(recovery.bytes_truncated > 0);
-}
-
-#[test]
 fn cleaning_deleted_log_keeps_checksums_of_recreated_log() {
     let disk = disk();
     let log = disk.create();

@@ -185,7 +185,7 @@ fn producer_state_is_never_replayed_across_lost_batches() {
 fn the_removal_offset_survives_damage_to_either_of_its_files() {
     let disk = TestDisk::new();
     replica(&disk).raise_removal_offset(Offset(6)).unwrap();
-    let outdated = StoredOffsets { removal: Offset(2) }.encode();
+    let outdated = StoredOffsets { removal: Offset(2), ..StoredOffsets::NONE }.encode();
     for path in START_OFFSETS_FILES.map(|name| TestDisk::path().join(name)) {
         for damaged in [None, Some(&outdated[..]), Some(&outdated[..9])] {
             match damaged {

@@ -67,7 +67,8 @@ fn every_reachable_state_keeps_the_invariants() {
         |offsets, at| offsets.truncate_to(Offset(at)),
         |offsets, at| offsets.restart_at(Offset(at)),
     ];
-    let unknown = StartOffsets { stored: StoredOffsets::UNKNOWN, ..StartOffsets::new(Offset(1)) };
+    let stored = StoredOffsets { removal: Offset::MAX, ..StoredOffsets::NONE };
+    let unknown = StartOffsets { stored, ..StartOffsets::new(Offset(1)) };
     let mut states = vec![StartOffsets::new(Offset::ZERO), unknown];
     let mut visited = 0;
     while let Some(&state) = states.get(visited) {

@@ -1,70 +1,91 @@
 //! Tests of recovering a log with gaps when it has neither a recovery point nor a first dirty offset.
 
 use super::*;
-use crate::files::names::{self, LOG_SUFFIX, SEGMENT_SUFFIXES};
-use crate::files::sealed_checksums::checksum_segment;
-use crate::fs::remove_if_exists;
+use crate::files::names::{self, LOG_SUFFIX};
+use crate::fs::replace_file;
+use crate::log::start::file::START_OFFSETS_FILES;
 
-/// Returns a log with one batch in each of five segments, which are too large to merge.
-fn five_segments(disk: &TestDisk) -> Arc<Log> {
-    let log = disk.create();
+/// Appends one segment for each key. The segments are too large to merge.
+fn append_segments(log: &Arc<Log>, keys: &[&str]) {
     let value = "value".repeat(50);
-    for key in ["a", "b", "b", "c", "d"] {
-        put(&log, BatchBuilder::new(), &[(key, Some(&value))]);
+    for key in keys {
+        put(log, BatchBuilder::new(), &[(key, Some(&value))]);
     }
     log.flush().unwrap();
-    assert_eq!(log.segment_count(), 5);
+}
+
+/// Returns a log of five segments, of which compaction has emptied the third.
+fn log_with_gap(disk: &TestDisk) -> Arc<Log> {
+    let log = disk.create();
+    append_segments(&log, &["a", "b", "c", "c", "d"]);
+    clean(&log, 10_000);
+    assert_eq!(batches(&log, 0), [0, 1, 3, 4]);
     log
 }
 
-fn store_checksums(disk: &TestDisk, bases: &[i64]) {
-    let mut checksums = SealedChecksums::default();
-    for base in bases {
-        let files = checksum_segment(&disk.mem, TestDisk::path(), Offset(*base)).unwrap();
-        files.into_iter().for_each(|(name, checksum)| checksums.set(name, checksum));
-    }
-    checksums.write(&disk.mem, TestDisk::path()).unwrap();
+fn segment_path(base: i64) -> std::path::PathBuf {
+    names::path(TestDisk::path(), Offset(base), LOG_SUFFIX)
 }
 
-fn empty_segment(disk: &TestDisk, base: i64) {
-    let path = names::path(TestDisk::path(), Offset(base), LOG_SUFFIX);
-    disk.mem.open(&path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
+/// Empties a segment, as a power failure before its fsync would.
+fn lose_records(disk: &TestDisk, base: i64) {
+    disk.mem.open(&segment_path(base), OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
 }
 
 #[test]
-fn gap_before_a_segment_with_a_checksum_is_kept() {
-    for bases in [&[0, 1, 2, 3][..], &[2], &[3]] {
-        let disk = disk();
-        clean(&five_segments(&disk), 10_000);
-        store_checksums(&disk, bases);
-        // The first recovery must leave the evidence for the second one.
-        for _ in 0..2 {
-            disk.mem.crash();
-            assert_eq!(batches(&disk.open(), 0), [0, 2, 3, 4], "{bases:?}");
-        }
-    }
-}
-
-#[test]
-fn gap_after_the_last_segment_with_a_checksum_is_truncated() {
+fn gap_from_compaction_is_kept() {
     let disk = disk();
-    five_segments(&disk);
-    store_checksums(&disk, &[0, 1]);
-    for suffix in SEGMENT_SUFFIXES {
-        remove_if_exists(&disk.mem, &names::path(TestDisk::path(), Offset(2), suffix)).unwrap();
+    log_with_gap(&disk);
+    for lost in START_OFFSETS_FILES {
+        disk.mem.crash();
+        disk.mem.remove_file(&TestDisk::path().join(lost)).unwrap();
+        assert_eq!(batches(&disk.open(), 0), [0, 1, 3, 4]);
     }
-    assert_eq!(batches(&disk.open(), 0), [0, 1]);
 }
 
 #[test]
-fn segment_with_another_size_than_recorded_explains_no_gap() {
-    for (bases, emptied) in [(&[0, 1, 2, 3][..], &[1][..]), (&[3], &[1, 3])] {
-        let mut disk = disk();
-        five_segments(&disk);
-        store_checksums(&disk, bases);
-        emptied.iter().for_each(|base| empty_segment(&disk, *base));
-        disk.durable_end = Offset(5);
-        let error = disk.try_open().unwrap_err().to_string();
-        assert!(error.contains("it ends at offset 1, but the next segment is"), "{error}");
+fn first_dirty_offset_replaces_missing_or_corrupt_files() {
+    for is_corrupt in [false, true] {
+        let disk = disk();
+        let first_dirty_offset = log_with_gap(&disk).first_dirty_offset();
+        for path in START_OFFSETS_FILES.map(|name| TestDisk::path().join(name)) {
+            disk.mem.remove_file(&path).unwrap();
+            if is_corrupt {
+                replace_file(&disk.mem, &path, b"corrupt").unwrap();
+            }
+        }
+        // A topic's cleanup policy is not known yet when its logs are opened.
+        let config = Arc::new(LogConfig::default());
+        let open = OpenLogParams { config, first_dirty_offset, ..disk.open_log() };
+        assert_eq!(Log::open(disk.context(), &open).unwrap().1.bytes_truncated, 0);
+        disk.mem.crash();
+        assert_eq!(batches(&disk.open(), 0), [0, 1, 3, 4]);
+    }
+}
+
+#[test]
+fn gap_above_the_compacted_offset_is_truncated() {
+    let disk = disk();
+    append_segments(&log_with_gap(&disk), &["e"]);
+    lose_records(&disk, 4);
+    assert_eq!(batches(&disk.open(), 0), [0, 1, 3]);
+}
+
+#[test]
+fn gap_in_the_records_that_follow_a_truncation_is_truncated() {
+    type Truncate = fn(&TestDisk, Arc<Log>) -> Arc<Log>;
+    let truncations: [Truncate; 3] = [
+        |_, log| log.force_truncate_to(1).map(|_| log).unwrap(),
+        |_, log| log.force_truncate_fully(1).map(|()| log).unwrap(),
+        |disk, _| {
+            replace_file(&disk.mem, &segment_path(1), b"torn").unwrap();
+            disk.open()
+        },
+    ];
+    for truncate in truncations {
+        let disk = disk();
+        append_segments(&truncate(&disk, log_with_gap(&disk)), &["e", "f"]);
+        lose_records(&disk, 1);
+        assert_eq!(disk.open().log_end_offset(), Offset(1));
     }
 }
