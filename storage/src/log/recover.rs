@@ -475,11 +475,16 @@ impl<'a> LogLoader<'a> {
 
     /// Fails if a damaged base offset has moved the end of a cleanly closed log beyond its recovery point.
     fn check_last_offsets(&self, last: &Segment, next_offset: Offset) -> Result<(), SegmentError> {
-        let recovery_point = self.open.recovery_point;
-        let is_beyond = recovery_point > last.base_offset() && next_offset > recovery_point;
-        if is_beyond
-            && self.open.first_dirty_offset.is_none()
-            && let Some(position) = salvage::first_gap(self.fs, last)?
+        let OpenLogParams { recovery_point, high_watermark, first_dirty_offset, .. } = *self.open;
+        let has_no_gaps = first_dirty_offset.is_none() && recovery_point > last.base_offset();
+        // A follower copies the gaps of a compacted log, but its checkpoints lie at the ends of batches.
+        let is_damage = |previous_end: Offset, end: Offset| {
+            let is_inside = |checkpoint| previous_end < checkpoint && checkpoint < end;
+            has_no_gaps
+                || end == next_offset && (is_inside(recovery_point) || is_inside(high_watermark))
+        };
+        if next_offset > recovery_point
+            && let Some(position) = salvage::find_gap(self.fs, last, is_damage)?
         {
             return Err(last.corrupt(position, "the batch does not continue the previous one"));
         }

@@ -156,14 +156,21 @@ fn segment_bases(names: &[String]) -> Vec<Offset> {
     names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect()
 }
 
-/// Returns the position of the first batch that does not continue the previous one. Recovery accepts such a batch,
-/// although its base offset, which has no checksum, may be damaged.
-pub(super) fn first_gap(fs: &dyn Fs, segment: &Segment) -> Result<Option<u64>, SegmentError> {
+/// Returns the position of the first batch that does not continue the previous one, and for which `matches` accepts
+/// the end offsets of those two. Recovery accepts such a batch, although its base offset has no checksum.
+pub(super) fn find_gap(
+    fs: &dyn Fs,
+    segment: &Segment,
+    matches: impl Fn(Offset, Offset) -> bool,
+) -> Result<Option<u64>, SegmentError> {
     let mut scan = segment.scan_in_bulk(fs, 0)?;
     let mut expected = segment.base_offset().0;
     loop {
         match scan.next() {
-            Ok(Some(batch)) if batch.header.base_offset > expected => {
+            Ok(Some(batch))
+                if batch.header.base_offset > expected
+                    && matches(Offset(expected), Offset(batch.header.next_offset())) =>
+            {
                 return Ok(Some(batch.position));
             }
             Ok(Some(batch)) => expected = batch.header.next_offset(),
@@ -174,7 +181,7 @@ pub(super) fn first_gap(fs: &dyn Fs, segment: &Segment) -> Result<Option<u64>, S
 }
 
 fn truncate_at_gap(fs: &dyn Fs, segment: &Segment) -> Result<(), SegmentError> {
-    let Some(position) = first_gap(fs, segment)? else { return Ok(()) };
+    let Some(position) = find_gap(fs, segment, |_, _| true)? else { return Ok(()) };
     let file = segment.file(fs)?;
     SavedTail::unlimited()
         .copy(fs, &segment.path(LOG_SUFFIX), &*file, position, segment.size())

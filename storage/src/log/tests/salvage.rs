@@ -66,6 +66,30 @@ fn truncates_only_as_far_as_the_log_needs_to_open() {
 }
 
 #[test]
+fn either_checkpoint_reveals_a_damaged_offset_of_the_last_batch() {
+    // The last batch ends at 24 instead of 8. The last two cases are a follower that has copied such a gap.
+    for (recovery_point, high_watermark, is_damage) in
+        [(8, 0, true), (0, 8, true), (7, 24, false), (0, 7, false)]
+    {
+        let disk = four_segments();
+        flip(&disk, 7, BASE_OFFSET);
+        let open = OpenLogParams {
+            recovery_point: Offset(recovery_point),
+            high_watermark: Offset(high_watermark),
+            first_dirty_offset: Some(Offset(2)),
+            clean_shutdown: true,
+            ..disk.open_log()
+        };
+        match Log::open(disk.context(), &open) {
+            Ok(_) => assert!(!is_damage, "{open:?}"),
+            Err(error) => {
+                assert!(is_damage && error.to_string().contains("does not continue"), "{error}")
+            }
+        }
+    }
+}
+
+#[test]
 fn keeps_the_segments_before_a_lost_one() {
     for (lost, later_batches) in [(2, 4), (4, 2)] {
         let disk = four_segments();
