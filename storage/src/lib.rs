@@ -72,6 +72,7 @@ pub use log::read::{LogSlices, ReadError};
 pub use log::repair::unopened::Hole;
 pub use log::repair::{RepairLogError, Repaired};
 pub use log::replication_view::ReplicationView;
+pub use log::start::file::START_OFFSETS_FILES;
 pub use log::tiering::{RemoteAgreement, RemoteRange};
 pub use log::transactions::{CommittedRead, EndTransaction};
 pub use log::waiters::{AdvancedOffset, Durable, NotDurable};

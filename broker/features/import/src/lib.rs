@@ -90,8 +90,8 @@ pub enum ImportError {
     Fingerprint(std::io::Error),
     #[error("cannot record the format version in {}: {source}", dir.display())]
     FormatVersion { dir: PathBuf, source: std::io::Error },
-    #[error("cannot remove the outdated checksums in {}: {source}", dir.display())]
-    Checksums { dir: PathBuf, source: std::io::Error },
+    #[error("cannot remove the outdated checksums and start offsets in {}: {source}", dir.display())]
+    OutdatedFiles { dir: PathBuf, source: std::io::Error },
     #[error("Kafka has run during the import; nothing was changed: try again")]
     KafkaHasRun,
     #[error(transparent)]
@@ -309,23 +309,25 @@ impl ImportPlan {
                 source,
             })?;
         for dir in &self.directories.log_dirs {
-            remove_checksums(fs, &dir.path)
-                .map_err(|source| ImportError::Checksums { dir: dir.path.clone(), source })?;
+            remove_outdated_files(fs, &dir.path)
+                .map_err(|source| ImportError::OutdatedFiles { dir: dir.path.clone(), source })?;
         }
         let file = (fingerprint::FINGERPRINT_FILE, self.fingerprint.as_bytes());
         Ok(controller::import::write(&self.metadata_dir, &self.image, file)?)
     }
 }
 
-/// Removes the checksums that Barnabas has left before a rollback. Kafka changes segments without updating them, which
-/// would look like damage.
-fn remove_checksums(fs: &dyn Fs, log_dir: &Path) -> std::io::Result<()> {
+/// Removes the checksums and start offsets that Barnabas has left before a rollback. Kafka changes segments without
+/// updating them, which would look like damage and hide the removal of tombstones.
+fn remove_outdated_files(fs: &dyn Fs, log_dir: &Path) -> std::io::Result<()> {
     for entry in fs.list(log_dir)?.iter().filter(|entry| entry.is_dir) {
         let folder = log_dir.join(&entry.name);
-        let file = folder.join(SEALED_CHECKSUMS_FILE);
-        if is_partition(&folder) && fs.exists(&file)? {
-            fs.remove_file(&file)?;
-            fs.sync_dir(&folder)?;
+        for name in storage::START_OFFSETS_FILES.into_iter().chain([SEALED_CHECKSUMS_FILE]) {
+            let file = folder.join(name);
+            if is_partition(&folder) && fs.exists(&file)? {
+                fs.remove_file(&file)?;
+                fs.sync_dir(&folder)?;
+            }
         }
     }
     Ok(())

@@ -14,9 +14,8 @@ use crate::log::recover::{OpenLogError, OpenLogParams};
 /// The name of the file. A log that was never compacted has none.
 pub(crate) const START_OFFSETS_FILE: &str = "barnabas-start-offsets";
 
-/// The file and its copy. Both are durable before the log relies on their contents.
-pub(crate) const START_OFFSETS_FILES: [&str; 2] =
-    [START_OFFSETS_FILE, "barnabas-start-offsets-copy"];
+/// The names of the file `barnabas-start-offsets` and its copy. Both are durable before the log relies on their contents.
+pub const START_OFFSETS_FILES: [&str; 2] = [START_OFFSETS_FILE, "barnabas-start-offsets-copy"];
 
 const VERSION: u32 = 1;
 

@@ -98,7 +98,15 @@ fn kafka_keeps_records_but_loses_metadata_changes() {
 /// Follows "Migrating again". `snapshot` is the state that Kafka's clients saw last.
 fn migrate_again(kafka: &StoppedKafka, snapshot: &str) {
     std::fs::remove_dir_all(kafka.directory().join("data/__cluster_metadata-1")).unwrap();
+    let folders = log_dirs(kafka.directory()).map(|dir| dir.join("plain-0"));
+    let folder = folders.iter().find(|folder| folder.exists()).unwrap();
+    let outdated = ["barnabas-sealed", "barnabas-start-offsets", "barnabas-start-offsets-copy"]
+        .map(|name| folder.join(name));
+    for file in &outdated {
+        std::fs::write(file, "outdated").unwrap();
+    }
     let _ = import(&server_properties(kafka.directory()), &[]).ok();
+    assert_eq!(outdated.iter().find(|file| file.exists()), None);
     let node = node_on(kafka);
     let broker = node.start();
     assert_same_lines(&moving("tell", &broker.bootstrap()), snapshot);
