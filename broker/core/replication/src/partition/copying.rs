@@ -96,13 +96,16 @@ impl Partition {
     }
 
     /// Returns the offset from which the log may differ from a source that shares `point`, and the log end offset.
-    /// Returns `None` unless this broker is the leader in `epoch`.
+    /// Returns `None` unless this broker is the leader in `epoch` and knows where the epoch of `point` ends.
     pub fn plan_truncation(
         &self,
         epoch: LeaderEpoch,
         point: CutoverPoint,
     ) -> Option<(Offset, Offset)> {
         let (log, _) = self.log_for_follower(Some(epoch)).ok()?;
+        if is_excess_unknown(log, point) {
+            return None;
+        }
         Some((excess_start(log, point).unwrap_or(point.end_offset), log.log_end_offset()))
     }
 
@@ -194,7 +197,8 @@ impl Partition {
     /// `must_fence` selects. Any leader can repeat it. The result is final after [`Partition::wait_durable`].
     ///
     /// # Errors
-    /// This broker is not the leader of a read-only partition in `epoch`, or the log cannot be read or written.
+    /// This broker is not the leader of a read-only partition in `epoch` or must first restore its epochs, or the log
+    /// cannot be read or written.
     pub fn finish_copy(
         &self,
         epoch: LeaderEpoch,
@@ -230,11 +234,22 @@ impl Partition {
             }
         }
         let last_copying = LeaderEpoch(first_local_epoch.0 - 1);
+        let remote = log.remote();
+        // The upper bound is exact unless local batches are uploaded, so other failovers need not wait for the bucket.
+        if remote.is_some_and(|it| it.last_epoch > Some(last_copying))
+            && log.is_epoch_end_unknown(last_copying)
+        {
+            return Err(stale.into());
+        }
         let offset = log.end_offset_for_epoch(last_copying).ok_or(stale)?.end_offset;
         let end = log.log_end_offset();
         let aborted =
             if offset < end { log.aborted_transactions(offset, end)? } else { Vec::new() };
-        Ok(CopyEnd { offset, last_epoch: log.epoch_for_offset(offset - 1), aborted })
+        // The log may have lost the epochs of its remote records, and a failback needs this one to detect a divergence.
+        let last_epoch = log
+            .epoch_for_offset(offset - 1)
+            .or_else(|| remote.filter(|it| it.end_offset == offset)?.last_epoch);
+        Ok(CopyEnd { offset, last_epoch, aborted })
     }
 
     /// Waits until the whole log is committed and survives a power failure of any one machine. It has no timeout.
@@ -259,9 +274,13 @@ impl Partition {
     /// because the source may have used the epochs of their removed records, and unclean recovery prefers longer logs.
     ///
     /// # Errors
-    /// This broker is not the leader in `epoch` or has not truncated yet, or the records to remove are uploaded.
+    /// This broker is not the leader in `epoch` or has not truncated or restored its epochs yet, or the records to
+    /// remove are uploaded.
     pub fn untruncated_replicas(&self, epoch: LeaderEpoch) -> Result<Vec<BrokerId>, CopyError> {
         let (log, _) = self.leader_log(Some(epoch))?;
+        if self.common_end().is_some_and(|point| is_excess_unknown(log, point)) {
+            return Err(PartitionError::NotLeader(None).into());
+        }
         let excess = self.common_end().and_then(|point| excess_start(log, point));
         let end = log.log_end_offset();
         let behind = self.followers.lock().as_ref().map(|state| state.followers_not_at(end));
@@ -295,6 +314,11 @@ impl Partition {
 /// ended those transactions differently.
 fn remote_end(log: &Log) -> Offset {
     log.remote().map_or(Offset::ZERO, |range| range.markers_end.map_or(range.end_offset, |it| it.0))
+}
+
+/// Returns whether [`excess_start`] could overlook uploaded records, because the leader has yet to restore their epochs.
+fn is_excess_unknown(log: &Log, point: CutoverPoint) -> bool {
+    point.last_epoch.is_some_and(|epoch| log.is_epoch_end_unknown(epoch))
 }
 
 /// Returns the first offset of `log` that the source does not share, if there is one. It is below `point` if this

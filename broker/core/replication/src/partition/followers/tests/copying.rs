@@ -5,6 +5,8 @@ use controller::features::mirror::image::{
     CutoverPoint, MirrorPartition, MirrorState, MirrorTopic,
 };
 use protocol_codec::{ProducerId, Uuid};
+use storage::log::leader_epoch_cache::EpochEntry;
+use storage::{LogManager, RemoteRange};
 
 use super::*;
 use crate::partition::copying::CopyError;
@@ -229,4 +231,57 @@ async fn a_leader_follows_the_start_offset_of_its_source_up_to_the_high_watermar
         assert_eq!(advance.map(|it| it.start_offset.0), requested);
         assert_eq!(log.confirmed_start_offset(), Offset(start));
     }
+}
+
+/// Returns a partition without local records or epochs. Its three remote records end in `last_epoch`.
+fn with_lost_epochs(logs: &Arc<LogManager>, last_epoch: i32) -> Arc<Partition> {
+    let partition = lead(logs);
+    let log = partition.log().unwrap();
+    partition.update(&metadata(1, 8, &[0, 1]), WriteMode::default());
+    log.run_job(|log| log.reset(Offset(3), &[], None, LeaderEpoch(8))).unwrap().unwrap();
+    let last_epoch = Some(LeaderEpoch(last_epoch));
+    log.set_remote(Some(RemoteRange { last_epoch, ..uploaded_to(3) }));
+    partition
+}
+
+/// Restores the epochs on the leader of epoch 9. Epoch 5 starts at offset 2.
+fn restore_epochs(partition: &Partition) {
+    let epochs = [(0, 0), (5, 2)].map(|(epoch, start)| EpochEntry {
+        epoch: LeaderEpoch(epoch),
+        start_offset: Offset(start),
+    });
+    partition.log().unwrap().restore_remote_epochs(&epochs, LeaderEpoch(9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failback_waits_for_lost_epochs() {
+    let (logs, epoch) = (open_logs(), LeaderEpoch(9));
+    let partition = with_lost_epochs(&logs, 5);
+    let point = CutoverPoint { end_offset: Offset(3), last_epoch: Some(LEADER_EPOCH) };
+    partition.reset_to_remote(&elect(&partition, 9, i32::MAX, Some(point)), None, &mut None);
+    let check = || (partition.plan_truncation(epoch, point), partition.untruncated_replicas(epoch));
+    assert!(matches!(check(), (None, Err(CopyError::Partition(_)))), "{:?}", check());
+    restore_epochs(&partition);
+    assert!(matches!(check(), (Some((Offset(2), _)), Err(CopyError::Uploaded { .. }))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_takes_a_lost_last_epoch_from_the_remote_range() {
+    let logs = open_logs();
+    let partition = with_lost_epochs(&logs, 5);
+    partition.reset_to_remote(&elect(&partition, 9, 9, None), None, &mut None);
+    let end = partition.finish_copy(LeaderEpoch(9), LeaderEpoch(9), &|_| false, 0).unwrap();
+    assert_eq!((end.offset, end.last_epoch), (Offset(3), Some(LeaderEpoch(5))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_waits_for_lost_epochs_if_its_markers_are_uploaded() {
+    let logs = open_logs();
+    let partition = with_lost_epochs(&logs, 5);
+    partition.reset_to_remote(&elect(&partition, 9, 5, None), None, &mut None);
+    let finish = || partition.finish_copy(LeaderEpoch(9), LeaderEpoch(5), &|_| false, 0);
+    finish().unwrap_err();
+    restore_epochs(&partition);
+    let end = finish().unwrap();
+    assert_eq!((end.offset, end.last_epoch), (Offset(2), Some(LEADER_EPOCH)));
 }
