@@ -391,6 +391,10 @@ impl ShareLeader {
         let leading = self.partition.leader_log(Some(self.epoch));
         let (log, _) = leading.map_err(|_| ErrorCode::FencedLeaderEpoch)?;
         let is_earlier = (0..self.epoch.0).contains(&written_epoch);
+        if is_earlier && log.is_epoch_end_unknown(LeaderEpoch(written_epoch)) {
+            // An upper bound would leave reused offsets acknowledged. The client's retry loads the state again.
+            return Err(ErrorCode::FencedLeaderEpoch.into());
+        }
         let end =
             is_earlier.then(|| log.end_offset_for_epoch(LeaderEpoch(written_epoch))).flatten();
         let Some(state) = end.and_then(|end| stored.truncated(end.end_offset.0)) else {
