@@ -177,7 +177,7 @@ impl Log {
         let mut loader = LogLoader::new(&*fs, &log_dir, open, context.segment_dir(&path));
         let names = leftovers::file_names(&*fs, &path)?;
         // This rejects a newer format, so it precedes every change.
-        let (stored_offsets, is_copy_lost) = start_file::load(&*fs, open, &names)?;
+        let (stored_offsets, needs_rewrite) = start_file::load(&*fs, open, &names)?;
         let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
         loader.find_segments(&names)?;
         let checksums = loader.check_no_file_is_lost(&names)?;
@@ -225,7 +225,7 @@ impl Log {
             Arc::new(Self::assemble(context, partition, segment_dir, config, segments, writer));
         log.start_at(open)?;
         log.start.update(|offsets| offsets.load(stored_offsets, log.log_end_offset()));
-        if is_copy_lost || stored_offsets.compacted > log.log_end_offset() {
+        if needs_rewrite || stored_offsets.compacted > log.log_end_offset() {
             log.rewrite_stored_offsets();
         }
         log.record_opened_position();

@@ -11,9 +11,8 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::job::LogJob;
-use super::start::file::{START_OFFSETS_FILE, START_OFFSETS_FILES, StoredOffsets};
+use super::start::file::{START_OFFSETS_FILE, StoredOffsets};
 use super::truncate::TruncateError;
-use crate::fs::replace_file;
 use crate::segment::SegmentError;
 
 impl LogJob<'_> {
@@ -46,30 +45,9 @@ impl Log {
             || self.config().cleanup_policy.compact
     }
 
-    /// Writes both files with the current values. The caller is opening the log.
-    pub(super) fn rewrite_stored_offsets(&self) {
-        if let Err(error) = self.store_offsets(self.start.get().stored()) {
-            self.handle_store_error(&error);
-        }
-    }
-
-    pub(super) fn handle_store_error(&self, error: &io::Error) {
-        let path = self.path().join(START_OFFSETS_FILE);
-        self.dir().handle_write_error(error, &format!("write of {}", path.display()));
-    }
-
     /// Durably raises the removal offset. The caller holds `maintenance_lock`.
     pub(super) fn raise_removal_offset(&self, offset: Offset) -> io::Result<()> {
         let stored = self.start.get().stored();
         self.store_offsets(StoredOffsets { removal: offset.max(stored.removal), ..stored })
-    }
-
-    /// Writes both files, and then applies them. The caller holds `maintenance_lock`, which excludes a move and the deletion.
-    pub(super) fn store_offsets(&self, stored: StoredOffsets) -> io::Result<()> {
-        for name in START_OFFSETS_FILES {
-            replace_file(self.fs(), &self.path().join(name), &stored.encode())?;
-        }
-        self.start.update(|offsets| offsets.on_stored(stored));
-        Ok(())
     }
 }

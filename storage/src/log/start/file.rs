@@ -8,7 +8,8 @@ use std::path::Path;
 
 use protocol_codec::Offset;
 
-use crate::fs::{Fs, read_file};
+use crate::fs::{Fs, read_file, replace_file};
+use crate::log::Log;
 use crate::log::recover::{OpenLogError, OpenLogParams};
 
 /// The name of the file. A log that was never compacted has none.
@@ -117,6 +118,29 @@ pub(in crate::log) fn load(
         Some(highest) => (highest, valid != [highest; 2]),
         None => (fallback, fallback != StoredOffsets::NONE),
     })
+}
+
+impl Log {
+    /// Writes both files with the current values. The caller is opening the log.
+    pub(in crate::log) fn rewrite_stored_offsets(&self) {
+        if let Err(error) = self.store_offsets(self.start.get().stored()) {
+            self.handle_store_error(&error);
+        }
+    }
+
+    pub(in crate::log) fn handle_store_error(&self, error: &io::Error) {
+        let path = self.path().join(START_OFFSETS_FILE);
+        self.dir().handle_write_error(error, &format!("write of {}", path.display()));
+    }
+
+    /// Writes both files, and then applies them. The caller holds `maintenance_lock`, which excludes a move and the deletion.
+    pub(in crate::log) fn store_offsets(&self, stored: StoredOffsets) -> io::Result<()> {
+        for name in START_OFFSETS_FILES {
+            replace_file(self.fs(), &self.path().join(name), &stored.encode())?;
+        }
+        self.start.update(|offsets| offsets.on_stored(stored));
+        Ok(())
+    }
 }
 
 #[cfg(test)]
