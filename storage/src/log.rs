@@ -415,6 +415,8 @@ impl Log {
 
     /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown. On a
     /// copying leader, every epoch after that of the last batch ends at the log end offset.
+    ///
+    /// The result is only an upper bound if [`Log::is_epoch_end_unknown`], so a leader must check that first.
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         let writer = self.writer.lock();
         let end_offset = writer.next_offset;

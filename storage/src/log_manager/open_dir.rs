@@ -297,7 +297,8 @@ impl DirLoader<'_> {
         }
     }
 
-    /// Returns the offset of a log in a checkpoint, unless it belongs to another topic.
+    /// Returns the offset of a log in a checkpoint, unless it belongs to another topic. That case is logged, and counts
+    /// as lost writes.
     fn checkpointed(
         &self,
         offsets: &Offsets,

@@ -200,7 +200,7 @@ pub struct IsrChanged {
 pub enum ProposalResult {
     /// The new ISR arrives with the metadata, or already has.
     Accepted,
-    /// Neither this attempt nor an earlier one was accepted, or can still add a member.
+    /// No attempt was accepted, and no earlier attempt can still add a member.
     Rejected,
     /// The controller has a newer state of the partition.
     Outdated,

@@ -1,5 +1,5 @@
-//! Connects anonymous users to this node's own Kafka listener, so that they cannot use one that they cannot reach. With an
-//! authorizer, their requests then use an assumed identity, which has their address.
+//! Connects anonymous users to this node's own Kafka listener, so that they use only a listener that they can reach.
+//! With an authorizer, their requests then use an assumed identity, which has their address.
 //!
 //! The console requires a login if any listener requires authentication. An open listener next to it is presumably for
 //! a private network, while the console may be reachable from elsewhere.

@@ -156,8 +156,8 @@ fn segment_bases(names: &[String]) -> Vec<Offset> {
     names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect()
 }
 
-/// Returns the position of the first batch that does not continue the previous one, and for which `matches` accepts
-/// the end offsets of those two. Recovery accepts such a batch, although its base offset has no checksum.
+/// Returns the position of the first batch after a gap for which `matches(previous_end, end)` is true.
+/// Recovery accepts such a batch, although its base offset has no checksum.
 pub(super) fn find_gap(
     fs: &dyn Fs,
     segment: &Segment,

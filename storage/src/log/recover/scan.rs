@@ -67,8 +67,8 @@ impl LogLoader<'_> {
         Ok(RecoveryScan { first, next_offset, corruption: None })
     }
 
-    /// Checks that a segment starts where the previous one ends. A gap among durable segments is not a torn write, and
-    /// each of three offsets proves that, because any of them can be lost.
+    /// Checks that a segment starts where the previous one ends. A gap below the recovery point, the first dirty offset
+    /// or the compacted offset is not a torn write. All three are checked, because any of them can be lost.
     fn gap_before(
         &self,
         number: usize,

@@ -39,7 +39,7 @@ pub async fn describe(
     Ok((!status.brokers.is_empty()).then_some(status))
 }
 
-/// Like [`describe`], but also tells brokers without tiered storage from those that did not respond.
+/// Like [`describe`], but also distinguishes brokers without tiered storage from those that did not respond.
 pub(crate) async fn collect(
     cluster: &Cluster,
     brokers: impl IntoIterator<Item = i32>,
