@@ -38,6 +38,11 @@ async fn restore(tier: &Arc<Tier>, partition: &LedPartition) {
             let is_current = tier.image().tier.pointer(key) == pointer;
             if is_damaged && is_current && tier.check_owner().is_ok() {
                 // Followers would otherwise wait forever.
+                tracing::warn!(
+                    log = %log.topic_partition(),
+                    "Continuing without the leader epochs of remote records, because the manifest is missing or corrupt: \
+                     a returning follower can keep diverging records"
+                );
                 log.restore_remote_epochs(&[], partition.leader_epoch);
             }
         }
