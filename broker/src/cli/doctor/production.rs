@@ -42,6 +42,9 @@ impl Checklist {
         };
         let mut nodes: Vec<NodeLines> = nodes.iter().map(evaluate).collect();
         nodes.order_by_key(|node| node.id);
+        // A config file can belong to a running node.
+        nodes
+            .dedup_by(|a, b| a.id == b.id && a.items.iter().map(line).eq(b.items.iter().map(line)));
         if nodes.is_empty() {
             nodes.push(NodeLines {
                 id: None,
