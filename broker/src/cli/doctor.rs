@@ -7,6 +7,7 @@ mod disks;
 mod machine;
 mod node_items;
 mod production;
+mod restart;
 mod settings;
 
 use std::collections::BTreeSet;
@@ -92,10 +93,18 @@ impl DoctorArgs {
         }
         // An explicitly selected cluster may run on other machines.
         if !self.cluster.reach().nodes().is_explicit() {
-            for NodeProcess { process, directory, config } in
+            for NodeProcess { process, directory, config, file } in
                 local_node::processes(Path::new("/proc"))
             {
                 report.findings.extend(machine::check(&process));
+                if self.production && file.is_some_and(|file| restart::is_needed(&process, &file)) {
+                    let message = format!(
+                        "the config file of node {} has changed since its start, so its items may not \
+                         describe the running node; restart it",
+                        config.node_id.0
+                    );
+                    report.findings.push(Finding::problem(Check::Config, message));
+                }
                 nodes.push(NodeFacts { config, directory });
             }
         }

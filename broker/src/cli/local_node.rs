@@ -25,6 +25,7 @@ struct LocalNode {
     config: BrokerConfig,
     /// The node's working directory, against which relative paths are resolved.
     directory: PathBuf,
+    file: Option<PathBuf>,
 }
 
 /// The arguments of `barnabas server`.
@@ -39,6 +40,8 @@ pub(super) struct NodeProcess {
     pub(super) process: PathBuf,
     pub(super) directory: PathBuf,
     pub(super) config: BrokerConfig,
+    /// The config file, if the node has one.
+    pub(super) file: Option<PathBuf>,
 }
 
 /// Returns the local nodes that can be inspected.
@@ -46,7 +49,7 @@ pub(super) fn processes(proc: &Path) -> Vec<NodeProcess> {
     let local = |node: LocalNode| {
         let process = node.directory.parent()?.to_owned();
         let directory = node.directory.read_link().ok()?;
-        Some(NodeProcess { process, directory, config: node.config })
+        Some(NodeProcess { process, directory, config: node.config, file: node.file })
     };
     all(proc).unwrap_or_default().into_iter().flatten().filter_map(local).collect()
 }
@@ -214,11 +217,14 @@ fn all(proc: &Path) -> Result<Vec<Result<LocalNode, String>>, String> {
     let nodes = processes
         .flatten()
         .filter_map(|process| Some((node(&process.path())?, process.path().join("cwd"))));
-    let load = |(sources, directory): (Result<Sources, String>, PathBuf)| match BrokerConfig::load(
-        &sources?,
-    ) {
-        Ok(loaded) => Ok(LocalNode { config: loaded.config, directory }),
-        Err(error) => Err(format!("the local node's configuration is no longer valid: {error}")),
+    let load = |(sources, directory): (Result<Sources, String>, PathBuf)| {
+        let sources = sources?;
+        match BrokerConfig::load(&sources) {
+            Ok(loaded) => Ok(LocalNode { config: loaded.config, directory, file: sources.file }),
+            Err(error) => {
+                Err(format!("the local node's configuration is no longer valid: {error}"))
+            }
+        }
     };
     Ok(nodes.map(load).collect())
 }
