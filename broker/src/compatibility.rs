@@ -38,7 +38,7 @@ fn document() -> String {
 fn apis(page: &mut String) {
     page.push_str(
         "## APIs\n\nThe table compares the supported versions with Kafka's. ApiVersions does not \
-         advertise unsupported APIs, so clients do not use them. Apart from key 93, \
+         advertise unsupported APIs, so clients do not use them. Apart from key 93 (the topology descriptions of streams groups), \
          those APIs are only used between Kafka's own nodes.\n\n| key | API | here | Kafka \
          |\n|---:|---|---|---|\n",
     );

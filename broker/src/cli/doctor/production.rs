@@ -13,8 +13,7 @@ use crate::cli::session::Printable;
 use crate::cli::style::Style;
 
 const NO_CLUSTER: &str = "the cluster could not be described";
-const NO_NODE: &str =
-    "pass a valid config file, or run this command on a node as its user and without -b";
+const NO_NODE: &str = "pass the node's server.properties, or run this command on the node as its user, without -b, -F or a profile";
 
 #[derive(Debug, Serialize)]
 pub(super) struct Checklist {

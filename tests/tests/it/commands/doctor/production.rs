@@ -168,7 +168,7 @@ fn names_unsafe_broker_defaults_and_unread_controllers() {
         "problem: internal-topics: offsets.topic.replication.factor is less than 3",
         "problem: internal-topics: transaction.state.log.min.isr is less than 2",
         "advice: racks: all brokers have the same",
-        "not checked: authorization: pass a valid config file",
+        "not checked: authorization: pass the node's server.properties",
         "not checked: node 1, 100: ",
     ]);
 }
