@@ -178,8 +178,6 @@ pub struct LogContext {
     /// The file descriptor budget for segments, shared with the other directories.
     pub open_files: OpenFiles,
     pub sync_queue: SyncQueue,
-    /// The value of `producer.id.expiration.ms` for loading logs.
-    pub producer_id_expiration_ms: i64,
     /// The number of producer state entries in all logs, including those of other directories.
     pub producer_count: Arc<ProducerCount>,
     /// Whether tiered logs may delete their local copies of uploaded records.

@@ -16,7 +16,6 @@ pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
         fs: Arc::new(RealFs),
         dir: Arc::new(LogDir::new(dir)),
         sync_queue: SyncQueue::new(),
-        producer_id_expiration_ms: 86_400_000,
         producer_count: Arc::default(),
         is_bucket_verified: Arc::default(),
     };

@@ -191,18 +191,14 @@ impl ProducerStateManager {
         Self::default()
     }
 
-    /// Builds the state from snapshot entries, dropping the producers that have expired at `now_ms`.
-    pub fn from_entries(
-        entries: Vec<ProducerStateEntry>,
-        now_ms: i64,
-        producer_id_expiration_ms: i64,
-    ) -> Self {
+    /// Builds the state from snapshot entries. Unlike in Kafka, no producer expires here, because a timestamp does not
+    /// show that it is idle. See [`Self::remove_expired`].
+    pub fn from_entries(entries: Vec<ProducerStateEntry>) -> Self {
         let mut producers: HashMap<ProducerId, ProducerStateEntry> = HashMap::new();
         for entry in entries {
             let existing = producers.entry(entry.producer_id());
             existing.and_modify(|existing| existing.merge(&entry)).or_insert(entry);
         }
-        producers.retain(|_, entry| !entry.is_expired(now_ms.into(), producer_id_expiration_ms));
         let open = |entry: &ProducerStateEntry| {
             entry.current_txn_first_offset().map(|first| (first, entry.producer_id()))
         };

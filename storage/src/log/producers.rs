@@ -123,8 +123,6 @@ pub(super) fn load(
     mut offsets: Vec<Offset>,
     segments: &[Arc<Segment>],
     end: Offset,
-    now_ms: i64,
-    expiration_ms: i64,
 ) -> Result<ProducerStateManager, SegmentError> {
     let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
     let mut producers = ProducerStateManager::new();
@@ -143,7 +141,7 @@ pub(super) fn load(
         }
         match read(fs, &path) {
             Ok(entries) => {
-                producers = ProducerStateManager::from_entries(entries, now_ms, expiration_ms);
+                producers = ProducerStateManager::from_entries(entries);
                 from = offset;
                 break;
             }
@@ -163,8 +161,7 @@ pub(super) fn load(
     Ok(producers)
 }
 
-/// Returns the state at `base_offset` from the preceding `segments` and the snapshots in `dir`. It deletes nothing and
-/// expires no producer, because the caller needs the open transactions.
+/// Returns the state at `base_offset` from the preceding `segments` and the snapshots in `dir`. It deletes nothing.
 pub(super) fn state_before(
     fs: &dyn Fs,
     dir: &Path,
@@ -182,7 +179,7 @@ pub(super) fn state_before(
     let mut from = start;
     for offset in usable {
         if let Ok(entries) = read(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX)) {
-            producers = ProducerStateManager::from_entries(entries, 0, i64::MAX);
+            producers = ProducerStateManager::from_entries(entries);
             from = offset;
             break;
         }

@@ -191,15 +191,7 @@ impl Log {
         let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
 
         let snapshots = producers::snapshot_offsets(&names);
-        let mut producers = producers::load(
-            &*fs,
-            &path,
-            snapshots,
-            &segments,
-            next_offset,
-            open.now_ms,
-            context.producer_id_expiration_ms,
-        )?;
+        let mut producers = producers::load(&*fs, &path, snapshots, &segments, next_offset)?;
         if context.producer_count.exceeds_max(producers.len()) {
             producers.evict_stale(open.now_ms.into(), &context.producer_count);
         }

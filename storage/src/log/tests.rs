@@ -77,7 +77,6 @@ impl TestDisk {
             dir: Arc::new(LogDir::new("/logs")),
             open_files: self.open_files.clone(),
             sync_queue: SyncQueue::new(),
-            producer_id_expiration_ms: 1_000_000,
             producer_count: Arc::default(),
             is_bucket_verified: Arc::new(true.into()),
         }

@@ -37,7 +37,7 @@ pub enum OpenError {
 }
 
 impl LogManager {
-    /// Opens all logs in `data_dirs`. `now_ms` is used to expire producers, and `progress` is called after each log.
+    /// Opens all logs in `data_dirs`. `now_ms` is used to evict producers, and `progress` is called after each log.
     ///
     /// # Errors
     /// Fails if all log directories are offline or a thread cannot be spawned.
@@ -174,7 +174,6 @@ impl ManagedDir {
                 dir: dir.log_dir,
                 open_files: open_files.clone(),
                 sync_queue,
-                producer_id_expiration_ms: config.producer_id_expiration_ms,
                 producer_count: Arc::clone(producer_count),
                 is_bucket_verified: Arc::default(),
             }),

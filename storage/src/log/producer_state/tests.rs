@@ -229,7 +229,7 @@ fn first_unstable_offset_waits_for_replicated_markers() {
     state.update(&of(2, 5), Offset(30));
     let bytes = snapshot::encode(&state);
     let entries = snapshot::decode(&bytes).unwrap();
-    let back = ProducerStateManager::from_entries(entries, i64::MAX, 1);
+    let back = load_and_expire(entries, i64::MAX, 1);
     assert_eq!((back.first_unstable_offset(), back.len()), (Some(Offset(30)), 1));
     state.clear();
     assert_eq!(state.first_unstable_offset(), None);
@@ -429,11 +429,11 @@ fn snapshot_keeps_all_retained_batches_in_kafka_format() {
 
     // Kafka keeps the last entry of each producer.
     let last: BTreeMap<_, _> = entries.iter().map(|e| (e.producer_id(), e.clone())).collect();
-    let in_kafka = ProducerStateManager::from_entries(last.into_values().collect(), 0, i64::MAX);
+    let in_kafka = ProducerStateManager::from_entries(last.into_values().collect());
     let hex: String = snapshot::encode(&in_kafka).iter().map(|b| format!("{b:02x}")).collect();
     assert_eq!(hex, KAFKA_SNAPSHOT.concat());
 
-    let back = ProducerStateManager::from_entries(entries, 0, i64::MAX);
+    let back = ProducerStateManager::from_entries(entries);
     assert_eq!(back.len(), 3);
     for producer_id in [ProducerId(2), ProducerId(3), PID] {
         let mut expected = state.entry(producer_id).unwrap().clone();
@@ -442,11 +442,24 @@ fn snapshot_keeps_all_retained_batches_in_kafka_format() {
         assert_eq!(back.entry(producer_id), Some(&expected));
     }
     assert_eq!(snapshot::encode(&back), bytes);
-    let expired = ProducerStateManager::from_entries(snapshot::decode(&bytes).unwrap(), 1_001, 1);
+    let expired = load_and_expire(snapshot::decode(&bytes).unwrap(), 1_001, 1);
     assert_eq!(
         expired.active_producers().map(|e| e.producer_id()).collect::<Vec<_>>(),
         [ProducerId(2)]
     );
+}
+
+/// Loads a snapshot, and runs the two checks after which an idle producer can expire.
+fn load_and_expire(
+    entries: Vec<ProducerStateEntry>,
+    now_ms: i64,
+    expiration_ms: i64,
+) -> ProducerStateManager {
+    let mut state = ProducerStateManager::from_entries(entries);
+    for _ in 0..2 {
+        state.remove_expired(now_ms.into(), expiration_ms, Offset::MAX);
+    }
+    state
 }
 
 #[test]
@@ -463,7 +476,7 @@ fn a_producer_in_a_snapshot_expires_by_its_last_batch() {
         entries.iter().all(|entry| entry.is_expired(ClockReading::from(1_500), 500)),
         "Kafka would keep one"
     );
-    let back = ProducerStateManager::from_entries(entries, 1_499, 500);
+    let back = load_and_expire(entries, 1_499, 500);
     assert_eq!(back.entry(PID).unwrap().batches().len(), 3);
 }
 

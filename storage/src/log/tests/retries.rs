@@ -23,6 +23,14 @@ fn assert_retries_are_duplicates(log: &Arc<Log>) {
 }
 
 #[test]
+fn after_a_restart_years_later_than_the_timestamps() {
+    let disk = TestDisk::new();
+    log_with_five_batches(&disk).close().unwrap();
+    let open = OpenLogParams { now_ms: 1_000 * 86_400_000, ..disk.open_log() };
+    assert_retries_are_duplicates(&Log::open(disk.context(), &open).unwrap().0.lead_alone(0));
+}
+
+#[test]
 fn after_clean_restarts() {
     let mut disk = TestDisk::new();
     let log = log_with_five_batches(&disk);

@@ -42,8 +42,7 @@ impl LogJob<'_> {
         let entries = producer_snapshot.map(snapshot::decode).transpose()?.unwrap_or_default();
         let state = InheritedState {
             epochs: epochs.iter().filter(|entry| entry.start_offset < offset).copied().collect(),
-            // Producer expiry needs the current time and runs separately.
-            producers: ProducerStateManager::from_entries(entries, 0, i64::MAX),
+            producers: ProducerStateManager::from_entries(entries),
         };
         self.restart_at(offset, offset, Some(leader_epoch), Some(state))
     }
