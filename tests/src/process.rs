@@ -104,7 +104,7 @@ impl Process {
         drop(self.child.wait());
     }
 
-    /// Sends a signal.
+    /// Sends a signal. On Linux, SIGSTOP has taken effect on return, unless a disk blocks the main thread.
     ///
     /// # Panics
     /// If the process has already been reaped.
@@ -112,6 +112,18 @@ impl Process {
         let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw);
         kill_process(pid.expect("a child has a process id"), signal)
             .expect("failed to signal the child");
+        // The other threads keep running until the main thread is scheduled and receives the signal.
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while signal == Signal::STOP && self.is_main_thread_active() {
+            assert!(Instant::now() < deadline, "{} has not stopped", self.name);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    fn is_main_thread_active(&self) -> bool {
+        let stat =
+            std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).unwrap_or_default();
+        stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'S']))
     }
 
     /// Sends SIGTERM and waits for the process to exit.
