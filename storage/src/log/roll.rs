@@ -1,7 +1,8 @@
 //! Rolling a new segment, by Kafka's rules.
 //!
 //! One rule differs for copied batches. A replica can copy years of a compacted log in a second, and rolling by their
-//! timestamps would give each batch its own segment. Such batches therefore do not roll a segment that is small and new.
+//! timestamps would give each batch its own segment. Such batches therefore do not roll a segment that is small and new,
+//! unless they would delay the expiry of its records.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -15,6 +16,9 @@ use crate::segment::{BatchInfo, Segment, relative};
 
 /// A segment is small below `segment.bytes` divided by this, which bounds the segments of a copy by its size.
 const SMALL_SEGMENT_DIVISOR: u64 = 16;
+
+/// A copy may delay the expiry of a record by `retention.ms` divided by this, or by `segment.ms` if that is longer.
+const RETENTION_DIVISOR: i64 = 16;
 
 /// The way in which a batch reaches the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +105,9 @@ impl RollPolicy<'_> {
         };
         size > 0
             && waited_ms > self.max_span_ms(active)
-            && (origin == Origin::Producer || self.may_copy_roll(active, size, batch, now_ms))
+            && (origin == Origin::Producer
+                || self.delays_expiry(waited_ms)
+                || self.may_copy_roll(active, size, batch, now_ms))
             || active.is_index_full(self.config.segment_index_bytes)
     }
 
@@ -113,6 +119,14 @@ impl RollPolicy<'_> {
         size >= size_max / SMALL_SEGMENT_DIVISOR
             || now_ms.saturating_sub(active.created_ms(now_ms)) > span_ms
             || now_ms.saturating_sub(batch.max_timestamp).saturating_abs() <= span_ms
+    }
+
+    /// Returns whether a segment that spans `span_ms` keeps its first records too long, because it expires as a whole.
+    fn delays_expiry(&self, span_ms: i64) -> bool {
+        let retention_ms = self.config.retention_ms;
+        self.config.cleanup_policy.delete
+            && retention_ms >= 0
+            && span_ms > retention_ms / RETENTION_DIVISOR
     }
 
     /// Returns the maximum time between a segment's first and last batch, after jitter.
@@ -137,7 +151,8 @@ impl RollPolicy<'_> {
         let fits = |batch: &BatchInfo| {
             let is_late = begin >= 0
                 && batch.max_timestamp > latest
-                && self.may_copy_roll(active, size, batch, now_ms);
+                && (self.delays_expiry(batch.max_timestamp - begin)
+                    || self.may_copy_roll(active, size, batch, now_ms));
             size += batch.size;
             size <= size_max
                 && relative(active.base_offset(), batch.last_offset).is_some()

@@ -371,3 +371,19 @@ fn old_batches_roll_only_a_segment_that_is_large_or_old() {
         assert_eq!(log.segment_count(), segments, "after timestamp {timestamp}");
     }
 }
+
+#[test]
+fn old_batches_that_expire_do_not_share_a_segment_with_much_newer_ones() {
+    let leader = TestDisk::new().create();
+    for second in 0..20 {
+        append(&leader, &batch(1, second * 1000));
+    }
+    for (delete, retention_ms, segments) in [(true, 16 * 4000, 4), (true, -1, 1), (false, 0, 1)] {
+        let log = follower(&TestDisk::with(|config| {
+            (config.segment_ms, config.segment_bytes) = (100, 1 << 20);
+            (config.cleanup_policy.delete, config.retention_ms) = (delete, retention_ms);
+        }));
+        log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 50_000).unwrap();
+        assert_eq!(log.segment_count(), segments, "retention.ms={retention_ms}");
+    }
+}
