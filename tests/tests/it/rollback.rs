@@ -123,7 +123,9 @@ fn identifiers_are_skipped_only_if_most_nodes_start_from_copies() {
     cluster.start_all();
     cluster.wait_until_healthy();
     assert_eq!(registry.register("first", &avro_record("first")), 1);
-    cluster.stop_together(&NODES);
+    // A copy of the last in-sync replica may lack records, which is another reason to skip schema IDs.
+    cluster.stop(1);
+    cluster.stop_together(&[2, 3]);
     NODES.into_iter().for_each(|id| copy(&cluster.data_of(id), &backup(&cluster, id)));
     copy(&backup(&cluster, 1), &cluster.data_of(1));
     cluster.start_all();
