@@ -89,3 +89,28 @@ fn gap_in_the_records_that_follow_a_truncation_is_truncated() {
         assert_eq!(disk.open().log_end_offset(), Offset(1));
     }
 }
+
+#[test]
+fn copied_gap_that_no_segment_can_span_is_kept() {
+    let flush_or_close: [fn(&Arc<Log>); 2] = [
+        |log| log.flush().map(drop).unwrap(),
+        |log| {
+            let plan = log.begin_close().unwrap().unwrap();
+            log.sync_files(&plan).unwrap();
+            log.end_close(plan);
+        },
+    ];
+    for make_durable in flush_or_close {
+        let (disk, offsets) = (disk(), [0, 1 << 32]);
+        let log = disk.create();
+        log.become_follower(LeaderEpoch(0));
+        for offset in offsets {
+            let mut batch = BatchBuilder::new().base_offset(offset);
+            batch.append(1000, Some(b"key"), None, &[]).unwrap();
+            log.append_as_follower(&batch.build().unwrap(), LeaderEpoch(0), 0).unwrap();
+        }
+        make_durable(&log);
+        disk.mem.crash();
+        assert_eq!(batches(&disk.open(), 0), offsets);
+    }
+}
