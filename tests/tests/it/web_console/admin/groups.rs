@@ -108,6 +108,8 @@ pub(super) fn check_outage(fixture: &mut Fixture) {
     let (local, remote) = (find(true), find(false));
     create_group(fixture, &local);
     create_group(fixture, &remote);
+    // Otherwise node 3 could help to fence node 2, which would move its partitions to node 1.
+    fixture.cluster.freeze(3);
     fixture.cluster.kill(2);
     fixture.cluster.kill(3);
     let rows = fixture.browser.run(&format!(
