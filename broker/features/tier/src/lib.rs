@@ -85,6 +85,7 @@ pub struct Tier {
     initial_config: TierConfig,
     wall_clock: WallClock,
     random: Mutex<SeededRng>,
+    runtime: tokio::runtime::Handle,
     stop: CancellationToken,
     led: Mutex<leadership::LedPartitions>,
     manifests: ManifestCache,
@@ -109,6 +110,9 @@ pub struct Tier {
 
 impl Tier {
     /// Creates the tier. It starts no task and sends no request.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
     pub fn new(mut parts: TierParts) -> Arc<Self> {
         // All requests of the broker use this handle or its clones.
         let controller = parts.controller.clone();
@@ -133,6 +137,7 @@ impl Tier {
             initial_config: parts.tier_config,
             wall_clock: parts.wall_clock,
             random: Mutex::new(SeededRng::new(parts.seed)),
+            runtime: tokio::runtime::Handle::current(),
             stop: CancellationToken::new(),
             led: Mutex::default(),
             manifests,

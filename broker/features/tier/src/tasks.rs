@@ -22,9 +22,9 @@ impl Tier {
         self.stop.cancel();
     }
 
-    /// Runs `task` until it completes or [`Tier::stop`] is called.
+    /// Runs `task` until it completes or [`Tier::stop`] is called. Any thread can call it, such as the metadata publisher.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.until_stopped(task.boxed()));
+        self.runtime.spawn(self.until_stopped(task.boxed()));
     }
 
     /// Wraps `task` so that it returns `None` instead of being polled after [`Tier::stop`].
