@@ -116,36 +116,35 @@ fn number_from(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} must be a number, but is {text:?}")))
 }
 
-/// The long form runs all workloads with each value of `min.insync.replicas`. In the short form, the seed chooses one
-/// value, and one binding for each library with and without transactions.
+/// Each run has one binding for each library with and without transactions, because more clients overload two cores.
+/// The short form has one run. The runs of the long form cover all workloads and values of `min.insync.replicas`.
 fn run_matrix(system: System, nodes: usize) {
     let random = || RandomState::new().build_hasher().finish() >> 32;
     let seed = number_from("BARNABAS_SEED").unwrap_or_else(random);
     let mut numbers = SeededRng::new(seed);
-    let mut workloads = Vec::new();
+    let mut runs = BINDINGS.map(|_| Vec::new());
     for library in [Library::Java, Library::Librdkafka] {
         for is_transactional in [false, true] {
-            let first = rounds(numbers.index(BINDINGS.len()), 0);
-            let bindings = BINDINGS.into_iter().skip(first).take(rounds(1, BINDINGS.len()));
-            workloads.extend(bindings.map(|binding| Workload {
-                library,
-                binding,
-                is_transactional,
-            }));
+            let mut bindings = BINDINGS;
+            numbers.shuffle(&mut bindings);
+            for (workloads, binding) in runs.iter_mut().zip(bindings) {
+                workloads.push(Workload { library, binding, is_transactional });
+            }
         }
     }
     // With one in-sync replica, Kafka acknowledges records that a power failure loses.
     let mut min_isrs = if system == System::Kafka { vec![2] } else { vec![1, 2] };
     numbers.shuffle(&mut min_isrs);
-    for min_isr in min_isrs.into_iter().take(rounds(1, 2)) {
-        run(Setup { system, nodes, min_isr }, &workloads, seed, &mut numbers);
+    for (number, workloads) in (1..).zip(&runs).take(rounds(1, runs.len())) {
+        let min_isr = min_isrs[number % min_isrs.len()];
+        run(number, Setup { system, nodes, min_isr }, workloads, seed, &mut numbers);
     }
 }
 
 #[expect(clippy::print_stdout, reason = "the test reports its faults and results")]
-fn run(setup: Setup, workloads: &[Workload], seed: u64, numbers: &mut SeededRng) {
+fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: &mut SeededRng) {
     let Setup { system, nodes, min_isr } = setup;
-    let name = format!("{system:?}-{nodes}-nodes-min-isr-{min_isr}").to_lowercase();
+    let name = format!("{system:?}-{nodes}-nodes-run-{number}-min-isr-{min_isr}").to_lowercase();
     println!("{name}, BARNABAS_SEED={seed}");
     let mut numbers = SeededRng::new(numbers.next_u64());
     let disks: Vec<LoopDisk> = (0..nodes).map(|_| LoopDisk::new(DISK_MEBIBYTES)).collect();
@@ -155,7 +154,7 @@ fn run(setup: Setup, workloads: &[Workload], seed: u64, numbers: &mut SeededRng)
     clients.wait_for_progress();
     cluster.wait_until_healthy();
 
-    let seconds = number_from("BARNABAS_CHAOS_SECONDS").unwrap_or(rounds(22, 6 * 60) as u64);
+    let seconds = number_from("BARNABAS_CHAOS_SECONDS").unwrap_or(rounds(22, 3 * 60) as u64);
     let end = Instant::now() + Duration::from_secs(seconds);
     let (mut planner, mut finished) = (Planner::new(setup), Vec::new());
     while Instant::now() < end {
