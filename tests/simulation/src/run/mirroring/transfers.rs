@@ -161,7 +161,8 @@ impl Transfers<'_> {
         direction: Direction,
         interruptions: &mut Vec<Duration>,
     ) -> Result<(), String> {
-        let Scenario { source, destination, .. } = self.scenario;
+        let Scenario { source, destination, injector, .. } = self.scenario;
+        injector.limit_network_faults();
         let (local, source) = (&connect(destination).await?, &connect(source).await?);
         let transfer = Transfer { mirror: MIRROR, local, source, timeout: REQUEST_TIMEOUT };
         let include = vec![TOPICS.map(Topic::name).join("|")];
