@@ -98,6 +98,8 @@ jobs:
       - if: ${{ !cancelled() }}
         run: ./test simulation search --seconds 900 --with mirroring
       - if: ${{ !cancelled() }}
+        run: ./test simulation search --seconds 900 --with restores
+      - if: ${{ !cancelled() }}
         run: ./test simulation defects --seeds 3000
 
   # Runs `cargo deny check advisories`. It is scheduled because an advisory can appear without a commit.
