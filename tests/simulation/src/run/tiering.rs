@@ -144,8 +144,13 @@ impl Checker {
         if id.topic.is_compacted() {
             return Ok(());
         }
-        if new.start_offset.0 > 0 && !self.world.ledger.borrow().deletions.contains_key(&id.topic) {
-            return Err("deletes records without a request".to_owned());
+        let ledger = self.world.ledger.borrow();
+        if new.start_offset.0 > 0 && !ledger.deletions.contains_key(&id.topic) {
+            if !self.world.plan.has(Feature::ClockJump) {
+                return Err("deletes records without a request".to_owned());
+            }
+            // A segment that has only markers expires if their writer's clock was behind.
+            ledger.check_start(id, new.start_offset.0, leader)?;
         }
         let key = (id.topic_id, id.index);
         let retained = self.archive.segments(key, &old.starting_at(new.start_offset));
@@ -207,6 +212,7 @@ impl Checker {
             }
             // A deletion can make a replica start without the state of the earlier records.
             if id.topic == Topic::Tiered
+                && pointer.start_offset.0 == 0
                 && !self.world.ledger.borrow().deletions.contains_key(&id.topic)
             {
                 let leader = self.world.leader(id).ok_or(format!("{id} has no leader"))?;
