@@ -98,7 +98,7 @@ jobs:
       - if: ${{ !cancelled() }}
         run: ./test simulation search --seconds 900 --with mirroring
       - if: ${{ !cancelled() }}
-        run: ./test simulation search --seconds 900 --with restores
+        run: ./test simulation search --seconds 900 --with restores --all-branches
       - if: ${{ !cancelled() }}
         run: ./test simulation defects --seeds 3000
 

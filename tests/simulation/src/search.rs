@@ -17,6 +17,9 @@ use crate::run::simulate;
 
 const NO_HOOKS: &str = "this build has no hooks; run the same command with `./test simulation`";
 
+/// The rare branches that a search must reach with `--with restores`. Any other search must reach the remaining ones.
+const RESTORE_BRANCHES: &[&str] = &["MarkersRestored"];
+
 /// Simulates a cluster of whole nodes under faults.
 #[derive(Parser)]
 enum Command {
@@ -103,17 +106,19 @@ pub(crate) fn main() -> Result<(), String> {
             }
             println!("Starting at seed {}", range.from);
             let time = seconds.map(Duration::from_secs);
+            let has_restores = changes.with.contains(&Feature::Restores);
             let totals = Search { range, changes, time, failures_max: failures }.run(|_| true);
             totals.print();
-            check(&totals, all_branches)
+            check(&totals, all_branches, has_restores)
         }
         Command::Defects { defects, range } => defects::find_all(&defects, range),
     }
 }
 
-fn check(totals: &Totals, all_branches: bool) -> Result<(), String> {
+fn check(totals: &Totals, all_branches: bool, has_restores: bool) -> Result<(), String> {
     let is_missed = |branch: &&&str| !totals.counts.contains_key(**branch);
-    let missed: Vec<_> = RARE_BRANCHES.iter().filter(is_missed).collect();
+    let required = RARE_BRANCHES.iter().filter(|it| RESTORE_BRANCHES.contains(it) == has_restores);
+    let missed: Vec<_> = required.filter(is_missed).collect();
     if all_branches {
         println!("Rare branches that no seed has reached: {missed:?}");
     }
