@@ -82,11 +82,6 @@ impl Log {
     /// The second phase, after the written files have become durable.
     pub(crate) fn end_close(&self, plan: FlushPlan) {
         self.end_sync(plan.end).call(&self.topic_partition);
-        let _maintenance = self.maintenance_lock.lock();
-        let sealed = self.lock_writer().durability.unsealed();
-        if let Err(error) = self.store_copied_gaps(&sealed) {
-            self.handle_store_error(&error);
-        }
         let mut writer = self.lock_writer();
         writer.durability.end_flush(plan.end, plan.end.segment);
         self.publish_durability(&writer);

@@ -3,36 +3,47 @@
 //! Recovery takes any other gap for a write that a power failure has lost, and truncates the log there. The offset is
 //! stored with the segments, so that the loss of the log directory's checkpoints deletes no record.
 //!
-//! Invariant: the offset is durable before the cleaner leaves such a gap, and all records below it are durable. A gap
-//! that a follower copies is stored when the segment before it is sealed.
+//! Invariant: the offset is durable before the cleaner leaves such a gap or a follower copies it, and all records below it
+//! are durable.
 
 use std::io;
-use std::ops::Range;
+use std::sync::Arc;
 
 use protocol_codec::Offset;
 
 use super::Log;
+use super::append::AppendError;
+use super::follow::FollowerAppendError;
 use super::start::file::StoredOffsets;
+use super::writer::WriterGuard;
 use crate::data_dirs::reserve::retry_with_reserve;
 
-/// The minimum distance between the base offsets around a copied gap. A follower leaves a gap between two segments only
-/// if a batch ends 2^31 offsets beyond its log, and no batch spans half of that.
-const COPIED_GAP_MIN: u64 = 1 << 30;
-
 impl Log {
-    /// Raises the compacted offset above any gap that follows one of the durable segments with the base offsets `sealed`.
-    /// The caller holds `maintenance_lock`.
-    pub(super) fn store_copied_gaps(&self, sealed: &Range<Offset>) -> io::Result<()> {
-        let segments = self.segments_in(sealed.start..=sealed.end);
-        let bases = || segments.iter().rev().map(|segment| segment.base_offset());
-        let is_gap = |(next, base): &(Offset, Offset)| next.0.abs_diff(base.0) >= COPIED_GAP_MIN;
-        let last_gap = bases().zip(bases().skip(1)).find(is_gap);
-        last_gap.map_or(Ok(()), |(next, _)| self.raise_compacted_offset(next))
+    /// Makes the log durable and raises the compacted offset to `gap_end`, where the caller starts the next segment. The
+    /// lock is released during the fsync. This blocks, but only once in 2^31 offsets.
+    pub(super) fn store_copied_gap<'a>(
+        self: &'a Arc<Self>,
+        writer: WriterGuard<'a>,
+        gap_end: Offset,
+    ) -> Result<WriterGuard<'a>, FollowerAppendError> {
+        if !self.is_on_disk(&writer) {
+            return Ok(writer);
+        }
+        let (role, end) = (writer.commit.role(), writer.next_offset);
+        drop(writer);
+        self.flush().map_err(AppendError::from)?;
+        let _maintenance = self.maintenance_lock.lock();
+        let writer = self.lock_to_append()?;
+        if (writer.commit.role(), writer.next_offset, self.durable_end()) != (role, end, end) {
+            return Err(FollowerAppendError::Interrupted { offset: gap_end });
+        }
+        self.raise_compacted_offset(gap_end).map_err(|error| self.write_error(error))?;
+        Ok(writer)
     }
 
-    /// Raises the compacted offset before the first dirty offset advances to `offset`. This creates the file, without
-    /// which a startup would use the first dirty offset as the removal offset. A lagging follower would then discard its
-    /// log, and a lagging mirror would fail.
+    /// Raises the compacted offset before the first dirty offset advances to `offset`. This covers the gaps that the log
+    /// has copied from its leader. It also creates the file, without which a startup would use the first dirty offset as
+    /// the removal offset. A lagging follower would then discard its log, and a lagging mirror would fail.
     pub(crate) fn store_compacted_offset(&self, offset: Offset) {
         let _maintenance = self.maintenance_lock.lock();
         let is_writable = self.lock_to_write().is_ok();

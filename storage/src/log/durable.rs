@@ -133,10 +133,7 @@ impl Log {
         let unsealed = writer.durability.unsealed();
         drop(writer);
         let segments = self.segments_in(unsealed.clone());
-        let failed = |error| (error, format!("cannot store the gaps of {}", self.topic_partition));
-        let stored = self.store_copied_gaps(&unsealed).map_err(failed);
-        let written = stored.and_then(|()| self.write_epochs(epochs.as_deref()));
-        match written.and_then(|()| self.seal(&segments)) {
+        match self.write_epochs(epochs.as_deref()).and_then(|()| self.seal(&segments)) {
             Ok(()) => {
                 let mut writer = self.lock_writer();
                 writer.durability.end_flush(flushed, unsealed.end);

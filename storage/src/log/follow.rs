@@ -55,6 +55,9 @@ pub enum FollowerAppendError {
     /// Only from [`Log::append_copied`]. The batch belongs to another history than the log.
     #[error("the batch at offset {offset} has leader epoch {epoch}, expected at least {expected}")]
     EpochDecreased { offset: Offset, epoch: LeaderEpoch, expected: LeaderEpoch },
+    /// The role or the end of the log changed during an fsync.
+    #[error("the log changed before the batch at offset {offset} was appended: fetch it again")]
+    Interrupted { offset: Offset },
     /// Includes [`Unwritable::NotFollower`].
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
@@ -94,9 +97,9 @@ impl Log {
     }
 
     /// Appends `incoming`, the parsed batches of `records`. The caller has checked the role.
-    pub(super) fn append_fetched(
-        self: &Arc<Self>,
-        mut writer: WriterGuard<'_>,
+    pub(super) fn append_fetched<'a>(
+        self: &'a Arc<Self>,
+        mut writer: WriterGuard<'a>,
         records: &Bytes,
         incoming: &[FetchedBatch],
         now_ms: i64,
@@ -111,7 +114,12 @@ impl Log {
         debug_assert!(size_of(incoming) <= records.len(), "only complete batches are parsed");
         let mut bytes = records.get(size_of(present)..).unwrap_or_default();
         let mut appended = FollowerAppendInfo::default();
-        while !rest.is_empty() {
+        while let Some(FetchedBatch { info: first, .. }) = rest.first() {
+            if relative(writer.next_offset, first.last_offset).is_none() {
+                // The gap is too large for the relative offsets of a segment.
+                writer = self.store_copied_gap(writer, first.base_offset)?;
+                writer.next_offset = first.base_offset;
+            }
             let run = self.begin_run(&mut writer, rest, &config, now_ms);
             let (run, after) = rest.split_at(run);
             let (written, bytes_after) = bytes.split_at_checked(size_of(run)).unwrap_or_default();
@@ -161,10 +169,6 @@ impl Log {
     ) -> usize {
         let mut infos = batches.iter().map(|batch| batch.info);
         let Some(first) = infos.next() else { return 0 };
-        if relative(writer.next_offset, first.last_offset).is_none() {
-            // The gap is too large for the relative offsets of a segment.
-            writer.next_offset = first.base_offset;
-        }
         self.roll_if_due(writer, config, &first, Origin::Copy, now_ms);
         let policy = RollPolicy { partition: &self.topic_partition, config };
         1 + policy.count_fitting_after(&first, &writer.active, infos, now_ms)

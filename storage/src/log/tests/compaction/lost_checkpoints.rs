@@ -1,5 +1,7 @@
 //! Tests of recovering a log with gaps when it has neither a recovery point nor a first dirty offset.
 
+use bytes::Bytes;
+
 use super::*;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::fs::replace_file;
@@ -90,27 +92,37 @@ fn gap_in_the_records_that_follow_a_truncation_is_truncated() {
     }
 }
 
+fn batch_at(offset: i64) -> Bytes {
+    let mut batch = BatchBuilder::new().base_offset(offset);
+    batch.append(1000, Some(b"key"), None, &[]).unwrap();
+    batch.build().unwrap()
+}
+
+/// The crash follows the fsync of the records, before any segment is sealed.
 #[test]
 fn copied_gap_that_no_segment_can_span_is_kept() {
-    let flush_or_close: [fn(&Arc<Log>); 2] = [
-        |log| log.flush().map(drop).unwrap(),
-        |log| {
-            let plan = log.begin_close().unwrap().unwrap();
-            log.sync_files(&plan).unwrap();
-            log.end_close(plan);
-        },
-    ];
-    for make_durable in flush_or_close {
-        let (disk, offsets) = (disk(), [0, 1 << 32]);
+    let offsets = [0, 1 << 32, 1 << 33];
+    for batches_per_fetch in [1, 3] {
+        let disk = disk();
         let log = disk.create();
         log.become_follower(LeaderEpoch(0));
-        for offset in offsets {
-            let mut batch = BatchBuilder::new().base_offset(offset);
-            batch.append(1000, Some(b"key"), None, &[]).unwrap();
-            log.append_as_follower(&batch.build().unwrap(), LeaderEpoch(0), 0).unwrap();
+        for fetched in offsets.map(batch_at).chunks(batches_per_fetch) {
+            log.append_as_follower(&fetched.concat().into(), LeaderEpoch(0), 0).unwrap();
         }
-        make_durable(&log);
+        log.flush_records().unwrap();
         disk.mem.crash();
         assert_eq!(batches(&disk.open(), 0), offsets);
     }
+}
+
+#[test]
+fn records_before_a_copied_gap_are_durable() {
+    let disk = disk();
+    let log = disk.create();
+    log.become_follower(LeaderEpoch(0));
+    for offset in [0, 1 << 32] {
+        log.append_as_follower(&batch_at(offset), LeaderEpoch(0), 0).unwrap();
+    }
+    disk.mem.crash();
+    assert_eq!(batches(&disk.open(), 0), [0]);
 }
