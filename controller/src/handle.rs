@@ -221,10 +221,15 @@ impl ControllerHandle {
         self.shared.was_restored.load(Ordering::Acquire)
     }
 
-    /// Returns whether this node has found, since it started, that a majority of the voters was restored from backups or
-    /// copied. The metadata may then lack committed changes.
+    /// Returns whether this node has found that a majority of the voters was restored from backups or copied, until
+    /// [`Self::end_rollback`]. The metadata may then lack committed changes.
     pub fn is_rolled_back(&self) -> bool {
         self.shared.is_rolled_back.load(Ordering::Acquire)
+    }
+
+    /// Reports that the leader epochs have been skipped after a rollback. Until then, a restart repeats the recovery.
+    pub fn end_rollback(&self) {
+        let _stopped = self.events.try_send(RaftEvent::EndRollback);
     }
 
     /// Reports whether a log directory of this node is hung. The metadata log is often on the same disk, so an active

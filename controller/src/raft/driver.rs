@@ -60,6 +60,7 @@ pub(crate) enum RaftEvent {
         permit: QueuePermit,
     },
     Fetched(FetchedMetadata),
+    EndRollback,
     TransferLeadership,
     Shutdown,
 }
@@ -197,6 +198,10 @@ impl RaftDriver {
             }
             // Only observers fetch.
             RaftEvent::Fetched(_) => true,
+            RaftEvent::EndRollback => {
+                self.node.end_rollback()?;
+                true
+            }
             RaftEvent::TransferLeadership => {
                 // Without a successor, the other voters elect a leader after this node has stopped.
                 let _has_successor = self.node.transfer_leadership();

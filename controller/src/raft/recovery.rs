@@ -13,7 +13,8 @@
 //!    acknowledgement is in one of the reported logs.
 //!
 //! A recovering node responds to probes too, so all nodes of a cluster can be restored or moved at once.
-//! If a majority of the voters recovers, committed entries may be lost, and the metadata counts as *rolled back*.
+//! If a majority of the voters recovers, committed entries may be lost, and the metadata counts as *rolled back*. Their
+//! stores then stay marked until the leader epochs have been skipped, so that a crash cannot hide the rollback.
 //!
 //! Recovery starts when the store reports that it is a copy ([`super::store::RaftStore::is_restored`]),
 //! or when a heartbeat of the leader shows that acknowledged entries are missing.
@@ -45,7 +46,7 @@ pub(super) struct RestoreRecovery {
     started_restored: bool,
     /// Whether this node has probed other voters since it started.
     has_probed: bool,
-    /// Whether a majority of the voters was recovering together with this node.
+    /// Whether a majority of the voters was recovering together with this node, until [`RaftNode::end_rollback`].
     is_rolled_back: bool,
     /// Probes and responses to send, with the node ID of the receiver.
     outgoing: Vec<(BrokerId, RaftMessage)>,
@@ -124,9 +125,21 @@ impl RaftNode {
         self.recovery.started_restored || self.recovery.has_probed
     }
 
-    /// Returns whether this node has found, since it started, that a majority of the voters was restored.
+    /// Returns whether this node has found that a majority of the voters was restored, until [`Self::end_rollback`].
     pub fn is_rolled_back(&self) -> bool {
         self.recovery.is_rolled_back
+    }
+
+    /// Records that the leader epochs have been skipped after a rollback.
+    ///
+    /// # Errors
+    /// Fails if the store cannot be written.
+    pub fn end_rollback(&mut self) -> Result<(), RaftNodeError> {
+        self.recovery.is_rolled_back = false;
+        if matches!(self.recovery.phase, RecoveryPhase::Done) {
+            self.raw.mut_store().store.set_restored(false)?;
+        }
+        Ok(())
     }
 
     /// Returns whether this node is recovering and is the only voter according to its own metadata. Raft
@@ -183,7 +196,7 @@ impl RaftNode {
             log_term: log_end.term.cast_signed(),
             index: log_end.index.cast_signed(),
             context: encoding::encode_voters_entry(&self.image.voters).into(),
-            is_restored: !matches!(self.recovery.phase, RecoveryPhase::Done),
+            is_restored: raft.store().store.is_restored(),
             ..RaftMessage::default()
         };
         self.recovery.outgoing.push((node_id, response));
@@ -279,7 +292,7 @@ impl RaftNode {
             && !self.raw.has_ready()
             && self.own_log_end() >= required
         {
-            self.raw.mut_store().store.set_restored(false)?;
+            self.raw.mut_store().store.set_restored(self.recovery.is_rolled_back)?;
             self.recovery.phase = RecoveryPhase::Done;
             if self.recovery.has_probed {
                 tracing::info!("The restored metadata is up to date, and this node votes again");

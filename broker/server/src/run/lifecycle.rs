@@ -345,6 +345,9 @@ pub(super) async fn skip_used_epochs(
             "Skipped leader epochs that may have been used, because the metadata was restored or copied"
         );
     }
+    if is_rolled_back {
+        controller.end_rollback();
+    }
     Ok(())
 }
 

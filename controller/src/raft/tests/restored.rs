@@ -93,6 +93,27 @@ fn all_voters_can_be_restored_at_once() {
 }
 
 #[test]
+fn a_rollback_survives_restarts_until_the_epochs_are_skipped() {
+    let mut world = three_voters();
+    commit(&mut world);
+    world.run_until("equal logs", QuorumSimulation::has_converged);
+    (1..=3).for_each(|node_id| world.back_up(node_id));
+    (1..=3).for_each(|node_id| world.restore(node_id, true));
+    commit(&mut world);
+    let is_rolled_back_after_restart = |world: &mut QuorumSimulation, node_id| {
+        world.kill(node_id);
+        world.start(node_id, Vec::new());
+        commit(world);
+        world.run_until("equal logs", QuorumSimulation::has_converged);
+        world.node(node_id).is_rolled_back()
+    };
+    assert!((1..=3).all(|node_id| is_rolled_back_after_restart(&mut world, node_id)));
+    (1..=3).for_each(|node_id| world.node(node_id).end_rollback().unwrap());
+    assert!(!world.is_recovering());
+    assert!(!is_rolled_back_after_restart(&mut world, 1));
+}
+
+#[test]
 fn a_backup_of_the_only_voter_does_not_split_the_grown_cluster() {
     let mut world = QuorumSimulation::new(1);
     let first = world.add(1);
