@@ -20,7 +20,7 @@ use crate::data_dirs::reserve::retry_with_reserve;
 
 impl Log {
     /// Makes the log durable and raises the compacted offset to `gap_end`, where the caller starts the next segment. The
-    /// lock is released during the fsync. This blocks, but only once in 2^31 offsets.
+    /// lock is released during the flush. This blocks, but only once in 2^31 offsets.
     pub(super) fn store_copied_gap<'a>(
         self: &'a Arc<Self>,
         writer: WriterGuard<'a>,

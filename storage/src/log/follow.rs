@@ -5,7 +5,7 @@
 //!
 //! By default, no fsync is requested, because replication provides the durability. If this replica becomes the only one in
 //! sync, [`Log::set_committed`] requests it. An fsync that the config requires is queued, and holds back
-//! [`Log::acknowledgeable_end`].
+//! [`Log::acknowledgeable_end`]. Only a gap that no segment can span makes the caller wait for an fsync.
 
 use std::io::IoSlice;
 use std::sync::Arc;
