@@ -227,7 +227,7 @@ impl ControllerHandle {
         self.shared.is_rolled_back.load(Ordering::Acquire)
     }
 
-    /// Reports that the leader epochs have been skipped after a rollback. Until then, a restart repeats the recovery.
+    /// Reports that the leader epochs have been skipped after a rollback. Until then, the rollback survives restarts.
     pub fn end_rollback(&self) {
         let _stopped = self.events.try_send(RaftEvent::EndRollback);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft::eraftpb::{Entry, HardState};
 
-use super::store::{RaftStore, SnapshotWriter, StoreError, content};
+use super::store::{RaftStore, SnapshotWriter, StoreError, StoreOrigin, content};
 use crate::image::LogPosition;
 
 /// An in-memory [`RaftStore`]. Clones share their state, so a test can restart a node from the same store.
@@ -22,7 +22,7 @@ struct MemStoreState {
     snapshot: Option<(LogPosition, Vec<u8>)>,
     appends: usize,
     full: bool,
-    is_restored: bool,
+    origin: StoreOrigin,
 }
 
 impl MemStore {
@@ -139,12 +139,12 @@ impl RaftStore for MemStore {
         Ok(())
     }
 
-    fn is_restored(&self) -> bool {
-        self.state.lock().is_restored
+    fn origin(&self) -> StoreOrigin {
+        self.state.lock().origin
     }
 
-    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError> {
-        self.state.lock().is_restored = is_restored;
+    fn set_origin(&mut self, origin: StoreOrigin) -> Result<(), StoreError> {
+        self.state.lock().origin = origin;
         Ok(())
     }
 

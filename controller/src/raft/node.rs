@@ -146,7 +146,7 @@ impl RaftNode {
             pre_vote: true,
             ..raft::Config::default()
         };
-        let recovery = RestoreRecovery::new(store.is_restored());
+        let recovery = RestoreRecovery::new(store.origin());
         let storage = RaftStorage::new(store, &image.voters, image.last_applied.index);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&raft_config, storage, &logger)?;

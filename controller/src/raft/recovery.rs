@@ -14,9 +14,9 @@
 //!
 //! A recovering node responds to probes too, so all nodes of a cluster can be restored or moved at once.
 //! If a majority of the voters recovers, committed entries may be lost, and the metadata counts as *rolled back*. Their
-//! stores then stay marked until the leader epochs have been skipped, so that a crash cannot hide the rollback.
+//! stores record this until the leader epochs have been skipped, so that a crash cannot hide the rollback.
 //!
-//! Recovery starts when the store reports that it is a copy ([`super::store::RaftStore::is_restored`]),
+//! Recovery starts when the store reports that it is a copy ([`super::store::RaftStore::origin`]),
 //! or when a heartbeat of the leader shows that acknowledged entries are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,7 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Message, MessageType};
 
 use super::node::{RaftNode, RaftNodeError};
+use super::store::StoreOrigin;
 use crate::encoding;
 use crate::image::history_of;
 use crate::image::voters::VoterSet;
@@ -82,10 +83,13 @@ struct PeerState {
 }
 
 impl RestoreRecovery {
-    pub(super) fn new(is_restored: bool) -> Self {
+    pub(super) fn new(origin: StoreOrigin) -> Self {
+        let is_restored = origin == StoreOrigin::Restored;
+        let is_rolled_back = origin == StoreOrigin::RolledBack;
         let phase =
             if is_restored { RecoveryPhase::Probing(BTreeMap::new()) } else { RecoveryPhase::Done };
-        Self { phase, started_restored: is_restored, ..Self::default() }
+        let started_restored = is_restored || is_rolled_back;
+        Self { phase, started_restored, is_rolled_back, ..Self::default() }
     }
 
     pub(super) fn take_messages(&mut self) -> Vec<(BrokerId, RaftMessage)> {
@@ -137,7 +141,7 @@ impl RaftNode {
     pub fn end_rollback(&mut self) -> Result<(), RaftNodeError> {
         self.recovery.is_rolled_back = false;
         if matches!(self.recovery.phase, RecoveryPhase::Done) {
-            self.raw.mut_store().store.set_restored(false)?;
+            self.raw.mut_store().store.set_origin(StoreOrigin::Original)?;
         }
         Ok(())
     }
@@ -157,7 +161,7 @@ impl RaftNode {
             return Ok(());
         }
         // After a restart, this node votes only when the recovered node has responded, which fails here again.
-        store.set_restored(true)?;
+        store.set_origin(StoreOrigin::Restored)?;
         Err(RaftNodeError::Diverged)
     }
 
@@ -196,7 +200,7 @@ impl RaftNode {
             log_term: log_end.term.cast_signed(),
             index: log_end.index.cast_signed(),
             context: encoding::encode_voters_entry(&self.image.voters).into(),
-            is_restored: raft.store().store.is_restored(),
+            is_restored: raft.store().store.origin() != StoreOrigin::Original,
             ..RaftMessage::default()
         };
         self.recovery.outgoing.push((node_id, response));
@@ -216,7 +220,7 @@ impl RaftNode {
         let differs =
             message.commit_term != 0 && !log.match_term(message.commit, message.commit_term);
         if message.commit > log.last_index() || differs {
-            self.raw.mut_store().store.set_restored(true)?;
+            self.raw.mut_store().store.set_origin(StoreOrigin::Restored)?;
             self.recovery.phase = RecoveryPhase::Probing(BTreeMap::new());
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, raft::INVALID_ID);
@@ -292,7 +296,12 @@ impl RaftNode {
             && !self.raw.has_ready()
             && self.own_log_end() >= required
         {
-            self.raw.mut_store().store.set_restored(self.recovery.is_rolled_back)?;
+            let origin = if self.recovery.is_rolled_back {
+                StoreOrigin::RolledBack
+            } else {
+                StoreOrigin::Original
+            };
+            self.raw.mut_store().store.set_origin(origin)?;
             self.recovery.phase = RecoveryPhase::Done;
             if self.recovery.has_probed {
                 tracing::info!("The restored metadata is up to date, and this node votes again");

@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use raft::eraftpb::{Entry, HardState};
 
-use super::store::{RaftStore, SnapshotWriter, StoreError};
+use super::store::{RaftStore, SnapshotWriter, StoreError, StoreOrigin};
 use super::{snapshot, start, store};
 use crate::image::LogPosition;
 
@@ -84,7 +84,7 @@ pub struct SledStore {
     snapshots: Arc<SnapshotFiles>,
     copy: CopyWriter,
     durable: DurableMark,
-    is_restored: bool,
+    origin: StoreOrigin,
     repaired_damage: Option<String>,
     /// The directories of a new store that its first durable write must fsync.
     unsynced_dirs: Vec<PathBuf>,
@@ -364,13 +364,13 @@ impl RaftStore for SledStore {
         self.repaired_damage.as_deref()
     }
 
-    fn is_restored(&self) -> bool {
-        self.is_restored
+    fn origin(&self) -> StoreOrigin {
+        self.origin
     }
 
-    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError> {
-        origin::set_restored(&self.path, is_restored)?;
-        self.is_restored = is_restored;
+    fn set_origin(&mut self, origin: StoreOrigin) -> Result<(), StoreError> {
+        origin::write(&self.path, origin)?;
+        self.origin = origin;
         Ok(())
     }
 

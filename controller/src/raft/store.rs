@@ -54,6 +54,18 @@ impl StoreError {
     }
 }
 
+/// Whether a store has gone back in time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StoreOrigin {
+    /// The store has every vote and entry that its node has acknowledged.
+    #[default]
+    Original,
+    /// The store may be an old copy that lacks votes or acknowledged entries.
+    Restored,
+    /// The store has caught up after a majority of the voters was restored, but the leader epochs must still be skipped.
+    RolledBack,
+}
+
 /// The durable state of a raft node.
 pub trait RaftStore: Send + std::fmt::Debug {
     /// Returns the term, the vote and a commit index that may be stale.
@@ -107,11 +119,11 @@ pub trait RaftStore: Send + std::fmt::Debug {
         None
     }
 
-    /// Returns whether this store may be an old copy that lacks votes or acknowledged entries.
-    fn is_restored(&self) -> bool;
+    /// Returns the origin that was last set, or [`StoreOrigin::Restored`] if the store has been copied since.
+    fn origin(&self) -> StoreOrigin;
 
-    /// Sets the result of [`RaftStore::is_restored`]. Durable on return.
-    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError>;
+    /// Sets the result of [`RaftStore::origin`]. Durable on return.
+    fn set_origin(&mut self, origin: StoreOrigin) -> Result<(), StoreError>;
 
     /// Returns whether the disk has space for `bytes` plus a margin. The margin is smaller with `may_use_reserve`.
     fn has_space(&mut self, bytes: usize, may_use_reserve: bool) -> bool;

@@ -12,7 +12,7 @@ use raft::eraftpb::HardState;
 
 use super::node::RaftNodeError;
 use super::start;
-use super::store::RaftStore;
+use super::store::{RaftStore, StoreOrigin};
 use crate::features::mirror::image::{MirrorRecord, MirrorState, MirrorTopic};
 use crate::image::controllers::ControllersImage;
 use crate::image::record::MetadataRecord;
@@ -124,7 +124,7 @@ impl UnsafeRecovery {
         let hard_state = HardState { term: at.term, vote: 0, ..hard_state };
         store.append(&[], Some(&hard_state)).map_err(RaftNodeError::from)?;
         start::install(store, image, at)?;
-        store.set_restored(false).map_err(RaftNodeError::from)?;
+        store.set_origin(StoreOrigin::Original).map_err(RaftNodeError::from)?;
         Ok(())
     }
 

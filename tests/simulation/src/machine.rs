@@ -15,7 +15,7 @@ use broker_config::bucket::BucketConfig;
 use broker_server::run::Host;
 use controller::encoding::decode_voters_entry;
 use controller::raft::mem_store::MemStore;
-use controller::raft::store::{RaftStore, StoreError};
+use controller::raft::store::{RaftStore, StoreError, StoreOrigin};
 use parking_lot::Mutex;
 use protocol_codec::Uuid;
 use storage::fs::{Fs, MemFs, OpenMode, PowerFailure, read_file, write_whole};
@@ -122,7 +122,7 @@ impl Machine {
         let (disk, metadata) = (&self.disks[0], self.metadata.lock());
         let properties = read_file(&disk.files(), &disk.path.join("meta.properties"), u64::MAX);
         String::from_utf8_lossy(&properties.unwrap_or_default()).contains(&directory_id.to_string())
-            && !metadata.is_restored()
+            && metadata.origin() != StoreOrigin::Restored
             && metadata.last().index as i64 + 1 >= end_offset
     }
 
@@ -157,7 +157,7 @@ impl Machine {
     /// Copies the files of a backup to the disks. The real Raft store detects that it is a copy.
     pub(crate) fn restore(&self, Backup { files, mut metadata }: Backup) {
         self.disks.iter().zip(files).for_each(|(disk, files)| disk.replace(files));
-        metadata.set_restored(true).expect("the store is in memory");
+        metadata.set_origin(StoreOrigin::Restored).expect("the store is in memory");
         *self.metadata.lock() = metadata;
         *self.is_metadata_corrupt.lock() = false;
     }
@@ -200,7 +200,7 @@ impl Host for Machine {
 
     fn set_raft_store_aside(&self, _metadata_dir: &Path) -> Result<(), StoreError> {
         *self.is_metadata_corrupt.lock() = false;
-        self.metadata.lock().set_restored(true)
+        self.metadata.lock().set_origin(StoreOrigin::Restored)
     }
 
     fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {

@@ -327,7 +327,8 @@ impl Heartbeater {
     }
 }
 
-/// Skips leader epochs if the logs or a restored quorum show that the metadata may have been rolled back.
+/// Skips leader epochs if the logs or a restored quorum show that the metadata may have been rolled back, and then ends
+/// the rollback.
 pub(super) async fn skip_used_epochs(
     controller: &ControllerHandle,
     logs: &LogManager,

@@ -24,7 +24,7 @@ use super::values::{self, StoreKey};
 use super::{FORMAT, METADATA_DIR, SledStore, damaged, origin, sled_error, temporary};
 use crate::image::LogPosition;
 use crate::raft::start;
-use crate::raft::store::{RaftStore, SnapshotWriter, StoreError};
+use crate::raft::store::{RaftStore, SnapshotWriter, StoreError, StoreOrigin};
 
 const SLED_DIR: &str = "raft";
 
@@ -86,7 +86,7 @@ impl SledStore {
             damaged::set_aside(&path, &|name| name == COPY)?;
         }
         store.complete_snapshot_installation()?;
-        store.is_restored = origin::is_restored(&path)?;
+        store.origin = origin::read(&path)?;
         // The second copy must not take the space of the reserve.
         drop(space);
         let is_durable = mark.is_idle() && mark.sequence() == copy.sequence || copy.sequence == 0;
@@ -226,7 +226,7 @@ impl SledStore {
             snapshots: Arc::new(SnapshotFiles::open(path)?),
             copy: CopyWriter::outdated(path),
             durable: DurableMark::open(path)?,
-            is_restored: false,
+            origin: StoreOrigin::Original,
             repaired_damage: None,
             unsynced_dirs: Vec::new(),
             defers_fsync: false,

@@ -17,6 +17,7 @@ use super::files::{DURABLE_MARK, io, rewrite};
 use super::snapshot::checksum;
 use super::temporary::sync_data;
 use crate::raft::store::StoreError;
+use crate::raft::store::StoreOrigin::{self, Original, Restored, RolledBack};
 
 const ORIGIN: &str = "origin";
 const FORMAT: u8 = 1;
@@ -24,10 +25,13 @@ const FORMAT: u8 = 1;
 /// Matches no file, so the store counts as restored until `origin` is written again.
 const RESTORED: u128 = u128::MAX;
 
+/// A flag beside the identity, so that a copy of a rolled-back store is detected too.
+const ROLLED_BACK: u128 = 1 << 127;
+
 /// Rejects a store in `dir` whose format is newer than this release. Changes nothing, and accepts a missing store.
 pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
     let path = dir.join(ORIGIN);
-    // `is_restored` reports an unreadable file when the store is opened.
+    // `read` reports an unreadable file when the store is opened.
     let stored = fs::read(&path).unwrap_or_default();
     let intact =
         stored.split_last_chunk::<4>().filter(|(body, crc)| checksum(body).to_le_bytes() == **crc);
@@ -39,27 +43,28 @@ pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Returns whether the store in `dir` is a copy or was marked as restored. If the file is missing or a power
+/// Returns the origin of the store in `dir`. If the file is missing or a power
 /// failure has lost its content, the store counts as the original. The file is therefore created without an fsync.
-pub(super) fn is_restored(dir: &Path) -> Result<bool, StoreError> {
+pub(super) fn read(dir: &Path) -> Result<StoreOrigin, StoreError> {
     let path = dir.join(ORIGIN);
     match fs::read(&path) {
-        Ok(stored) if stored == content(identity(dir)?) => Ok(false),
+        Ok(stored) if stored == content(dir, Original)? => Ok(Original),
+        Ok(stored) if stored == content(dir, RolledBack)? => Ok(RolledBack),
         // The previous process may have written this only to the page cache.
-        Ok(stored) if stored.iter().any(|byte| *byte != 0) => rewrite(&path).map(|()| true),
+        Ok(stored) if stored.iter().any(|byte| *byte != 0) => rewrite(&path).map(|()| Restored),
         Err(error) if error.kind() != ErrorKind::NotFound => Err(io("read", &path)(error)),
         Ok(_) | Err(_) => {
-            fs::write(&path, content(identity(dir)?)).map_err(io("write", &path))?;
-            Ok(false)
+            fs::write(&path, content(dir, Original)?).map_err(io("write", &path))?;
+            Ok(Original)
         }
     }
 }
 
-/// Durably marks the store in `dir` as restored or as the original. The write is in place, so it works
+/// Durably sets the origin of the store in `dir`. The write is in place, so it works
 /// on a full disk, and a torn write reads as restored.
-pub(super) fn set_restored(dir: &Path, is_restored: bool) -> Result<(), StoreError> {
+pub(super) fn write(dir: &Path, origin: StoreOrigin) -> Result<(), StoreError> {
     let path = dir.join(ORIGIN);
-    let content = content(if is_restored { RESTORED } else { identity(dir)? });
+    let content = content(dir, origin)?;
     let file = File::options().write(true).create(true).truncate(false).open(&path);
     file.and_then(|file| {
         file.write_all_at(&content, 0)?;
@@ -69,10 +74,15 @@ pub(super) fn set_restored(dir: &Path, is_restored: bool) -> Result<(), StoreErr
     .map_err(io("write", &path))
 }
 
-fn content(identity: u128) -> Vec<u8> {
+fn content(dir: &Path, origin: StoreOrigin) -> Result<Vec<u8>, StoreError> {
+    let identity = match origin {
+        Original => identity(dir)?,
+        Restored => RESTORED,
+        RolledBack => identity(dir)? | ROLLED_BACK,
+    };
     let mut bytes: Vec<u8> = std::iter::once(FORMAT).chain(identity.to_le_bytes()).collect();
     bytes.extend(checksum(&bytes).to_le_bytes());
-    bytes
+    Ok(bytes)
 }
 
 fn identity(dir: &Path) -> Result<u128, StoreError> {

@@ -260,7 +260,24 @@ fn files_without_an_fsync_may_be_lost_after_the_first_durable_write() {
         }
         let reopened = SledStore::open(crashed.path()).unwrap();
         assert_eq!(all_entries(&reopened), entries);
-        assert!(!reopened.is_restored());
+        assert_eq!(reopened.origin(), StoreOrigin::Original);
+    }
+}
+
+#[test]
+fn origin_survives_a_restart_but_not_a_copy() {
+    for origin in [StoreOrigin::Original, StoreOrigin::Restored, StoreOrigin::RolledBack] {
+        let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        SledStore::open(dir.path()).unwrap().set_origin(origin).unwrap();
+        assert_eq!(SledStore::open(dir.path()).unwrap().origin(), origin);
+        // Creation times are coarse, so a copy can have the same one.
+        let created = |dir: &Path| fs::metadata(dir.join(METADATA_DIR).join("durable"))?.created();
+        copy_dir(dir.path(), copy.path());
+        while created(copy.path()).is_ok_and(|time| time == created(dir.path()).unwrap()) {
+            fs::remove_dir_all(copy.path().join(METADATA_DIR)).unwrap();
+            copy_dir(dir.path(), copy.path());
+        }
+        assert_eq!(SledStore::open(copy.path()).unwrap().origin(), StoreOrigin::Restored);
     }
 }
 

@@ -108,6 +108,11 @@ fn a_rollback_survives_restarts_until_the_epochs_are_skipped() {
         world.node(node_id).is_rolled_back()
     };
     assert!((1..=3).all(|node_id| is_rolled_back_after_restart(&mut world, node_id)));
+    // Unlike a restored voter, a voter that has caught up does not wait for all others.
+    (1..=3).for_each(|node_id| world.kill(node_id));
+    (1..=2).for_each(|node_id| world.start(node_id, Vec::new()));
+    commit(&mut world);
+    world.start(3, Vec::new());
     (1..=3).for_each(|node_id| world.node(node_id).end_rollback().unwrap());
     assert!(!world.is_recovering());
     assert!(!is_rolled_back_after_restart(&mut world, 1));

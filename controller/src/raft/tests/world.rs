@@ -21,7 +21,7 @@ use crate::membership::VoterChange;
 use crate::raft::mem_store::MemStore;
 use crate::raft::node::{RaftNode, RaftNodeError};
 use crate::raft::snapshot;
-use crate::raft::store::RaftStore;
+use crate::raft::store::{RaftStore, StoreOrigin};
 use crate::raft::unsafe_recovery::UnsafeRecovery;
 use crate::testing::TestConfigRules;
 
@@ -132,14 +132,14 @@ impl QuorumSimulation {
         let Some(backup) = &machine.backup else { return };
         machine.store = backup.backup();
         if is_file_copy {
-            machine.store.set_restored(true).unwrap();
+            machine.store.set_origin(StoreOrigin::Restored).unwrap();
         }
         self.start(node_id, Vec::new());
     }
 
     /// Returns whether any machine has not finished its recovery from a backup.
     pub(super) fn is_recovering(&self) -> bool {
-        self.machines.values().any(|machine| machine.store.is_restored())
+        self.machines.values().any(|machine| machine.store.origin() != StoreOrigin::Original)
     }
 
     /// Runs unsafe recovery on a stopped machine and discards the recorded history.

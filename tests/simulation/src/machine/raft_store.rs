@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use controller::LogPosition;
 use controller::raft::mem_store::MemStore;
-use controller::raft::store::{Entry, RaftStore, SnapshotWriter, StoreError};
+use controller::raft::store::{Entry, RaftStore, SnapshotWriter, StoreError, StoreOrigin};
 use raft::eraftpb::HardState;
 use storage::data_dirs::METADATA_FOLDER;
 use storage::fs::Fs;
@@ -104,12 +104,12 @@ impl RaftStore for DiskStore {
         self.persist(|store| store.install_snapshot(at, bytes))
     }
 
-    fn is_restored(&self) -> bool {
-        self.inner.is_restored()
+    fn origin(&self) -> StoreOrigin {
+        self.inner.origin()
     }
 
-    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError> {
-        self.persist(|store| store.set_restored(is_restored))
+    fn set_origin(&mut self, origin: StoreOrigin) -> Result<(), StoreError> {
+        self.persist(|store| store.set_origin(origin))
     }
 
     fn has_space(&mut self, _bytes: usize, may_use_reserve: bool) -> bool {

@@ -15,6 +15,7 @@ use broker_quorum::peers::QuorumPeers;
 use broker_security::Authorizer;
 use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
 use controller::raft::node::RaftNodeError;
+use controller::raft::store::StoreOrigin;
 use controller::{MetadataImage, Voter};
 use node_common::address::Address;
 use protocol_codec::BrokerId;
@@ -110,7 +111,7 @@ impl ClusterSearch<'_> {
             let store = host.open_raft_store(&config.controller.metadata_log_dir)?;
             Ok(StoredMetadata {
                 image: Some(bootstrap::stored_image(&*store)?),
-                is_restored: store.is_restored(),
+                is_restored: store.origin() == StoreOrigin::Restored,
                 is_repaired: store.repaired_damage().is_some(),
                 is_corrupt: false,
             })

@@ -16,7 +16,7 @@ use controller::bootstrap::ClusterMembership;
 use controller::image::controllers::ControllerEndpoint;
 use controller::publisher::MetadataListener;
 use controller::raft::node::RaftNodeError;
-use controller::raft::store::{RaftStore, StoreError};
+use controller::raft::store::{RaftStore, StoreError, StoreOrigin};
 use controller::{ControllerConfig, ControllerHandle, ControllerNode, NoPeers, Peers, Voter};
 use node_common::task::spawn;
 use protocol_codec::BrokerId;
@@ -134,7 +134,7 @@ impl StartupQuorum {
         let mut store = open_store(host, metadata_dir)?;
         self.has_repaired_metadata |= store.repaired_damage().is_some();
         if let QuorumRole::EmptyVoter = self.role {
-            store.set_restored(true).map_err(store_error)?;
+            store.set_origin(StoreOrigin::Restored).map_err(store_error)?;
         }
         let rules = config.clone();
         let controller = ControllerNode::start(controller_config, store, rules, listener, peers)?;

@@ -118,7 +118,7 @@ fn a_store_that_was_set_aside_opens_empty_and_restored() {
     SledStore::set_aside(dir.path()).unwrap();
     let store = SledStore::open(dir.path()).unwrap();
     assert_eq!((store.last().index, store.read_snapshot().unwrap()), (0, None));
-    assert!(store.is_restored());
+    assert_eq!(store.origin(), StoreOrigin::Restored);
     assert!(dir.path().join(path("damaged")).join(SNAPSHOT).exists());
 }
 
