@@ -170,7 +170,8 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
 
     let (stalls, path) = (default_clients.finish(), clients.directory().join("results.md"));
     let histories = clients.finish();
-    let report = Report::new(&format!("{name}, seed {seed}"), &histories, &finished, &stalls);
+    let title = format!("{name}, seed {seed}");
+    let report = Report::new(&title, system, &histories, &finished, &stalls);
     println!("\n{}\nThe histories are beside {}\n", report.text, path.display());
     std::fs::write(&path, &report.text).unwrap();
     let (count, first) = (report.violations.len(), report.violations.iter().take(20));
