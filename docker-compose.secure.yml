@@ -71,8 +71,10 @@ services:
         cd /var/lib/barnabas
         [ -s password ] || head -c 24 /dev/urandom | base64 >password
         install -m 644 /secrets/ca.pem .
-        barnabas apply - --yes --bootstrap barnabas-1:19093 \
-          --tls-ca ca.pem --tls-cert /secrets/node.pem --tls-key /secrets/node.pem <<END
+        node='--bootstrap barnabas-1:19093 --tls-ca ca.pem --tls-cert /secrets/node.pem --tls-key /secrets/node.pem'
+        # A node is healthy before its cluster has formed.
+        until barnabas health --ready $$node || ((SECONDS > 120)); do sleep 1; done
+        barnabas apply - --yes $$node <<END
         users: [{name: prometheus, password_file: password}]
         acls: [{principal: User:prometheus, resource: cluster, operations: [Describe]}]
         END
