@@ -17,7 +17,12 @@ pub(crate) use transcript::{assert_matches_kafka, assert_same};
 /// Returns the Kafka broker shared by all scenarios. Each scenario must use its own topic and group names.
 fn kafka() -> &'static Kafka {
     static KAFKA: OnceLock<Kafka> = OnceLock::new();
-    KAFKA.get_or_init(|| Kafka::start(&[]))
+    KAFKA.get_or_init(|| start_shared_kafka(&[]))
+}
+
+/// A shared broker runs for long enough to expire groups, which would delete an empty one in the middle of a scenario.
+fn start_shared_kafka(configs: &[(&str, &str)]) -> Kafka {
+    Kafka::start(&[configs, &[("offsets.retention.check.interval.ms", "86400000")]].concat())
 }
 
 /// Runs `scenario` with the bootstrap address of a fresh Barnabas, and asserts that it returns Kafka's transcript.
@@ -54,7 +59,7 @@ pub(crate) fn compare_with_acls(scenario: impl Fn(&str) -> String) {
     let ours = scenario(&broker.bootstrap());
     broker.stop();
     assert_matches_kafka(&ours, || {
-        scenario(&KAFKA.get_or_init(|| Kafka::start(ACL_CONFIGS)).bootstrap())
+        scenario(&KAFKA.get_or_init(|| start_shared_kafka(ACL_CONFIGS)).bootstrap())
     });
     dedicated::repeat(&ours, ACL_CONFIGS, &scenario);
 }
