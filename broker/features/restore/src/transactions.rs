@@ -3,14 +3,21 @@
 //! The bucket does not show whether such a transaction had more records, so it counts as aborted. That is recorded in
 //! the metadata, which changes no object and keeps the other records after its first offset. A cluster that reclaims
 //! its bucket may have the rest of the transaction on its disks, which then stays committed.
+//!
+//! A restored cluster can be lost after its first uploads and before its first backup. The next restore then finds the
+//! aborted transactions in the footers of those uploads.
+
+use std::collections::BTreeSet;
 
 use broker_bucket::Bucket;
 use broker_client::json_api::tier::TierRequest;
 use broker_tier::Tier;
-use broker_tier::read::{SegmentLocation, read_open_transactions};
+use broker_tier::read::{RemoteReadError, SegmentLocation, read_footer, read_open_transactions};
 use controller::MetadataImage;
 use controller::command::RestoredTopic;
-use controller::features::tier::image::{IncompleteTransaction, ManifestPointer, PartitionId};
+use controller::features::tier::image::{
+    IncompleteTransaction, ManifestPointer, PartitionId, is_same_generation,
+};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol_codec::{Offset, ProducerId};
 use storage::remote::Manifest;
@@ -20,8 +27,16 @@ use crate::node::{CONCURRENT_REQUESTS_MAX, Node};
 use crate::plan::list_warning;
 use crate::source::Manifests;
 
-/// The open transactions of a partition, or `None` if an object is missing or corrupt.
-type Open = Option<Vec<IncompleteTransaction>>;
+/// The transactions of a partition that are committed according to the segments with their records.
+#[derive(Default)]
+struct Found {
+    /// Those in which the last upload ends.
+    open: BTreeSet<IncompleteTransaction>,
+    /// Those that an earlier restore has aborted.
+    aborted: BTreeSet<IncompleteTransaction>,
+    /// Whether a missing or corrupt object may hide others.
+    is_partial: bool,
+}
 
 /// Returns the transactions to abort, including those of earlier restores, and adds the new ones to `warnings`.
 pub(crate) async fn find_incomplete(
@@ -43,15 +58,17 @@ pub(crate) async fn find_incomplete(
             let retained = earlier.filter(|txn| txn.end_offset > pointer.start_offset);
             incomplete.extend(retained.map(|txn| (id, *txn)));
             lookups.push(async move {
-                read_open(bucket, manifests, id, pointer).await.map(|it| (id, name, it))
+                let segments = read_segments(bucket, manifests, id, pointer).await?;
+                read_transactions(bucket, &segments).await.map(|it| (id, name, it))
             });
         }
     }
     let (mut aborted, mut unchecked) = (Vec::new(), Vec::new());
     let mut lookups = stream::iter(lookups).buffered(CONCURRENT_REQUESTS_MAX);
-    while let Some((id, name, open)) = lookups.try_next().await? {
-        unchecked.extend(open.is_none().then(|| name.clone()));
-        for txn in open.unwrap_or_default() {
+    while let Some((id, name, found)) = lookups.try_next().await? {
+        unchecked.extend(found.is_partial.then(|| name.clone()));
+        incomplete.extend(found.aborted.into_iter().map(|txn| (id, txn)));
+        for txn in found.open {
             let unknown = |reason| RestoreError::UnknownOutcome { partition: name.clone(), reason };
             if is_on_disks(node, id, txn).await.map_err(unknown)? {
                 continue;
@@ -65,7 +82,7 @@ pub(crate) async fn find_incomplete(
         aborted,
     ));
     warnings.extend(list_warning(
-        "The last upload of these partitions cannot be read, so they may end with a part of a transaction",
+        "An upload of these partitions cannot be read, so they may contain only a part of a transaction",
         unchecked,
     ));
     Ok(incomplete)
@@ -106,13 +123,14 @@ pub(crate) async fn has_commit_marker(
     tier.blocking(read).await.map_err(|error| error.to_string())
 }
 
-async fn read_open(
+/// Returns the segments within the range of `pointer`, or none if its manifest is missing or corrupt.
+async fn read_segments(
     bucket: &Bucket,
     manifests: &Manifests,
     (topic_id, partition): PartitionId,
     pointer: ManifestPointer,
-) -> Result<Open, RestoreError> {
-    let Some(id) = pointer.manifest else { return Ok(None) };
+) -> Result<Vec<SegmentLocation>, RestoreError> {
+    let Some(id) = pointer.manifest else { return Ok(Vec::new()) };
     let key = id.manifest_key(topic_id, partition);
     let manifest = match manifests.new_manifests.get(&key) {
         Some(manifest) => Some(manifest.clone()),
@@ -121,11 +139,49 @@ async fn read_open(
             result => Manifest::decode(&result?).ok(),
         },
     };
-    let segments = manifest.map(|it| it.segments).unwrap_or_default();
-    let last = segments.into_iter().rfind(|it| it.base_offset < pointer.end_offset);
-    let Some(segment) = last else { return Ok(None) };
-    match read_open_transactions(bucket, &SegmentLocation { topic_id, partition, segment }).await {
-        Err(error) if error.is_transient() => Err(RestoreError::Internal(error.to_string())),
-        result => Ok(result.ok().map(Vec::from_iter)),
+    let mut segments = manifest.map(|it| it.segments).unwrap_or_default();
+    segments
+        .retain(|it| pointer.start_offset < it.end_offset && it.base_offset < pointer.end_offset);
+    Ok(segments
+        .into_iter()
+        .map(|segment| SegmentLocation { topic_id, partition, segment })
+        .collect())
+}
+
+async fn read_transactions(
+    bucket: &Bucket,
+    segments: &[SegmentLocation],
+) -> Result<Found, RestoreError> {
+    let mut found = Found { is_partial: segments.is_empty(), ..Found::default() };
+    let epoch = |it: &SegmentLocation| it.segment.id.leader_epoch;
+    for (index, segment) in segments.iter().enumerate() {
+        let (result, all) = match segments.get(index + 1) {
+            Some(next) if is_same_generation(epoch(segment), epoch(next)) => continue,
+            Some(next) => (read_aborted(bucket, segment, next).await, &mut found.aborted),
+            None => (read_open_transactions(bucket, segment).await, &mut found.open),
+        };
+        match result {
+            Ok(transactions) => all.extend(transactions),
+            Err(error) if error.is_transient() => {
+                return Err(RestoreError::Internal(error.to_string()));
+            }
+            Err(_) => found.is_partial = true,
+        }
     }
+    Ok(found)
+}
+
+/// Returns the transactions that the restore between the uploads `last` and `next` has aborted.
+async fn read_aborted(
+    bucket: &Bucket,
+    last: &SegmentLocation,
+    next: &SegmentLocation,
+) -> Result<BTreeSet<IncompleteTransaction>, RemoteReadError> {
+    let mut open = read_open_transactions(bucket, last).await?;
+    if !open.is_empty() {
+        let end_offset = last.segment.end_offset;
+        let aborted = read_footer(bucket, next).await?.aborted_between(end_offset, end_offset);
+        open.retain(|txn| aborted.iter().any(|it| it.producer_id == txn.producer_id));
+    }
+    Ok(open)
 }

@@ -197,12 +197,9 @@ fn append(client: &mut Client, producer: &mut Producer, (key, value): (&str, &st
     producer.sequence += 1;
 }
 
-#[test]
-fn a_transaction_that_was_uploaded_in_part_is_aborted() {
+/// Creates `orders`, whose uploads end inside a committed transaction that begins at offset 2.
+fn upload_part_of_transaction(client: &mut Client) {
     const LARGE: usize = 600_000;
-    let (bucket, cleaner) = (TestBucket::directory(), [("log.cleaner.backoff.ms", "50")]);
-    let mut old = Site::start(&bucket, &cleaner);
-    let client = &mut old.client;
     create_topic(
         client,
         "orders",
@@ -224,21 +221,50 @@ fn a_transaction_that_was_uploaded_in_part_is_aborted() {
     append(client, &mut split, ("d", "third"), LARGE);
     assert_eq!(retry_transient(|| split.end(client, 3, true)), 0);
     wait_until_uploaded(client, ORDERS, 6);
+}
+
+/// Uploads another record, and the abort marker that the restored leader has written.
+fn upload_abort_marker(site: &mut Site) {
+    let _ = site.cli.run_with("produce orders -K :", "e:after\n").ok();
+    configs::set(&mut site.client, (configs::TOPIC, "orders"), &[("local.retention.ms", "100")]);
+    wait_until_uploaded(&mut site.client, ORDERS, 8);
+}
+
+#[test]
+fn a_transaction_that_was_uploaded_in_part_is_aborted() {
+    let (bucket, cleaner) = (TestBucket::directory(), [("log.cleaner.backoff.ms", "50")]);
+    let mut old = Site::start(&bucket, &cleaner);
+    upload_part_of_transaction(&mut old.client);
     // Compaction must keep the value that the transaction replaces.
-    configs::set(client, (configs::TOPIC, "orders"), &[("cleanup.policy", "compact")]);
+    configs::set(&mut old.client, (configs::TOPIC, "orders"), &[("cleanup.policy", "compact")]);
 
     let no_cleaner = [("log.cleaner.backoff.ms", "3600000")];
     let (mut second, report) = old.replace(&bucket, &no_cleaner);
     assert_eq!(second.values("orders"), ["before", "other"]);
     assert_contains(&report, &["count as aborted: orders-0 at offset 2."]);
-    // After this upload, the last segment has the abort marker that the restored leader has written.
-    let _ = second.cli.run_with("produce orders -K :", "e:after\n").ok();
-    configs::set(&mut second.client, (configs::TOPIC, "orders"), &[("local.retention.ms", "100")]);
-    wait_until_uploaded(&mut second.client, ORDERS, 8);
+    upload_abort_marker(&mut second);
 
     let (mut third, _) = second.replace(&bucket, &cleaner);
     let _ = third.broker.process().wait_for_line("Compacted the remote segments");
     assert_eq!(third.cli.run("consume orders --uncommitted").ok(), "before\nother\nafter\n");
+}
+
+#[test]
+fn a_transaction_stays_aborted_if_the_restored_cluster_has_no_backup() {
+    let bucket = TestBucket::directory();
+    let mut old = Site::start(&bucket, &[]);
+    upload_part_of_transaction(&mut old.client);
+    // The restored cluster then makes too few backups to delete all those of its predecessor.
+    let (mut second, _) = old.replace(&bucket, &[("barnabas.tier.backup.interval.ms", "3600000")]);
+    upload_abort_marker(&mut second);
+    second.broker.kill();
+    for key in bucket.keys("metadata/2-") {
+        fs::remove_file(bucket.path().join(key)).unwrap();
+    }
+
+    let third = Site::start(&bucket, &[]);
+    let _ = third.cli.restore(&bucket, "--yes").ok();
+    assert_eq!(third.values("orders"), ["before", "other", "after"]);
 }
 
 #[test]
