@@ -102,7 +102,9 @@ impl BrokerMetadataListener {
         }
         // An interrupted transfer finds its position by comparing this log with the source's.
         if image.topics.by_name(topic).is_some_and(|it| image.mirrors.has_transfer(&it.id)) {
-            (log.retention_ms, log.retention_bytes, log.cleanup_policy.compact) = (-1, -1, false);
+            // `retention_ms` must stay, because restoring it would count as the operator's consent to a clock jump.
+            (log.cleanup_policy.delete, log.cleanup_policy.compact) = (false, false);
+            log.retention_bytes = -1;
         }
         log
     }
