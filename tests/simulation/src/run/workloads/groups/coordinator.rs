@@ -83,7 +83,7 @@ pub(super) fn topic_name() -> StrBytes {
 }
 
 pub(super) struct Coordinator {
-    world: &'static World,
+    pub(super) world: &'static World,
     pub(super) group_id: StrBytes,
     /// The name of the client in the log.
     name: StrBytes,

@@ -263,8 +263,10 @@ pub(super) async fn fetch_offsets(
     coordinator: &mut Coordinator,
     group: offset_fetch::OffsetFetchRequestGroup,
 ) -> Result<BTreeMap<i32, i64>, ErrorCode> {
+    // As in Kafka, an unclean election can lose a marker. Its offsets are then unstable until an operator aborts them.
+    let require_stable = !coordinator.world.plan.has(Feature::DataLoss);
     let request =
-        offset_fetch::Request { groups: vec![group], require_stable: true, ..Default::default() };
+        offset_fetch::Request { groups: vec![group], require_stable, ..Default::default() };
     let code = |response: &offset_fetch::Response| {
         let partitions = response.groups[0].topics.iter().flat_map(|it| &it.partitions);
         first_error(partitions.map(|it| it.error_code).chain([response.groups[0].error_code]))
