@@ -187,7 +187,7 @@ fn partition_dirs(files: &MemFs, log_dir: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-pub(super) fn segments(files: &MemFs, dir: &Path) -> Vec<PathBuf> {
+fn segments(files: &MemFs, dir: &Path) -> Vec<PathBuf> {
     let entries = files.list(dir).unwrap_or_default().into_iter();
     entries.map(|entry| dir.join(entry.name)).filter(|path| is_segment(path)).collect()
 }

@@ -84,11 +84,14 @@ pub(super) fn active_segments(node: &Node, name: &str) -> Vec<(i64, Vec<Batch>)>
             if entry.name.split('.').next() != Some(name) || entry.name.ends_with("-delete") {
                 continue;
             }
-            let Some(active) = damage::segments(&files, &disk.path.join(entry.name)).pop() else {
-                continue;
-            };
-            let base = active.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
-            let batches = split_batches(damage::read(&files, &active).into()).map_while(Result::ok);
+            let dir = disk.path.join(entry.name);
+            let names = files.list(&dir).unwrap_or_default().into_iter().map(|it| it.name);
+            // An empty segment has no file, so the cleaner may be replacing the last one that has.
+            let segments = names.filter(|it| it.trim_end_matches(".swap").ends_with(".log"));
+            let Some(active) = segments.max() else { continue };
+            let base = active.split('.').next().and_then(|stem| stem.parse().ok());
+            let batches =
+                split_batches(damage::read(&files, &dir.join(active)).into()).map_while(Result::ok);
             found.push((base.expect("a segment is named after its offset"), batches.collect()));
         }
     }
