@@ -27,12 +27,14 @@ const ORDERS: (&str, i32) = ("orders", 0);
 impl Pair {
     /// Promotes `orders` with the offsets 0 to 9, and leaves its source writable.
     fn promoted(configs: &str) -> Self {
-        let node = || {
-            Node::new()
-                .with("log.cleaner.backoff.ms", "50")
-                .with("log.retention.check.interval.ms", "50")
-        };
-        let pair = Self::of(node(), node());
+        Self::promoted_on(Node::new(), configs)
+    }
+
+    fn promoted_on(destination: Node, configs: &str) -> Self {
+        let [source, destination] = [Node::new(), destination].map(|node| {
+            node.with("log.cleaner.backoff.ms", "50").with("log.retention.check.interval.ms", "50")
+        });
+        let pair = Self::of(source, destination);
         pair.source.run(&format!("topic create orders {configs}"));
         pair.source.write("orders", 0..10);
         pair.mirror.run("create");
@@ -251,19 +253,40 @@ fn retention_is_suspended_until_a_return_is_complete() {
     put(destination, &format!("a=1 b={}", large_value()));
     assert_contains(pair.transfer("return --yes").failed(), "incomplete");
     destination.run("topic alter orders --set retention.ms=1 --yes");
-    destination.run("topic create ordinary --set retention.ms=1");
-    let wait_until_empty = |topic: &str| {
-        let is_empty = || destination.run(&format!("consume {topic}")).is_empty();
-        wait_until("the records expire", || is_empty().then_some(()));
-    };
-    for offset in 0..2 {
-        destination.write("ordinary", offset..offset + 1);
-        wait_until_empty("ordinary");
-    }
+    wait_for_retention(destination);
     source.run("topic alter orders --unset max.decompressed.message.bytes --yes");
     let _ = pair.transfer("return --yes").ok();
     assert_eq!(tail(source), format!("a=1,b={},", large_value()));
-    wait_until_empty("orders");
+    wait_until_empty(destination, "orders");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn the_end_of_a_return_does_not_accept_a_clock_jump() {
+    let clock = tests::clock::Clock::new();
+    let runner = clock.runner();
+    let node = Node::new().run_by(&runner.iter().map(String::as_str).collect::<Vec<_>>());
+    let pair = Pair::promoted_on(node, "--set retention.ms=3600000");
+    put(&pair.destination, "a=1");
+    let records = pair.destination.run("consume orders");
+    clock.set(86_400);
+    let _ = pair.transfer("return --yes").ok();
+    wait_for_retention(&pair.destination);
+    assert_eq!(pair.destination.run("consume orders"), records);
+}
+
+fn wait_until_empty(site: &Site, topic: &str) {
+    let is_empty = || site.run(&format!("consume {topic}")).is_empty();
+    wait_until("the records expire", || is_empty().then_some(()));
+}
+
+/// Waits for a whole pass of retention, which lies between two deletions in another topic.
+fn wait_for_retention(site: &Site) {
+    site.run("topic create ordinary --set retention.ms=1");
+    for offset in 0..2 {
+        site.write("ordinary", offset..offset + 1);
+        wait_until_empty(site, "ordinary");
+    }
 }
 
 #[test]
