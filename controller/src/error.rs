@@ -50,9 +50,7 @@ pub enum ControllerError {
     /// found.
     #[error("no active controller is available")]
     NotController { leader: Option<BrokerId> },
-    #[error(
-        "leadership was lost before the change was committed; the change may or may not take effect"
-    )]
+    #[error("the controller did not confirm the change, so it may or may not take effect")]
     OutcomeUnknown,
     #[error(
         "the metadata disk is nearly full, so the change was rejected. To free space, delete \
