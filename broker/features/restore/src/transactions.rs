@@ -27,7 +27,7 @@ use crate::node::{CONCURRENT_REQUESTS_MAX, Node};
 use crate::plan::list_warning;
 use crate::source::Manifests;
 
-/// The transactions of a partition that are committed according to the segments with their records.
+/// The transactions that a restore may have to abort, although the segments with their records list no abort.
 #[derive(Default)]
 struct Found {
     /// Those in which the last upload ends.
