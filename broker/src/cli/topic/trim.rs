@@ -3,10 +3,7 @@
 use broker_admin::offsets::{self, Position};
 use broker_admin::offsets::{OffsetSpec, Offsets};
 use broker_admin::topics;
-use broker_client::cluster::ClusterError;
 use clap::Args;
-use node_common::shell;
-use protocol_codec::ErrorCode;
 use serde::Serialize;
 use storage::TopicPartition;
 
@@ -76,7 +73,7 @@ impl TrimArgs {
                 &self.output,
                 "Delete the records before the new start offsets?",
             )? {
-                offsets::trim(&cluster, &before).await.map_err(|error| self.failure(error))?;
+                offsets::trim(&cluster, &before).await?;
                 let trimmed =
                     plan.iter().filter(|entry| entry.new_start_offset > entry.start_offset);
                 let topic = &self.topic;
@@ -87,18 +84,6 @@ impl TrimArgs {
             }
             Ok(())
         })
-    }
-
-    fn failure(&self, error: ClusterError) -> Failure {
-        if error.code() != Some(ErrorCode::PolicyViolation) {
-            return error.into();
-        }
-        let topic = &self.topic;
-        Failure::new(format!(
-            "topic {topic} is compacted and cannot be trimmed; to allow it, run barnabas topic \
-             alter {}",
-            shell::operand_with(topic, "--set cleanup.policy=compact,delete")
-        ))
     }
 
     fn chosen(&self, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>, Failure> {

@@ -17,6 +17,10 @@ const TRIM_TIMEOUT_MS: i32 = 10_000;
 const UNCONFIRMED_TRIM: &str = "not all replicas have confirmed the deletion: start the offline brokers and repeat the \
                                 command, or the records can reappear";
 
+/// The response does not tell the causes apart. This suggests no other `cleanup.policy`, which could delete records.
+const FORBIDDEN_TRIM: &str = "only a writable topic whose cleanup.policy includes delete can be trimmed, and not while a \
+                              mirror transfers its records: see barnabas topic describe and barnabas mirror list";
+
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -171,9 +175,12 @@ async fn trim_once(cluster: &Cluster, before: &Offsets) -> Result<Offsets, Clust
         for topic in response?.topics {
             for entry in topic.partitions {
                 let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                let is_unconfirmed = entry.error_code == ErrorCode::RequestTimedOut.code();
-                check(entry.error_code, is_unconfirmed.then_some(UNCONFIRMED_TRIM))
-                    .map_err(|error| error.with_context(&partition))?;
+                let message = match entry.error_code {
+                    code if code == ErrorCode::RequestTimedOut.code() => Some(UNCONFIRMED_TRIM),
+                    code if code == ErrorCode::PolicyViolation.code() => Some(FORBIDDEN_TRIM),
+                    _ => None,
+                };
+                check(entry.error_code, message).map_err(|error| error.with_context(&partition))?;
                 starts.insert(partition, entry.low_watermark);
             }
         }

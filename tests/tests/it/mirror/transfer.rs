@@ -252,6 +252,8 @@ fn retention_is_suspended_until_a_return_is_complete() {
     source.run("topic alter orders --set max.decompressed.message.bytes=500 --yes");
     put(destination, &format!("a=1 b={}", large_value()));
     assert_contains(pair.transfer("return --yes").failed(), "incomplete");
+    let trim = run_cli(&destination.address, "topic trim orders --before end --yes");
+    assert_contains(trim.failed(), "not while a mirror transfers its records");
     destination.run("topic alter orders --set retention.ms=1 --yes");
     wait_for_retention(destination);
     source.run("topic alter orders --unset max.decompressed.message.bytes --yes");

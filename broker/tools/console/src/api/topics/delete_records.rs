@@ -8,7 +8,6 @@ use axum::Json;
 use axum::extract::{Path, Query};
 use broker_admin::offsets::{self, OffsetSpec, Offsets, Position};
 use broker_admin::topics;
-use broker_client::cluster::ClusterError;
 use node_common::clock::Clock;
 use node_common::sort::CollectBTree as _;
 use protocol_codec::{ErrorCode, TopicPartition};
@@ -93,12 +92,6 @@ pub(super) async fn delete(
         (TopicPartition::new(&*topic, partition), i64::try_from(offset).unwrap_or(i64::MAX))
     };
     let targets: Offsets = request.offsets.into_iter().map(target).collect_btree();
-    let explain = |error: ClusterError| match error.code() {
-        Some(ErrorCode::PolicyViolation) => ApiError::bad_request(format!(
-            "topic {topic} is compacted; set its cleanup.policy to compact,delete to allow deleting records"
-        )),
-        _ => error.into(),
-    };
-    offsets::trim(&cluster, &targets).await.map_err(explain)?;
+    offsets::trim(&cluster, &targets).await?;
     Ok(Json(()))
 }
