@@ -17,6 +17,7 @@ use tests::topics::create_topic;
 use tests::transactions::{Producer, TIMEOUT_MS};
 
 use super::request as fetch_request;
+use crate::commands::run_cli;
 use crate::differential::compare_responses;
 
 /// A past timestamp, so that a transaction with this record counts as late.
@@ -184,6 +185,27 @@ fn hanging_and_blocking_transactions_are_reported_and_aborted() {
     assert_eq!(stable(client), [2, 2]);
     assert!(!metrics(&address).contains("barnabas_blocked_readers_seconds{"));
     assert_eq!(stable_offset(client, "readers", "open"), Ok(-1));
+    broker.stop();
+}
+
+#[test]
+fn a_hanging_offset_commit_is_reported_and_aborted() {
+    let broker = Node::new()
+        .with("transaction.partition.verification.enable", "false")
+        .with("offsets.topic.num.partitions", "1")
+        .start();
+    let client = &mut Client::connect(&broker.bootstrap());
+    let _ = create_topic(client, "input", 1, &[]);
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "readers");
+    let producer = &mut Producer::start(client, "writer");
+    assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "readers", ("input", 1))), 0);
+    let unstable = ErrorCode::UnstableOffsetCommit.code();
+    assert_eq!(stable_offset(client, "readers", "input"), Err(unstable));
+
+    let found = run_cli(&broker.bootstrap(), "txn open").ok();
+    assert!(found.contains("__consumer_offsets") && found.contains("(hanging)"), "{found}");
+    let _ = run_cli(&broker.bootstrap(), "txn abort --partition __consumer_offsets:0 --yes").ok();
+    assert_eq!(stable_offset(client, "readers", "input"), Ok(-1));
     broker.stop();
 }
 
