@@ -217,7 +217,10 @@ pub(crate) fn read_each(
         loop {
             assert!(
                 Instant::now() < deadline,
-                "timed out reading partition {partition}: {last_error:?}"
+                "timed out reading partition {partition} at {:?}; the last error is {last_error:?}, and the leader \
+                 reports the offsets {:?}",
+                consumer.position(),
+                consumer.fetch_watermarks(topic, partition, Duration::from_secs(10))
             );
             match consumer.poll(TEST_TIMEOUT) {
                 Some(Ok(message)) => each(message),
