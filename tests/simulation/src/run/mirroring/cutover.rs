@@ -118,9 +118,8 @@ async fn promote(
     if kind == Kind::FencedPromotion {
         stragglers.start_slow_producer().await;
     }
-    if one_in(3) {
-        _ = mirror.set_paused(true).await;
-    }
+    // A request with an unknown outcome can take effect after the promotion.
+    let may_pause_late = one_in(3) && mirror.set_paused(true).await.is_err();
     sleep(millis(0..=2_500)).await;
     if kind == Kind::Promotion || safeguard == Safeguard::FenceWhenIdle {
         writers.finish().await;
@@ -141,7 +140,11 @@ async fn promote(
     } else {
         tokio::join!(mirror.stop(Some(safeguard)), writers.finish()).0
     };
-    stragglers.finish().await;
+    tokio::select! {
+        biased;
+        () = stragglers.finish() => {}
+        () = mirror.keep_resuming(), if may_pause_late => {}
+    }
     if kind == Kind::FencedPromotion {
         required.end_offsets = end_offsets(source);
     }

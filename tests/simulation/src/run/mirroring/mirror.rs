@@ -80,6 +80,16 @@ impl Mirror {
         self.send(MirrorRequest::SetPaused { mirror: MIRROR.into(), is_paused }).await
     }
 
+    /// Resumes the mirror whenever it is paused, and never returns.
+    pub(super) async fn keep_resuming(&mut self) {
+        loop {
+            if self.describe().await.is_ok_and(|status| status.is_paused) {
+                _ = self.set_paused(false).await;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     pub(super) async fn begin_promotion(&mut self, safeguard: Safeguard) -> Result<(), String> {
         self.begin_stop(Selection::default(), Some(safeguard)).await
     }
