@@ -71,17 +71,19 @@ impl JournalHeader {
         let mut reader = block.strip_prefix(HEADER_MAGIC).ok_or(JournalHeaderError::Corrupt)?;
         let corrupt = |_| JournalHeaderError::Corrupt;
         let version = reader.try_get_u32().map_err(corrupt)?;
-        if version > VERSION {
-            return Err(JournalHeaderError::UnsupportedVersion(version));
-        }
         let state = reader.try_get_u32().map_err(corrupt)?;
         let generation = reader.try_get_u64().map_err(corrupt)?;
         let bytes_from = reader.try_get_u64().map_err(corrupt)?;
         let crc = reader.try_get_u32().map_err(corrupt)?;
-        if crc != crc32c(fields) || state > 1 || version != VERSION {
+        // Every version has this checksum, so that a damaged version is not mistaken for a newer one.
+        if crc != crc32c(fields) {
             return Err(JournalHeaderError::Corrupt);
         }
-        Ok(Self { is_open: state == 1, generation, bytes_from })
+        match version {
+            VERSION if state <= 1 => Ok(Self { is_open: state == 1, generation, bytes_from }),
+            ..=VERSION => Err(JournalHeaderError::Corrupt),
+            newer => Err(JournalHeaderError::UnsupportedVersion(newer)),
+        }
     }
 }
 
@@ -326,10 +328,16 @@ mod tests {
         for bit in 0..HEADER_BYTES * 8 {
             let mut block = block.clone();
             block[bit / 8] ^= 1 << (bit % 8);
-            assert!(JournalHeader::decode(&block).is_err(), "bit {bit}");
+            assert_eq!(
+                JournalHeader::decode(&block),
+                Err(JournalHeaderError::Corrupt),
+                "bit {bit}"
+            );
         }
         let mut newer = block;
         newer[19] = 2;
+        let crc = crc32c(&newer[..40]);
+        newer[40..44].copy_from_slice(&crc.to_be_bytes());
         assert_eq!(JournalHeader::decode(&newer), Err(JournalHeaderError::UnsupportedVersion(2)));
     }
 }

@@ -222,6 +222,8 @@ fn a_newer_format_is_rejected() {
     fixture.append(&mut a, 1);
     fixture.commit(&mut [&mut a]).unwrap();
     fixture.flip_to(19, 2);
+    assert!(matches!(fixture.try_start(false), Err(JournalError::Corrupt { position: 0, .. })));
+    fixture.update_header_checksum();
     let text = fixture.try_start(false).unwrap_err().to_string();
     assert!(text.contains("has format 2, written by a newer release"), "{text}");
 }

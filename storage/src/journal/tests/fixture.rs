@@ -174,6 +174,13 @@ impl JournalFixture {
         file.sync_data().unwrap();
     }
 
+    pub(super) fn update_header_checksum(&self) {
+        let bytes = read_file(&self.mem, &self.path(), 1 << 30).unwrap();
+        for (position, byte) in (40..).zip(crc32c::crc32c(&bytes[..40]).to_be_bytes()) {
+            self.flip_to(position, byte);
+        }
+    }
+
     fn path(&self) -> PathBuf {
         self.dir.path().join(JOURNAL_FILE)
     }
