@@ -62,8 +62,7 @@ impl JsonApi for TierApi<'_> {
             }
             TierRequest::Probe => encode_body(&tier.probe().await),
             TierRequest::StoreBackup(backup) => {
-                store_backup(tier, backup).await.map_err(invalid)?;
-                encode_body(&())
+                encode_body(&store_backup(tier, backup).await.map_err(invalid)?)
             }
             TierRequest::BeginScheduleBackup { topic_id, partition, leader_epoch } => {
                 let sequence = prune_copies(tier, (topic_id, partition), leader_epoch).await;

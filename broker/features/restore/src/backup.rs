@@ -34,7 +34,7 @@ use crate::node::{CONCURRENT_REQUESTS_MAX, time_ms, topic_defaults};
 /// The number of backups that are kept of the metadata and of each series. The older ones replace a corrupt backup.
 const BACKUPS_KEPT: usize = 3;
 
-/// The uploads of this task that are known to have succeeded.
+/// The uploads of this task. Except for `sequences`, it has only those that are known to have succeeded.
 #[derive(Default)]
 struct Uploaded {
     metadata: Option<BackupPosition>,
@@ -42,6 +42,17 @@ struct Uploaded {
     topics: BTreeMap<&'static str, Bytes>,
     /// The epoch and a hash of the contents of each series.
     offsets: BTreeMap<Series, (u64, u64)>,
+    /// The sequence of the last attempt in each series, which may still reach the bucket.
+    sequences: BTreeMap<Series, u64>,
+}
+
+impl Uploaded {
+    /// Returns a sequence above `listed` and all earlier attempts, so that a late upload cannot become the newest.
+    fn next_sequence(&mut self, series: &Series, listed: u64) -> u64 {
+        let last = self.sequences.entry(series.clone()).or_default();
+        *last = listed.max(*last).saturating_add(1);
+        *last
+    }
 }
 
 /// The sources of the offsets of consumer groups and of share groups.
@@ -221,7 +232,12 @@ async fn upload_all(
     verify(tier, owner).await?;
     let mut outcome = Ok(());
     for chunk in snapshots.chunks(CONCURRENT_REQUESTS_MAX) {
-        let uploads: Vec<_> = chunk.iter().map(|new| upload(tier, owner, &keys, new)).collect();
+        let mut uploads = Vec::new();
+        for new in chunk {
+            let listed = last_sequence(&keys, owner.generation, &new.series);
+            let sequence = uploaded.next_sequence(&new.series, listed);
+            uploads.push(upload(tier, owner, &keys, new, sequence));
+        }
         for (new, result) in chunk.iter().zip(join_all(uploads).await) {
             match result {
                 Ok(()) => _ = uploaded.offsets.insert(new.series.clone(), (new.epoch, new.hash)),
@@ -241,18 +257,11 @@ async fn upload(
     owner: BucketOwner,
     keys: &[OffsetsKey],
     new: &Snapshot,
+    sequence: u64,
 ) -> Result<(), RestoreError> {
-    let first = OffsetsKey {
-        generation: owner.generation,
-        series: new.series.clone(),
-        epoch: new.epoch,
-        sequence: 1,
-        time_ms: time_ms(tier),
-    };
-    let is_same =
-        |key: &&OffsetsKey| key.generation == first.generation && key.series == first.series;
-    let (later, series): (Vec<_>, Vec<_>) =
-        keys.iter().filter(is_same).cloned().partition(|key| key.epoch > first.epoch);
+    let generation = owner.generation;
+    let (later, earlier): (Vec<_>, Vec<_>) =
+        in_series(keys, generation, &new.series).partition(|key| key.epoch > new.epoch);
     if let Some(key) = later.first() {
         // An epoch that the current metadata has not reached is from a deleted internal topic or from metadata that was
         // rolled back, and would outrank every new backup.
@@ -261,12 +270,27 @@ async fn upload(
             return Err(RestoreError::Superseded { key: key.to_string() });
         }
     }
-    let mut obsolete: Vec<String> = later.iter().map(OffsetsKey::to_string).collect();
-    if let Some((key, older)) = next_in_series(&series, first, new.is_empty) {
+    let mut obsolete: Vec<String> = later.iter().map(ToString::to_string).collect();
+    if let Some(older) = replaced_keys(&earlier, new.is_empty) {
+        let (series, epoch) = (new.series.clone(), new.epoch);
+        let key = OffsetsKey { generation, series, epoch, sequence, time_ms: time_ms(tier) };
         tier.bucket().put(&key.to_string(), new.bytes.clone()).await?;
         obsolete.extend(older);
     }
     delete(tier, obsolete).await
+}
+
+fn in_series<'a>(
+    keys: &'a [OffsetsKey],
+    generation: u64,
+    series: &Series,
+) -> impl Iterator<Item = &'a OffsetsKey> {
+    keys.iter().filter(move |key| key.generation == generation && key.series == *series)
+}
+
+/// Returns the highest sequence of a series, or 0 if it has no backup.
+fn last_sequence(keys: &[OffsetsKey], generation: u64, series: &Series) -> u64 {
+    in_series(keys, generation, series).map(|key| key.sequence).max().unwrap_or(0)
 }
 
 /// Returns the highest epoch that a backup of `series` can have according to `image`.
@@ -280,20 +304,11 @@ fn current_epoch(image: &MetadataImage, series: &Series) -> Option<u64> {
     u64::try_from(image.topics.by_name(topic)?.partition(shard)?.leader_epoch.0).ok()
 }
 
-/// Returns the key for a new backup and the keys that it makes obsolete, or `None` if no backup is needed. `series`
-/// has the sorted keys up to the epoch of `first`, which is the key to use if there are none.
-fn next_in_series(
-    series: &[OffsetsKey],
-    first: OffsetsKey,
-    is_empty: bool,
-) -> Option<(OffsetsKey, Vec<String>)> {
-    let sequence = match series.last() {
-        None if is_empty => return None,
-        None => first.sequence,
-        Some(newest) => newest.sequence + 1,
-    };
-    let obsolete = series.iter().rev().skip(BACKUPS_KEPT - 1).map(|key| key.to_string()).collect();
-    Some((OffsetsKey { sequence, ..first }, obsolete))
+/// Returns the keys that a new backup makes obsolete, or `None` if no backup is needed. `earlier` has the sorted keys of
+/// its series up to its epoch.
+fn replaced_keys(earlier: &[&OffsetsKey], is_empty: bool) -> Option<Vec<String>> {
+    let obsolete = earlier.iter().rev().skip(BACKUPS_KEPT - 1).map(ToString::to_string);
+    (!is_empty || !earlier.is_empty()).then(|| obsolete.collect())
 }
 
 fn take_snapshots(
@@ -382,23 +397,30 @@ async fn delete(tier: &Tier, keys: Vec<String>) -> Result<(), RestoreError> {
 mod tests {
     use super::*;
 
-    fn next(existing: &[&str], epoch: u64, is_empty: bool) -> Option<(String, Vec<String>)> {
-        let parse = |key: &&str| OffsetsKey::parse(&format!("offsets/{key}")).unwrap();
-        let keys: Vec<_> = existing.iter().map(parse).collect();
-        let first = parse(&&*format!("2/groups-7/{epoch}-1-50"));
-        next_in_series(&keys, first, is_empty).map(|(key, obsolete)| (key.to_string(), obsolete))
+    fn key(name: &str) -> OffsetsKey {
+        OffsetsKey::parse(&format!("offsets/{name}")).unwrap()
     }
 
     #[test]
-    fn a_new_backup_is_the_newest_even_if_the_clock_went_backwards() {
-        let existing = ["2/groups-7/0-1-70", "2/groups-7/1-2-80", "2/groups-7/1-3-90"];
-        let obsolete = vec!["offsets/2/groups-7/0-1-70".to_owned()];
-        assert_eq!(next(&existing, 1, false), Some(("offsets/2/groups-7/1-4-50".into(), obsolete)));
+    fn a_new_backup_follows_the_listed_ones_and_the_attempts_that_may_still_arrive() {
+        let keys = ["1/groups-7/0-9-10", "2/groups-7/1-3-90", "2/groups-8/1-9-90"].map(key);
+        let (series, mut uploaded) = (Series::Groups(7), Uploaded::default());
+        let listed = last_sequence(&keys, 2, &series);
+        assert_eq!(
+            [listed, listed, 8].map(|listed| uploaded.next_sequence(&series, listed)),
+            [4, 5, 9]
+        );
+    }
+
+    #[test]
+    fn a_new_backup_replaces_the_oldest() {
+        let keys = ["2/groups-7/0-1-70", "2/groups-7/1-2-80", "2/groups-7/1-3-90"].map(key);
+        assert_eq!(replaced_keys(&keys.each_ref(), false), Some(vec![keys[0].to_string()]));
     }
 
     #[test]
     fn an_empty_shard_is_uploaded_only_to_replace_a_backup() {
-        assert_eq!(next(&[], 0, true), None);
-        assert!(next(&["2/groups-7/0-0-10"], 0, true).is_some());
+        assert_eq!(replaced_keys(&[], true), None);
+        assert!(replaced_keys(&[&key("2/groups-7/0-0-10")], true).is_some());
     }
 }

@@ -10,14 +10,14 @@ use base64::engine::general_purpose::STANDARD;
 use broker_client::Client;
 use broker_client::json_api::tier::{RelayedBackup, TierRequest};
 use broker_client::json_api::{decode_response, encode_request};
-use broker_tier::backup::OffsetsKey;
 use broker_tier::backup::schedule::ScheduleKey;
+use broker_tier::backup::{OffsetsKey, list_offsets};
 use broker_tier::{Tier, brokers_with_bucket};
 use controller::features::tier::image::BucketOwner;
 use protocol_codec::BrokerId;
 use serde::de::DeserializeOwned;
 
-use super::{Snapshot, Uploaded, upload_all};
+use super::{Snapshot, Uploaded, last_sequence, upload, verify};
 use crate::error::RestoreError;
 
 /// The number of random brokers that one pass tries. It bounds the requests during an outage of the whole store.
@@ -38,7 +38,7 @@ pub(super) async fn send_all(
         while let Some(new) = snapshots.last() {
             // A failed request may have been applied.
             uploaded.offsets.remove(&new.series);
-            if let Err(error) = send(&client, owner, new).await {
+            if let Err(error) = send(&client, owner, new, uploaded).await {
                 tracing::debug!(broker = id.0, %error, "Failed to relay a backup of offsets");
                 break;
             }
@@ -76,11 +76,24 @@ fn choose(tier: &Tier, peers: &Peers) -> Vec<(BrokerId, Client)> {
     ids.into_iter().take(PEERS_MAX).filter_map(|id| Some((id, peers(id)?))).collect()
 }
 
-async fn send(client: &Client, owner: BucketOwner, new: &Snapshot) -> Result<(), String> {
+async fn send(
+    client: &Client,
+    owner: BucketOwner,
+    new: &Snapshot,
+    uploaded: &mut Uploaded,
+) -> Result<(), String> {
     let Snapshot { epoch, is_empty, .. } = *new;
-    let series = new.series.clone();
-    let key = OffsetsKey { generation: owner.generation, series, epoch, sequence: 0, time_ms: 0 };
-    call(client, &store_request(key.to_string(), &new.bytes, is_empty)).await
+    let mut listed = 0;
+    // This broker cannot list the series, so its first sequence may be in use.
+    for _ in 0..2 {
+        let (series, sequence) = (new.series.clone(), uploaded.next_sequence(&new.series, listed));
+        let key = OffsetsKey { generation: owner.generation, series, epoch, sequence, time_ms: 0 };
+        match call(client, &store_request(key.to_string(), &new.bytes, is_empty)).await? {
+            Some(last) => listed = last,
+            None => return Ok(()),
+        }
+    }
+    Err(format!("a concurrent upload has reached sequence {listed}"))
 }
 
 async fn call<T: DeserializeOwned>(client: &Client, request: &TierRequest) -> Result<T, String> {
@@ -90,22 +103,29 @@ async fn call<T: DeserializeOwned>(client: &Client, request: &TierRequest) -> Re
 }
 
 /// Uploads the backup of another broker under the key of a schedule partition, or as the newest one of its series.
+/// If the series has reached the backup's sequence, this uploads nothing and returns the last sequence.
 ///
 /// # Errors
 /// The backup is malformed, this cluster does not own the bucket with its generation, or a request failed.
 pub(crate) async fn store_backup(
     tier: &Arc<Tier>,
     backup: RelayedBackup,
-) -> Result<(), RestoreError> {
+) -> Result<Option<u64>, RestoreError> {
     let invalid = || RestoreError::Internal("the backup has an invalid key or encoding".to_owned());
     let bytes = STANDARD.decode(&backup.contents).map_err(|_| invalid())?;
     if ScheduleKey::parse(&backup.key).is_some() {
         tier.check_owner()?;
-        return Ok(tier.bucket().put(&backup.key, bytes.into()).await?);
+        tier.bucket().put(&backup.key, bytes.into()).await?;
+        return Ok(None);
     }
     let key = OffsetsKey::parse(&backup.key).ok_or_else(invalid)?;
-    let OffsetsKey { generation, series, epoch, .. } = key;
+    let OffsetsKey { generation, series, epoch, sequence, .. } = key;
     let owner = BucketOwner { generation, ..tier.check_owner()? };
     let new = Snapshot { series, epoch, bytes: bytes.into(), hash: 0, is_empty: backup.is_empty };
-    upload_all(tier, owner, &[new], &mut Uploaded::default()).await
+    let keys = list_offsets(tier.bucket()).await?;
+    verify(tier, owner).await?;
+    match last_sequence(&keys, generation, &new.series) {
+        last if last >= sequence => Ok(Some(last)),
+        _ => upload(tier, owner, &keys, &new, sequence).await.map(|()| None),
+    }
 }

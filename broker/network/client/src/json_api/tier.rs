@@ -18,7 +18,8 @@ pub enum TierRequest {
     /// Tests the broker's access to the bucket, and returns the cause of a failure or null. Needs Describe on the
     /// cluster.
     Probe,
-    /// Uploads a backup for a broker that cannot reach the bucket, and returns null. Needs ClusterAction.
+    /// Uploads a backup for a broker that cannot reach the bucket, and returns null. If a series of offsets has reached
+    /// the sequence in the key, this uploads nothing and returns the last sequence. Needs ClusterAction.
     StoreBackup(RelayedBackup),
     /// Deletes the old copies of a schedule partition for a leader that cannot reach the bucket, and returns the sequence
     /// number of the next copy. Needs ClusterAction.
@@ -81,7 +82,7 @@ pub enum RestoreMode {
 /// A backup that one broker uploads for another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayedBackup {
-    /// The key of the object. For offsets, the receiver replaces its sequence and its time.
+    /// The key of the object. For offsets, the receiver replaces its time.
     pub key: String,
     /// The object in Base64.
     pub contents: String,

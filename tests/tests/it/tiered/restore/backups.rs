@@ -1,5 +1,7 @@
 //! Events after which the backups must continue.
 
+use protocol_codec::messages::tier;
+use serde_json::json;
 use tests::runbook::assign;
 use tests::schedule::{self, SCHEDULE, Topics};
 
@@ -29,6 +31,28 @@ fn backups_continue_after_deleted_objects_and_after_epochs_that_were_rolled_back
         let _ = fs::remove_file(bucket.path().join(key));
     }
     wait_until("the metadata has a backup again", || bucket.keys("metadata/").pop());
+}
+
+#[test]
+fn a_relayed_backup_that_arrives_late_does_not_become_the_newest() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let mut broker = node.start();
+    let _ = broker.process().wait_for_line("this cluster owns the bucket");
+    let mut client = Client::connect(&node.bootstrap());
+    let mut relay = |sequence: u64| {
+        let key = format!("offsets/1/groups-0/0-{sequence}-0");
+        let body = json!({"store_backup": {"key": key, "contents": "", "is_empty": false}});
+        let response = client.call(0, &tier::Request { body: body.to_string().into() });
+        assert_eq!(response.error_code, 0, "{response:?}");
+        serde_json::from_slice::<Option<u64>>(&response.body).unwrap()
+    };
+    assert_eq!(relay(2), None);
+    let keys = bucket.keys("offsets/1/groups-0/");
+    assert_eq!([relay(1), relay(2)], [Some(2); 2]);
+    assert_eq!(bucket.keys("offsets/1/groups-0/"), keys);
+    assert_eq!(relay(3), None);
+    assert_eq!(bucket.keys("offsets/1/groups-0/").len(), 2);
 }
 
 #[test]
