@@ -74,8 +74,9 @@ impl Log {
         }
         let bases = remove_untrusted_tail(context, &open.path, &before)?;
         let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
-        if open.log_start_offset > open.recovery_point {
-            // The checkpoint may be the damaged file. The leader sends the confirmed start offset again.
+        if open.log_start_offset > open.recovery_point || bases.is_empty() {
+            // The checkpoint may be the damaged file. A log without segments has lost its producer state, and gets it from
+            // tiered storage only if it starts like a new replica. The leader sends the confirmed start offset again.
             open.log_start_offset = Offset::ZERO;
         }
         // Recovery truncates only after the recovery point, and reads the whole log from there on.

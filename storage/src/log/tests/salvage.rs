@@ -118,6 +118,15 @@ fn ignores_a_start_offset_only_beyond_the_recovery_point() {
 }
 
 #[test]
+fn a_log_without_segments_starts_like_a_new_replica() {
+    let disk = TestDisk { log_start_offset: Offset(6), ..four_segments() };
+    for base in [0, 2, 4, 6] {
+        disk.mem.remove_file(&segment(base)).unwrap();
+    }
+    assert_eq!(salvage(&disk).unwrap(), (0, 0));
+}
+
+#[test]
 fn an_io_error_is_no_reason_to_truncate_further() {
     let disk = four_segments();
     flip(&disk, 5, RECORD);
