@@ -411,6 +411,17 @@ impl Log {
         self.writer.lock().epochs.epoch_for_offset(offset)
     }
 
+    /// Returns the epoch of the record before `start`, if that is the log start offset and the record was deleted
+    /// since the log was opened. [`Log::end_offset_for_epoch`] extends all earlier epochs over that record.
+    pub fn epoch_before_start(&self, start: Offset) -> Option<LeaderEpoch> {
+        (start == self.log_start_offset()).then_some(())?;
+        self.writer
+            .lock()
+            .last_dropped
+            .filter(|(last, _)| *last == start - 1)
+            .map(|(_, epoch)| epoch)
+    }
+
     /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown. On a
     /// copying leader, every epoch after that of the last batch ends at the log end offset.
     ///

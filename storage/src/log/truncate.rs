@@ -224,6 +224,7 @@ impl Log {
         writer.commit.restart_at(offset);
         self.set_end(&mut writer, offset);
         writer.epochs.clear();
+        writer.last_dropped = None;
         let removed = match inherited {
             Some(InheritedState { epochs, producers }) => {
                 (writer.epochs, *writer.producers) = (epochs, producers);

@@ -37,6 +37,8 @@ pub(super) struct Writer {
     pub(super) durability: Durability,
     pub(super) unflushed: Unflushed,
     pub(super) epochs: LeaderEpochCache,
+    /// The last offset that was dropped from `epochs`, and its epoch. It is not stored.
+    pub(super) last_dropped: Option<(Offset, LeaderEpoch)>,
     /// The start of `epochs` after they were last restored. The bucket has no earlier ones.
     pub(super) restored_epochs_start: Offset,
     pub(super) producers: LazyBox<ProducerStateManager>,
@@ -181,6 +183,7 @@ impl Writer {
             durability: Durability::new(end, dir),
             unflushed: Unflushed::default(),
             epochs: LeaderEpochCache::new(),
+            last_dropped: None,
             restored_epochs_start: Offset::ZERO,
             producers: LazyBox::default(),
             has_stale_producers: false,
@@ -218,6 +221,10 @@ impl Writer {
 
     /// Drops the leader epochs below `start_offset`.
     pub(super) fn truncate_epochs_from_start(&mut self, start_offset: Offset) {
+        let last = start_offset - 1;
+        if let Some(epoch) = self.epochs.epoch_for_offset(last) {
+            self.last_dropped = Some((last, epoch));
+        }
         if self.epochs.truncate_from_start(start_offset) {
             self.durability.mark_epochs_changed();
         }

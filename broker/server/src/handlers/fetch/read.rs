@@ -354,6 +354,11 @@ pub(crate) fn diverging_epoch(
     }
     let end = log.end_offset_for_epoch(last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
     let has_diverged = end.epoch < last_epoch || end.end_offset < wanted.fetch_offset;
+    // A deletion must not make a diverged position valid, because the follower may have truncated it already.
+    let epoch_before = log.epoch_before_start(wanted.fetch_offset);
+    if !has_diverged && epoch_before.is_some_and(|epoch| epoch != last_epoch) {
+        return Ok(Some((last_epoch, wanted.fetch_offset - 1)));
+    }
     Ok(has_diverged.then_some((end.epoch, end.end_offset)))
 }
 
