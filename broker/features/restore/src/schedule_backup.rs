@@ -36,6 +36,14 @@ struct LogCopy {
     passes: u32,
 }
 
+/// The uploads of one partition.
+#[derive(Default)]
+struct Uploads {
+    copy: Option<LogCopy>,
+    /// The lowest sequence of the next copy. A failed upload may still arrive, and must not outrank that copy.
+    next_sequence: u64,
+}
+
 /// Starts the task that backs up schedule partitions at each `barnabas.tier.backup.interval.ms`. It is a separate task, so
 /// that a large partition does not delay the other backups.
 pub(crate) fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
@@ -43,7 +51,7 @@ pub(crate) fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>
 }
 
 async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
-    let mut copies: BTreeMap<PartitionKey, LogCopy> = BTreeMap::new();
+    let mut copies: BTreeMap<PartitionKey, Uploads> = BTreeMap::new();
     let mut last_owner = None;
     loop {
         tokio::time::sleep(tier.tier_config().backup_interval).await;
@@ -55,15 +63,17 @@ async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
         let (tier, scheduler, peers) = (&*tier, &*scheduler, &peers);
         let mut uploads = Vec::new();
         for led in led_partitions(tier, scheduler) {
-            let copy = copies.remove(&led.key);
-            uploads.push(async move { (back_up(tier, scheduler, peers, &led, copy).await, led) });
+            let mut state = copies.remove(&led.key).unwrap_or_default();
+            uploads.push(async move {
+                (back_up(tier, scheduler, peers, &led, &mut state).await, led, state)
+            });
         }
         copies.clear();
         let mut failure = None;
         let mut uploads = stream::iter(uploads).buffer_unordered(CONCURRENT_PARTITIONS_MAX);
-        while let Some((result, led)) = uploads.next().await {
+        while let Some((result, led, mut state)) = uploads.next().await {
             match result {
-                Ok(copy) => _ = copies.insert(led.key, copy),
+                Ok(copy) => state.copy = Some(copy),
                 Err(error) if led.is_active() => {
                     let name = led.log.topic_partition();
                     tier.record_error(
@@ -73,6 +83,7 @@ async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
                 }
                 Err(_) => {}
             }
+            copies.insert(led.key, state);
         }
         tier.note_schedule_backups(failure);
     }
@@ -98,23 +109,24 @@ async fn back_up(
     scheduler: &Scheduler,
     peers: &Peers,
     led: &LedPartition,
-    copy: Option<LogCopy>,
+    uploads: &mut Uploads,
 ) -> Result<LogCopy, RestoreError> {
     let is_current = |copy: &LogCopy| {
         copy.next.copy.leader_epoch == led.leader_epoch.0
             && copy.first_dirty_offset == led.log.first_dirty_offset()
             && copy.passes < PASSES_MAX
     };
-    let mut copy = match copy.filter(is_current) {
+    let mut copy = match uploads.copy.take().filter(is_current) {
         Some(copy) if copy.cursor.end >= led.log.last_stable_offset() => return Ok(copy),
         Some(copy) => copy,
-        None => begin(tier, peers, led).await?,
+        None => begin(tier, peers, led, uploads.next_sequence).await?,
     };
     // An empty log is uploaded only to replace the copy of a partition that a restore has lost, and that was added again.
     if copy.next.copy.sequence == 0 && led.log.log_end_offset() == Offset::ZERO {
         return Ok(copy);
     }
     copy.passes += 1;
+    uploads.next_sequence = copy.next.copy.sequence.saturating_add(1);
     loop {
         let (batches, is_complete) = copy.cursor.read(scheduler, &led.log, PART_BYTES).await?;
         let progress = copy.cursor.progress.clone();
@@ -140,7 +152,7 @@ async fn put(tier: &Tier, key: &str, bytes: Bytes) -> Result<(), RestoreError> {
     Ok(tier.bucket().put(key, bytes).await?)
 }
 
-/// Deletes all copies except the newest complete one, and returns the sequence number of the next copy.
+/// Deletes all copies except the newest one and the newest complete one, and returns the sequence of the next copy.
 ///
 /// # Errors
 /// A request failed, or a later leader has begun a copy.
@@ -164,15 +176,24 @@ pub(crate) async fn prune_copies(
             return Err(TierError::NotLeader.into());
         }
     }
-    let kept = ScheduleKey::newest_complete(own).first().map(|key| key.copy);
-    let obsolete: Vec<String> =
-        keys.iter().filter(|key| Some(key.copy) != kept).map(ToString::to_string).collect();
+    // If this request was delayed, the leader may be uploading the newest copy.
+    let kept = [own.last(), ScheduleKey::newest_complete(own).first()].map(|key| Some(key?.copy));
+    let obsolete: Vec<String> = keys
+        .iter()
+        .filter(|key| !kept.contains(&Some(key.copy)))
+        .map(ToString::to_string)
+        .collect();
     tier.bucket().delete(&obsolete).await?;
     Ok(own.last().map_or(0, |newest| newest.copy.sequence.saturating_add(1)))
 }
 
 /// Returns a new copy without parts.
-async fn begin(tier: &Tier, peers: &Peers, led: &LedPartition) -> Result<LogCopy, RestoreError> {
+async fn begin(
+    tier: &Tier,
+    peers: &Peers,
+    led: &LedPartition,
+    min_sequence: u64,
+) -> Result<LogCopy, RestoreError> {
     let (topic_id, partition) = led.key;
     let leader_epoch = led.leader_epoch.0;
     let sequence = match prune_copies(tier, led.key, leader_epoch).await {
@@ -182,7 +203,7 @@ async fn begin(tier: &Tier, peers: &Peers, led: &LedPartition) -> Result<LogCopy
             relay::call_any(tier, peers, &request).await.ok_or(error)?
         }
     };
-    let copy = CopyId { leader_epoch, sequence, random: tier.random() };
+    let copy = CopyId { leader_epoch, sequence: sequence.max(min_sequence), random: tier.random() };
     Ok(LogCopy {
         next: ScheduleKey { partition: led.key, copy, part: 0, end_offset: None },
         cursor: BackupCursor::new(&led.log),

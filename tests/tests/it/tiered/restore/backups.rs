@@ -3,7 +3,7 @@
 use protocol_codec::messages::tier;
 use serde_json::json;
 use tests::runbook::assign;
-use tests::schedule::{self, SCHEDULE, Topics};
+use tests::schedule::{self, Record, SCHEDULE, Topics};
 
 use super::contents::{has_object, wait_for_backups, wait_for_schedule_backup};
 use super::*;
@@ -53,6 +53,38 @@ fn a_relayed_backup_that_arrives_late_does_not_become_the_newest() {
     assert_eq!(bucket.keys("offsets/1/groups-0/"), keys);
     assert_eq!(relay(3), None);
     assert_eq!(bucket.keys("offsets/1/groups-0/").len(), 2);
+}
+
+#[test]
+fn late_requests_neither_outrank_nor_delete_the_current_copy_of_a_schedule() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let mut broker = node.start();
+    let mut client = Client::connect(&node.bootstrap());
+    schedule::create_topics(&mut client, &[]);
+    let mut topics = Topics::new(&node.bootstrap());
+    wait_for_schedule_backup(&mut topics, &bucket);
+    let first = bucket.keys("topics/").remove(0);
+    let (prefix, _) = first.split_once("/0-0-").unwrap();
+
+    // The listing lacks the first copy, as if its upload were still in flight.
+    let directory = bucket.path().join(prefix);
+    fs::remove_dir_all(&directory).unwrap();
+    fs::write(&directory, "").unwrap();
+    topics.schedule.write(&[Record::tombstone("rejected")]);
+    let _ = broker.process().wait_for_line(&format!("the backup of {SCHEDULE}-0 failed"));
+    fs::remove_file(&directory).unwrap();
+    wait_for_schedule_backup(&mut topics, &bucket);
+    let keys = bucket.keys("topics/");
+    assert!(!keys.iter().any(|key| key.contains("/0-0-")), "{keys:?}");
+
+    let parts = ["0-1000000-1-0-0", "0-1000001-1-0-0"].map(|name| directory.join(name));
+    parts.iter().for_each(|part| fs::write(part, "").unwrap());
+    let topic_id = prefix.split('/').nth(1).unwrap();
+    let body =
+        json!({"begin_schedule_backup": {"topic_id": topic_id, "partition": 0, "leader_epoch": 0}});
+    assert_eq!(client.call(0, &tier::Request { body: body.to_string().into() }).error_code, 0);
+    assert_eq!(parts.map(|part| part.exists()), [false, true]);
 }
 
 #[test]
