@@ -33,10 +33,26 @@ impl LogManager {
         }
     }
 
+    /// Removes the local start offsets that the last shutdown has listed for tiered logs. After a crash during a full
+    /// truncation, such an entry would restart the log there without its producer state.
+    pub(super) fn remove_redundant_start_offsets(&self) {
+        for (index, dir) in self.dirs.iter().enumerate() {
+            dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
+                let (mut offsets, logs) = (previous.clone(), self.logs.read());
+                offsets.retain(|partition, _| {
+                    let entry = logs.by_partition.get(partition).filter(|it| it.dir == index);
+                    entry.is_none_or(|entry| entry.log.needs_start_checkpoint())
+                });
+                offsets
+            });
+        }
+    }
+
     /// Writes all checkpoint files of `dir`. Returns whether that succeeded.
     pub(super) fn write_checkpoints(&self, index: usize, dir: &ManagedDir) -> bool {
-        self.write_recovery_points(index, dir)
-            && self.write_log_start_offsets(index, dir)
+        // The start offsets go first, so that a crash cannot restart a repaired, empty log at its former start offset.
+        self.write_log_start_offsets(index, dir)
+            && self.write_recovery_points(index, dir)
             && self.write_cleaner_offsets(index, dir)
             && self.write_high_watermarks(index, dir)
     }

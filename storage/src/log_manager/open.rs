@@ -116,6 +116,7 @@ impl LogManager {
             _locks: data_dirs.locks,
         };
         manager.check_disk_space();
+        manager.remove_redundant_start_offsets();
         Ok((Arc::new(manager), report))
     }
 }

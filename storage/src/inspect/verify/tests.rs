@@ -437,7 +437,11 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
     assert!(manager.close(1));
     drop((log, manager));
     // The second process never learns that the log is tiered.
-    assert!(start().close(2));
+    let manager = start();
+    let starts = read(&fs, &Path::new(DIR).join("log-start-offset-checkpoint"));
+    assert!(starts.starts_with(b"0\n0\n"), "the entry of the shutdown must not outlive it");
+    assert!(manager.close(2));
+    drop(manager);
     assert!(read(&fs, &file("leader-epoch-checkpoint")).starts_with(b"0\n4\n0 0\n1 24\n2 48\n"));
     let report = run_verify(&fs, DIR);
     assert!(report.is_ok(), "{:#?}", report.corruptions);
