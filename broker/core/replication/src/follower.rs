@@ -18,11 +18,14 @@ pub(crate) struct LeaderResponse {
     pub high_watermark: Option<Offset>,
 }
 
-/// The start and end offsets of the follower's log.
+/// The offsets of the follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LocalOffsets {
     pub start: Offset,
     pub end: Offset,
+    /// Below this offset, the log is known to match the partition's committed records. It is the high watermark, or `end`
+    /// for a member of the ISR or the ELR.
+    pub verified_end: Offset,
 }
 
 /// The action to apply to the log before the next fetch.
@@ -84,7 +87,9 @@ pub(crate) fn next_action(
         Some(ours) if ours.epoch == theirs.epoch => ours.end_offset.min(theirs.end_offset),
         Some(ours) => ours.end_offset,
     };
-    if to < own.start {
+    // The leader has no epochs below its log start offset, so the logs may have diverged earlier.
+    let is_unverified = own.verified_end < to && Some(to) <= response.log_start_offset;
+    if to < own.start || is_unverified {
         return FollowerAction::StartAt(response.log_start_offset.unwrap_or_default());
     }
     FollowerAction::Truncate { to: to.min(own.end) }

@@ -23,7 +23,7 @@ fn step(
         cache.assign(LeaderEpoch(*epoch), Offset(*start));
     }
     let (start, end) = (Offset(start), Offset(end));
-    next_action(&response, LocalOffsets { start, end }, |epoch| {
+    next_action(&response, LocalOffsets { start, end, verified_end: start }, |epoch| {
         cache.end_offset_for_epoch(epoch, end)
     })
 }
@@ -91,6 +91,17 @@ fn restarts_at_the_leaders_log_start_offset() {
     // The leader has deleted everything that the logs had in common.
     let response = LeaderResponse { log_start_offset: Some(Offset(30)), ..diverged(1, 3) };
     assert_eq!(step(response, (5, 8), &[(1, 5)]), FollowerAction::StartAt(Offset(30)));
+}
+
+#[test]
+fn a_divergence_at_the_leaders_start_keeps_only_a_verified_log() {
+    let action = |leader_start, verified| {
+        let log_start_offset = Some(Offset(leader_start));
+        let own = LocalOffsets { start: Offset(0), end: Offset(8), verified_end: Offset(verified) };
+        next_action(&LeaderResponse { log_start_offset, ..diverged(1, 6) }, own, |_| None)
+    };
+    assert_eq!(action(6, 5), FollowerAction::StartAt(Offset(6)));
+    assert_eq!([action(6, 6), action(5, 0)], [FollowerAction::Truncate { to: Offset(6) }; 2]);
 }
 
 #[test]

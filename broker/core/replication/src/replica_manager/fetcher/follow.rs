@@ -84,7 +84,10 @@ impl Partition {
         };
         let leader =
             LeaderLog { epoch, start: response.log_start_offset, tags: LeaderTags::decode(data) };
-        let own = LocalOffsets { start: log.local_log_start_offset(), end: log.log_end_offset() };
+        let (start, end) = (log.local_log_start_offset(), log.log_end_offset());
+        let verified_end =
+            if self.replication().is_electable_here { end } else { log.high_watermark() };
+        let own = LocalOffsets { start, end, verified_end };
         match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
             FollowerAction::Append { high_watermark, log_start_offset } => {
                 self.note_leader_high_watermark(high_watermark);
