@@ -411,10 +411,12 @@ impl Log {
         self.writer.lock().epochs.epoch_for_offset(offset)
     }
 
-    /// Returns the epoch of the record before `start`, if that is the log start offset and the record was deleted
-    /// since the log was opened. [`Log::end_offset_for_epoch`] extends all earlier epochs over that record.
+    /// Returns the epoch of the last deleted record. Returns `None` if `start` is not the log start offset, or if the
+    /// record was deleted before the log was opened.
     pub fn epoch_before_start(&self, start: Offset) -> Option<LeaderEpoch> {
-        (start == self.log_start_offset()).then_some(())?;
+        if start != self.log_start_offset() {
+            return None;
+        }
         self.writer
             .lock()
             .last_dropped

@@ -23,6 +23,7 @@ mod hung_disk;
 mod idle_partitions;
 mod incomplete_replicas;
 mod internal_topics;
+mod late_fetches;
 mod leader_hints;
 mod list_offsets;
 mod metrics;

@@ -7,12 +7,9 @@ use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
-use tests::runbook::assign;
 use tests::tool::kcat;
 use tests::topics::{create_topic, create_topic_on};
 use tests::transactions::produce_request;
-
-use crate::commands::run_cli;
 
 const TOPIC: &str = "idle";
 const PARTITIONS: usize = 1_500;
@@ -185,35 +182,4 @@ fn a_session_repeats_the_offsets_after_a_diverging_epoch() {
     let truncated = fetch(diverged.session_id, 1, 1);
     assert_eq!(truncated.responses[0].partitions[0].high_watermark, 1);
     broker.stop();
-}
-
-/// A session can repeat a position that the follower has truncated, which must not count as its progress.
-#[test]
-fn a_position_stays_diverged_after_the_leader_deletes_its_records() {
-    let mut cluster = Cluster::new(&[]);
-    cluster.start_all();
-    cluster.wait_until_healthy();
-    let mut client = Client::connect(&cluster.bootstrap_of(1));
-    let _ = create_topic(&mut client, TOPIC, 1, &[]);
-    for replicas in [vec![2, 1], vec![1, 2]] {
-        assign(&cluster.bootstrap(), TOPIC, &[replicas]);
-    }
-    let records =
-        produce_request(BatchBuilder::new(), (TOPIC, &[0]), &[(0, vec![0]), (0, vec![1])]);
-    assert_eq!(client.call(9, &records).responses[0].partition_responses[0].error_code, 0);
-    let _ = run_cli(&cluster.bootstrap(), "topic trim idle --before end --yes").ok();
-
-    let partitions = vec![fetch::FetchPartition {
-        fetch_offset: 2,
-        last_fetched_epoch: 0,
-        ..Default::default()
-    }];
-    let topics = vec![fetch::FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
-    let request = fetch::Request { topics, ..Default::default() };
-    let end = wait_until("the leader has dropped the start of its epoch", || {
-        let end =
-            client.call(VERSION, &request).responses[0].partitions[0].diverging_epoch.end_offset;
-        (end != 0).then_some(end)
-    });
-    assert_eq!(end, 1);
 }

@@ -78,6 +78,16 @@ pub enum Cursor {
     },
     /// The last response had an error or reached a limit, so nothing is read until the follower starts another stream.
     Ended,
+    /// Like `Ended`, but the follower truncates its log, so its fetch offset is no longer its progress.
+    Rejected,
+}
+
+impl Cursor {
+    /// Returns whether nothing is read until the follower starts another stream.
+    #[inline]
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::Ended | Self::Rejected)
+    }
 }
 
 /// One partition of a fetch session.
@@ -119,7 +129,7 @@ impl CachedPartition {
                 last_fetched_epoch: last_epoch,
                 ..self.position
             }),
-            Cursor::Ended => None,
+            Cursor::Ended | Cursor::Rejected => None,
         }
     }
 
@@ -129,7 +139,7 @@ impl CachedPartition {
         match self.cursor {
             Cursor::AtFetchOffset => false,
             Cursor::After { offset, .. } => offset > self.position.fetch_offset,
-            Cursor::Ended => true,
+            Cursor::Ended | Cursor::Rejected => true,
         }
     }
 }

@@ -260,7 +260,7 @@ fn read_partition(
         data: PartitionData::without_records(log),
         ..PartitionRead::error(ErrorCode::None)
     };
-    match diverging_epoch(log, wanted) {
+    match diverging_epoch(log, wanted, params.reader) {
         Ok(diverging) => read.diverging = diverging,
         Err(code) => return PartitionRead::error(code),
     }
@@ -344,9 +344,10 @@ fn read_for_repair(
 /// # Errors
 /// `OffsetOutOfRange` if this log has no end offset for the reader's last fetched epoch, and `OffsetNotAvailable` until
 /// it has restored that offset from tiered storage.
-pub(crate) fn diverging_epoch(
+pub(super) fn diverging_epoch(
     log: &Log,
     wanted: &FetchPosition,
+    reader: FetchReader,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
     let Some(last_epoch) = wanted.last_fetched_epoch else { return Ok(None) };
     if log.is_epoch_end_unknown(last_epoch) {
@@ -355,8 +356,11 @@ pub(crate) fn diverging_epoch(
     let end = log.end_offset_for_epoch(last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
     let has_diverged = end.epoch < last_epoch || end.end_offset < wanted.fetch_offset;
     // A deletion must not make a diverged position valid, because the follower may have truncated it already.
-    let epoch_before = log.epoch_before_start(wanted.fetch_offset);
-    if !has_diverged && epoch_before.is_some_and(|epoch| epoch != last_epoch) {
+    if reader.follower().is_some()
+        && (end.epoch, end.end_offset) == (last_epoch, wanted.fetch_offset)
+        && log.epoch_before_start(wanted.fetch_offset).is_some_and(|epoch| epoch != last_epoch)
+    {
+        // An offset below the log start offset makes the follower restart its log.
         return Ok(Some((last_epoch, wanted.fetch_offset - 1)));
     }
     Ok(has_diverged.then_some((end.epoch, end.end_offset)))
@@ -379,7 +383,10 @@ impl PartitionRead {
 
     /// Returns where the stream of `entry` continues after this read has been sent.
     pub(super) fn next_cursor(&self, entry: &CachedPartition) -> Cursor {
-        if self.error != ErrorCode::None || self.diverging.is_some() {
+        if self.error == ErrorCode::OffsetOutOfRange || self.diverging.is_some() {
+            return Cursor::Rejected;
+        }
+        if self.error != ErrorCode::None {
             return Cursor::Ended;
         }
         if self.data.slices.is_empty() {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_replication::fetch_session::{CachedPartition, FetchPosition, FetchSession};
+use broker_replication::fetch_session::{CachedPartition, Cursor, FetchPosition, FetchSession};
 use broker_replication::leader::{FollowerFetch, IdleFetch, LastFetch};
 use broker_replication::partition::PartitionError;
 use broker_replication::throttle::Transfer;
@@ -195,7 +195,8 @@ impl Follower {
         let Self { broker_id, broker_epoch, is_isr_eligible } = self;
         let (log, _) = partition.log_for_follower(wanted.current_leader_epoch).ok()?;
         let offset = wanted.fetch_offset;
-        let is_prefix = diverging_epoch(log, wanted) == Ok(None)
+        let is_prefix = entry.cursor != Cursor::Rejected
+            && diverging_epoch(log, wanted, FetchReader::Follower(self)) == Ok(None)
             && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);
         if !is_prefix || wanted.tags.is_repair {
             return None;

@@ -44,7 +44,7 @@ pub(super) fn build(
     let is_follower = session.view().follower.is_some();
     session.retain_active(|entry| {
         let Some(read) = reads.next() else { return true };
-        if entry.cursor == Cursor::Ended {
+        if entry.cursor.has_ended() {
             return false;
         }
         if is_follower && entry.position.tags.stream != 0 {
@@ -57,7 +57,7 @@ pub(super) fn build(
             || read.preferred.is_some();
         let must_read_again = if entry.has_records_in_flight() {
             // The acknowledgement makes the partition active again.
-            entry.cursor != Cursor::Ended && read.data.slices.next_offset.is_none()
+            !entry.cursor.has_ended() && read.data.slices.next_offset.is_none()
         } else {
             has_update || !is_up_to_date(entry, &read, is_follower)
         };
