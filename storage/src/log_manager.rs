@@ -336,6 +336,12 @@ impl LogManager {
         online.filter_map(|dir| dir.directory_id).collect()
     }
 
+    /// Returns the IDs of the offline log directories, except for those that startup could not read.
+    pub fn offline_directory_ids(&self) -> Vec<Uuid> {
+        let offline = self.dirs.iter().filter(|dir| !dir.is_online());
+        offline.filter_map(|dir| dir.directory_id).collect()
+    }
+
     /// Returns the IDs of the directories that have no free space and are not hung.
     pub fn full_directory_ids(&self) -> Vec<Uuid> {
         self.online_directory_ids_where(|dir| dir.is_full() && !dir.is_hung())

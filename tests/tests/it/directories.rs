@@ -11,9 +11,10 @@ use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 use tests::barnabas::Node;
 use tests::client::Client;
+use tests::cluster::{Cluster, wait_until};
 use tests::environment::workspace;
 use tests::share_member::{ShareMember, start_from_earliest};
-use tests::topics::create_topic;
+use tests::topics::{create_topic, create_topic_on};
 
 use crate::commands::run_cli;
 
@@ -202,6 +203,34 @@ fn directory_removed_from_the_config_is_offline() {
         assert_eq!(append(&mut client, TOPIC, partition), (NONE, 1), "{partition}");
     }
     broker.stop();
+}
+
+/// The broker cannot know whether its previous process has written the partition to the failed directory.
+#[test]
+fn a_replica_without_an_assigned_directory_returns_with_the_failed_one() {
+    let mut cluster =
+        Cluster::start(&[("log.dirs", "a,b"), ("broker.session.timeout.ms", "60000")]);
+    cluster.wait_until_healthy();
+    let controller = cluster.active_controller(-1);
+    let id = controller % 3 + 1;
+    let mut client = Client::connect(&cluster.bootstrap_of(controller));
+    cluster.freeze(id);
+    create_topic_on(&mut client, TOPIC, &[id]);
+    cluster.kill(id);
+    let [b, saved] = ["b", "away"].map(|name| cluster.directory_of(id).join(name));
+    fs::rename(&b, &saved).unwrap();
+    fs::write(&b, "").unwrap();
+    cluster.start_all();
+    wait_until("the partition is offline", || (leader(&mut client, 0).1 == -1).then_some(()));
+    cluster.stop(id);
+
+    fs::remove_file(&b).unwrap();
+    fs::rename(&saved, &b).unwrap();
+    cluster.start_all();
+    let mut client = Client::connect(&cluster.bootstrap_of(id));
+    wait_until("the partition is online", || {
+        (append(&mut client, TOPIC, 0).0 == NONE).then_some(())
+    });
 }
 
 type Described = Vec<(PathBuf, i16, BTreeSet<i32>)>;

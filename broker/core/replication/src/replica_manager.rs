@@ -14,7 +14,7 @@ mod start_checkpoints;
 mod start_checks;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -445,15 +445,22 @@ impl ReplicaManager {
 
     /// Returns the placement for a partition without an assigned directory. A new one can go anywhere. An existing one
     /// without a log was either never written or in a missing directory, so it is not recreated while any directory is
-    /// missing.
+    /// missing. If exactly one known directory is missing, the partition is assigned to it, and comes online with it.
     fn unassigned_placement(&self, is_startup: bool, image: &MetadataImage) -> Placement {
+        if !is_startup {
+            return Placement::Any;
+        }
+        let registered = image.brokers.get(self.shared.node_id).map(|before| &before.log_dirs);
+        let mut known: BTreeSet<Uuid> = registered.into_iter().flatten().copied().collect();
+        known.extend(self.logs.offline_directory_ids());
+        let are_all_known = known.len() >= self.logs.log_dirs().count();
         let online = self.logs.online_directory_ids();
-        let any_missing = self.may_miss_logs
-            || image
-                .brokers
-                .get(self.shared.node_id)
-                .is_some_and(|before| before.log_dirs.iter().any(|dir| !online.contains(dir)));
-        if is_startup && any_missing { Placement::In(LOST_DIRECTORY) } else { Placement::Any }
+        let missing: Vec<Uuid> = known.into_iter().filter(|id| !online.contains(id)).collect();
+        match missing[..] {
+            [] if !self.may_miss_logs => Placement::Any,
+            [id] if are_all_known => Placement::In(id),
+            _ => Placement::In(LOST_DIRECTORY),
+        }
     }
 
     fn open_log(
@@ -502,7 +509,8 @@ fn report_missing(missing: &MissingDirectories) {
                 partitions = count,
                 example,
                 "Partitions without a log are offline: a log directory is missing or new, and \
-                 their records may be in the previous directory"
+                 their records may be in the previous directory. Mount it and restart this broker. If a partition \
+                 stays offline and has no other replica, barnabas cluster elect --unclean restarts it empty"
             );
         } else {
             tracing::error!(
