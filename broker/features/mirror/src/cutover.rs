@@ -14,6 +14,7 @@ use controller::features::mirror::image::{Cutover, CutoverPoint, Mirror, MirrorS
 use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
+use tokio::time::{Instant, timeout_at};
 
 use crate::context::{Context, LocalTopic, source_error};
 use crate::selection::{Matcher, check_schedules, select};
@@ -37,26 +38,34 @@ pub(crate) async fn stop(
     moved: &[String],
 ) -> Result<StartedCutover, ApiError> {
     let (mut attempts, mut moved_groups) = (0, BTreeSet::new());
+    let deadline = Instant::now() + CHECK_TIMEOUT;
     loop {
-        let (started, changes) = match safeguard {
-            None => plan_failover(context, mirror, selection)?,
+        attempts += 1;
+        let is_retried = |error: &ApiError| {
+            error.code == ErrorCode::InvalidUpdateVersion && attempts < STOP_ATTEMPTS
+        };
+        let plan = match safeguard {
+            None => plan_failover(context, mirror, selection),
             Some(safeguard) => {
                 let plan = Box::pin(plan_promotion(context, mirror, selection, safeguard, moved));
-                let plan = tokio::time::timeout(CHECK_TIMEOUT, plan).await;
+                let plan = timeout_at(deadline, plan).await;
                 plan.map_err(|_| {
                     refusal(format!(
                         "its checks did not complete within {CHECK_TIMEOUT:?}; run `barnabas mirror describe {}`, or \
                          promote fewer topics at a time",
                         mirror.name
                     ))
-                })??
+                })?
             }
         };
-        attempts += 1;
+        let (started, changes) = match plan {
+            Err(error) if is_retried(&error) => continue,
+            plan => plan?,
+        };
         // A failed attempt may have begun to drain some topics, whose groups the next one does not check again.
         moved_groups.extend(started.moved_groups);
         match context.submit_all(changes).await {
-            Err(it) if it.code == ErrorCode::InvalidUpdateVersion && attempts < STOP_ATTEMPTS => {}
+            Err(error) if is_retried(&error) => {}
             result => {
                 let moved_groups = moved_groups.into_iter().collect();
                 return result.map(|()| StartedCutover { moved_groups, ..started });
@@ -69,6 +78,18 @@ fn refusal(reason: String) -> ApiError {
     ApiError::invalid(format!(
         "the promotion was refused, so do not move the clients yet: {reason}"
     ))
+}
+
+/// Returns a refusal, which is retried if one of the `checked` topics has changed its state in the meantime.
+fn refusal_or_conflict(context: &Context, checked: &[LocalTopic<'_>], reason: String) -> ApiError {
+    let (image, mut error) = (context.node.image(), refusal(reason));
+    let has_changed = |local: &LocalTopic<'_>| {
+        image.mirrors.topic(&local.topic.id).is_none_or(|now| now.state != local.mirrored.state)
+    };
+    if checked.iter().any(has_changed) {
+        error.code = ErrorCode::InvalidUpdateVersion;
+    }
+    error
 }
 
 async fn connect(context: &Context, mirror: &Mirror) -> Result<Cluster, String> {
@@ -154,7 +175,8 @@ async fn plan_promotion(
     if topics.iter().any(|local| local.mirrored.state == MirrorState::Mirroring) {
         members.extend(&topics);
         let checked = preflight::check(context, mirror, &source, &members, moved).await;
-        started.moved_groups = checked.map_err(refusal)?;
+        started.moved_groups =
+            checked.map_err(|reason| refusal_or_conflict(context, &members, reason))?;
     }
     let mut fences = Vec::new().into_iter();
     if safeguard != Safeguard::SourceStopped {

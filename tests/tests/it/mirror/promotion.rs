@@ -151,6 +151,20 @@ fn a_short_transaction_does_not_prevent_a_promotion() {
 }
 
 #[test]
+fn a_cutover_during_the_checks_does_not_prevent_the_promotion_of_other_topics() {
+    let pair = Pair::mirroring(&["orders", "logs"]);
+    let _abandoned = begin(&pair.source, ("logs", &[0]));
+    pair.wait_for_copy("logs");
+    thread::scope(|scope| {
+        let promotion = scope.spawn(|| pair.mirror.run("promote --source-stopped --no-wait"));
+        // The command normally begins to wait for the transaction during this one.
+        let _ = pair.mirror.run("describe");
+        pair.mirror.run("failover --topics logs --yes");
+        promotion.join().unwrap();
+    });
+}
+
+#[test]
 fn a_promotion_is_refused_while_the_mirror_is_paused_or_the_source_is_down() {
     let mut pair = Pair::mirroring(&["orders"]);
     pair.mirror.run("pause");
