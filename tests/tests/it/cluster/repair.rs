@@ -114,6 +114,13 @@ fn create(cluster: &Cluster, topics: &[(String, &[i32])], configs: &[(&str, &str
     };
     let response = Client::connect(&cluster.bootstrap_of(1)).call(7, &request);
     assert!(response.topics.iter().all(|topic| topic.error_code == 0), "{response:?}");
+    for id in cluster.running() {
+        for (topic, _) in topics {
+            wait_until("each node knows the topic", || {
+                cluster.metadata(id, Some(topic))?.topics.pop()?.partitions.pop()
+            });
+        }
+    }
 }
 
 fn elect_preferred_leaders(cluster: &Cluster, topics: &[(String, &[i32])]) {
