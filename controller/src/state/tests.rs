@@ -81,6 +81,24 @@ fn a_violated_invariant_affects_only_its_partition() {
 }
 
 #[test]
+fn maintenance_clears_the_elr_after_the_static_minimum_is_lowered() {
+    let mut cluster = ScenarioCluster::default();
+    cluster.run("file min.insync.replicas=2");
+    for id in 1..=2 {
+        cluster.run(&format!("register {id} dirs={id}1"));
+        cluster.run(&format!("unfence {id}"));
+    }
+    cluster.run("create t assign=0:1,2");
+    cluster.run("fence 2");
+    for (min, has_elr) in [(2, true), (1, false)] {
+        cluster.run(&format!("file min.insync.replicas={min}"));
+        cluster.run("maintain");
+        let state = cluster.run("show t");
+        assert_eq!(state.contains("elr [2]"), has_elr, "{state}");
+    }
+}
+
+#[test]
 fn broker_ids_start_at_zero() {
     for (id, is_valid) in [(-1, false), (0, true)] {
         let mut cluster = ScenarioCluster::default();
