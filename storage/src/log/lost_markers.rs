@@ -16,7 +16,8 @@ use super::Log;
 use super::append::AppendError;
 use super::follow::FollowerAppendError;
 use super::job::LogJob;
-use super::producers::read_marker;
+use super::producer_state::ProducerStateEntry;
+use super::producers::{has_snapshot, read_marker};
 use super::truncate::TruncateError;
 use crate::segment::SegmentError;
 
@@ -24,8 +25,19 @@ use crate::segment::SegmentError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UploadedTransaction {
     pub producer_id: ProducerId,
+    /// The producer epoch at the end of the segment.
+    pub producer_epoch: i16,
     pub first_offset: Offset,
     pub is_committed: bool,
+}
+
+/// The result of a search for the markers of transactions.
+#[derive(Default)]
+struct MarkerScan {
+    /// The offset of the first marker with the opposite outcome, where the search ends.
+    contradiction: Option<Offset>,
+    /// The transactions that are known to have no marker before the end of the search, and whether they are committed.
+    unmarked: HashMap<ProducerId, bool>,
 }
 
 impl LogJob<'_> {
@@ -47,27 +59,37 @@ impl LogJob<'_> {
         if leader_epoch < self.view().first_local_epoch {
             return Ok(());
         }
-        let contradiction = self.first_contradiction(end_offset, transactions);
-        if let Some(offset) = contradiction.map_err(TruncateError::from)? {
+        let outcomes = transactions.iter().map(|it| (it.producer_id, it.is_committed)).collect();
+        let scan = self.scan_markers(end_offset, &outcomes).map_err(TruncateError::from)?;
+        if let Some(offset) = scan.contradiction {
             tracing::warn!(
                 partition = %self.topic_partition, epoch = leader_epoch.0,
                 "Truncating to offset {offset}, where a transaction marker contradicts tiered storage"
             );
             self.truncate_to(offset, leader_epoch)?;
         }
+        let markers_epoch = self.remote().and_then(|it| it.markers_end).map(|(_, epoch)| epoch);
         let mut markers = Vec::new();
         let mut next_offset = self.log_end_offset();
         for transaction in transactions {
-            let Some(producer) = self.producer(transaction.producer_id) else { continue };
-            if producer.current_txn_first_offset().is_none_or(|first| first >= end_offset) {
+            let producer = self.producer(transaction.producer_id);
+            let first_offset =
+                producer.as_ref().and_then(ProducerStateEntry::current_txn_first_offset);
+            let is_open = first_offset.is_some_and(|first| first < end_offset);
+            // The producer state can lack the transaction if the local snapshots were lost. Records of a later leader
+            // than that of the markers may belong to the producer's next transaction.
+            let is_forgotten = scan.unmarked.contains_key(&transaction.producer_id)
+                && first_offset.is_none_or(|first| self.epoch_for_offset(first) <= markers_epoch);
+            if !is_open && !is_forgotten {
                 continue;
             }
-            let marker = EndTransactionMarker {
-                committed: transaction.is_committed,
-                coordinator_epoch: producer.coordinator_epoch().max(0),
-            };
-            let batch =
-                marker.to_batch(now_ms, transaction.producer_id.0, producer.producer_epoch());
+            let (producer_epoch, coordinator_epoch) = producer
+                .map_or((transaction.producer_epoch, 0), |it| {
+                    (it.producer_epoch(), it.coordinator_epoch().max(0))
+                });
+            let marker =
+                EndTransactionMarker { committed: transaction.is_committed, coordinator_epoch };
+            let batch = marker.to_batch(now_ms, transaction.producer_id.0, producer_epoch);
             let bytes = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
             for batch in split_batches(bytes.clone()) {
                 // The checksum covers neither field.
@@ -98,6 +120,19 @@ impl Log {
     ///
     /// The log must not have diverged from the bucket below the end of the remote range.
     pub fn has_uploaded_markers(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.are_markers_known(leader_epoch, false)
+    }
+
+    /// Like [`Log::has_uploaded_markers`], but also accepts a log that has lost only records after the markers. That
+    /// requires a complete producer state, so it reads the snapshot of the deleted segments.
+    pub fn check_uploaded_markers(&self, leader_epoch: LeaderEpoch) -> bool {
+        let start = self.segments.load().first().map_or(Offset::ZERO, |it| it.base_offset());
+        let has_all_producers = self.remote().is_none_or(|range| start <= range.start_offset)
+            || has_snapshot(self.fs(), self.path(), start);
+        self.are_markers_known(leader_epoch, has_all_producers)
+    }
+
+    fn are_markers_known(&self, leader_epoch: LeaderEpoch, has_all_producers: bool) -> bool {
         let is_copying = leader_epoch < self.view().first_local_epoch;
         let Some(range) = self.remote().filter(|range| range.has_records() && !is_copying) else {
             return true;
@@ -109,8 +144,12 @@ impl Log {
         let epoch_before =
             |end: Offset| writer.epochs.epoch_for_offset(end.min(writer.next_offset) - 1);
         range.markers_end.is_none_or(|(end, epoch)| {
-            // In the second case, the markers are those of a leader that has passed this check or restored them.
-            epoch_before(end) == Some(epoch) || epoch_before(Offset::MAX) >= range.commit_epoch
+            let last_epoch = epoch_before(Offset::MAX);
+            let ends_earlier = writer.next_offset < end && last_epoch <= Some(epoch);
+            // The leaders since the manifest's epoch have passed this check or restored the markers.
+            let has_same_outcomes =
+                epoch_before(end) == Some(epoch) || last_epoch >= range.commit_epoch;
+            has_same_outcomes && (has_all_producers || !ends_earlier)
         })
     }
 
@@ -123,45 +162,46 @@ impl Log {
         from: Offset,
         producer_id: ProducerId,
     ) -> Result<bool, SegmentError> {
-        let aborted = UploadedTransaction { producer_id, first_offset: from, is_committed: false };
+        let aborted = HashMap::from([(producer_id, false)]);
         Ok(self.stored_start_offset().max(self.removal_offset()) > from
             || from < self.log_end_offset()
-                && self.first_contradiction(from, &[aborted])?.is_some())
+                && self.scan_markers(from, &aborted)?.contradiction.is_some())
     }
 
-    /// Returns the offset of the first marker that ends one of the `transactions` with the opposite outcome.
-    fn first_contradiction(
+    /// Compares the first marker of each producer at or after `from` with its entry in `outcomes`.
+    fn scan_markers(
         &self,
         from: Offset,
-        transactions: &[UploadedTransaction],
-    ) -> Result<Option<Offset>, SegmentError> {
+        outcomes: &HashMap<ProducerId, bool>,
+    ) -> Result<MarkerScan, SegmentError> {
         if self.stored_start_offset().max(self.removal_offset()) > from {
             // The first remaining marker of a producer may belong to a later transaction.
-            return Ok(None);
+            return Ok(MarkerScan::default());
         }
         self.with_segments(|segments| {
-            let mut outcomes: HashMap<_, _> =
-                transactions.iter().map(|it| (it.producer_id, it.is_committed)).collect();
+            let mut unmarked = outcomes.clone();
             let after = segments.partition_point(|segment| segment.base_offset() <= from);
             for segment in segments.iter().skip(after.saturating_sub(1)).filter(|it| it.size() > 0)
             {
                 let position =
                     segment.position_before(self.fs(), from.max(segment.base_offset()))?;
                 let mut scan = segment.scan_in_bulk(self.fs(), position)?;
-                while !outcomes.is_empty()
+                while !unmarked.is_empty()
                     && let Some(at) = scan.next()?
                 {
                     let offset = Offset(at.header.base_offset);
                     if offset >= from
                         && let Some(marker) = read_marker(self.fs(), segment, &at)?
-                        && outcomes.remove(&ProducerId(at.header.producer_id))
-                            == Some(!marker.committed)
                     {
-                        return Ok(Some(offset));
+                        let producer_id = ProducerId(at.header.producer_id);
+                        if unmarked.get(&producer_id) == Some(&!marker.committed) {
+                            return Ok(MarkerScan { contradiction: Some(offset), unmarked });
+                        }
+                        unmarked.remove(&producer_id);
                     }
                 }
             }
-            Ok(None)
+            Ok(MarkerScan { contradiction: None, unmarked })
         })
     }
 }

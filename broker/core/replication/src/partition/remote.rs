@@ -71,7 +71,7 @@ impl Partition {
                 return Ok(false);
             }
             if !log.check_remote(&remote)?.needs_reset() {
-                return Ok(log.has_uploaded_markers(leader_epoch));
+                return Ok(log.check_uploaded_markers(leader_epoch));
             }
             if remote.has_records() {
                 return Ok(false);
