@@ -157,7 +157,7 @@ fn a_cutover_during_the_checks_does_not_prevent_the_promotion_of_other_topics() 
     pair.wait_for_copy("logs");
     thread::scope(|scope| {
         let promotion = scope.spawn(|| pair.mirror.run("promote --source-stopped --no-wait"));
-        // The command normally begins to wait for the transaction during this one.
+        // This command gives the promotion time to start waiting for the transaction.
         let _ = pair.mirror.run("describe");
         pair.mirror.run("failover --topics logs --yes");
         promotion.join().unwrap();
