@@ -83,14 +83,14 @@ fn a_violated_invariant_affects_only_its_partition() {
 #[test]
 fn maintenance_clears_the_elr_after_the_static_minimum_is_lowered() {
     let mut cluster = ScenarioCluster::default();
-    cluster.run("file min.insync.replicas=2");
-    for id in 1..=2 {
+    cluster.run("file min.insync.replicas=3");
+    for id in 1..=3 {
         cluster.run(&format!("register {id} dirs={id}1"));
         cluster.run(&format!("unfence {id}"));
     }
-    cluster.run("create t assign=0:1,2");
+    cluster.run("create t assign=0:1,2,3");
     cluster.run("fence 2");
-    for (min, has_elr) in [(2, true), (1, false)] {
+    for (min, has_elr) in [(3, true), (2, false)] {
         cluster.run(&format!("file min.insync.replicas={min}"));
         cluster.run("maintain");
         let state = cluster.run("show t");
