@@ -166,13 +166,17 @@ impl Migration {
 
     /// It has a rehearsed group, and a share group that moves with a backlog.
     fn move_first_group(&mut self) {
+        // If the source's group reached the offsets of the rehearsal, it would be synced again.
+        self.stop(&[REHEARSED]);
+        self.mirror.run(&format!("wait --group {REHEARSED}"));
         let mut rehearsal = Application::new(REHEARSED, CLASSIC, "orders");
         rehearsal.start(&self.new);
         rehearsal.wait_for_more_than(0);
         rehearsal.stop();
-        self.applications[REHEARSED].wait_for_more_than(self.count(REHEARSED) + 10);
         assert_contains(self.mirror.try_run("promote --fence --topics orders").failed(), REHEARSED);
         self.destination.run(&format!("group delete {REHEARSED} --yes"));
+        self.applications.get_mut(REHEARSED).unwrap().start(&self.old);
+        self.applications[REHEARSED].wait_for_more_than(self.count(REHEARSED) + 10);
 
         self.stop(&["jobs"]);
         self.move_consumers(&["billing", "shipping", REHEARSED]);
