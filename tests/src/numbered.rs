@@ -72,7 +72,7 @@ impl NumberedProducer {
             .set("bootstrap.servers", bootstrap)
             .set("linger.ms", "1")
             .set("reconnect.backoff.max.ms", "200")
-            .set("message.timeout.ms", "60000")
+            .set("message.timeout.ms", TEST_TIMEOUT.as_millis().to_string())
             .create_with_context(Acks(sender))
             .expect("the producer's configuration is valid");
         Self { topic, partitions, keys: 0, producer, acks, next: 0, acked: Vec::new() }
