@@ -4,7 +4,8 @@
 //!     ./test instructions record    rewrites the table
 //!
 //! Two brokers run under Callgrind, and the load sends one request at a time. Unlike CPU time, the result hardly
-//! depends on other load on the machine. It excludes the kernel, and it depends on the compiler and the architecture.
+//! depends on other load on the machine, except that heavy load can add a quarter to the rows with idle partitions.
+//! It excludes the kernel, and it depends on the compiler and the architecture.
 //! The table is for a release build on x86-64.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
