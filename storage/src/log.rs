@@ -57,6 +57,7 @@
 //! | `compacted_offset.rs` | the offset up to which segments may have gaps between them |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
 //! | `lost_markers.rs` | writing the markers of uploaded transactions again |
+//! | `remote_producers.rs` | restoring the producer state of remote records |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
 //! | `sealed.rs` | sealed segments, for checksumming |
 //! | `repair.rs` | finding damaged batches, and replacing them with those of another replica |
@@ -102,6 +103,7 @@ pub mod producer_state;
 mod producers;
 pub mod read;
 pub mod recover;
+pub mod remote_producers;
 mod removal_offset;
 pub mod repair;
 pub(crate) mod replace;
@@ -209,6 +211,8 @@ pub struct Log {
     is_changed: ChangeFlag,
     /// Whether this broker's bucket lacks the last upload of this partition.
     is_upload_missing: AtomicBool,
+    /// Whether [`Log::set_remote`] has been called.
+    is_remote_known: AtomicBool,
     /// The jumps of the clock that do not postpone `retention.ms` and `local.retention.ms`, or `i64::MIN`.
     retention_jump_ms: AtomicI64,
     local_retention_jump_ms: AtomicI64,
@@ -304,6 +308,7 @@ impl Log {
             view: AtomicView::new(ReplicationView::default()),
             is_changed: ChangeFlag::default(),
             is_upload_missing: AtomicBool::new(false),
+            is_remote_known: AtomicBool::new(false),
             retention_jump_ms: AtomicI64::new(i64::MIN),
             local_retention_jump_ms: AtomicI64::new(i64::MIN),
             maintenance_lock: IoMutex::new(()),

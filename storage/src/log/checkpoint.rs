@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::producer_state::snapshot;
 use super::waiters::NotDurable;
 use super::{Log, producers};
 use crate::files::names;
@@ -47,7 +46,8 @@ struct CheckpointDraft {
     base_offset: Offset,
     size: u64,
     indexes: Vec<u8>,
-    producers: Vec<u8>,
+    /// `None` if the producer state is incomplete.
+    producers: Option<Vec<u8>>,
 }
 
 impl Log {
@@ -111,7 +111,7 @@ impl Log {
         let indexes = writer.active.encode_index_checkpoint(offset);
         // The segment is empty if it has just been rolled.
         let Some(indexes) = indexes.filter(|_| size > 0) else { return };
-        let producers = snapshot::encode(&writer.producers);
+        let producers = self.encode_snapshot(&writer.producers);
         let draft = CheckpointDraft { offset, base_offset, size, indexes, producers };
         self.checkpointed.lock().draft = Some(Box::new(draft));
     }
@@ -128,7 +128,8 @@ impl Log {
         let snapshot_path = |offset| names::path(self.path(), offset, producers::SNAPSHOT_SUFFIX);
         // A concurrent roll or shutdown may write a snapshot at the log end offset, under the writer lock.
         let writer = (writer.next_offset == draft.offset).then_some(writer);
-        let written = write(self.fs(), &snapshot_path(draft.offset), &draft.producers);
+        let save = |content| write(self.fs(), &snapshot_path(draft.offset), content);
+        let written = draft.producers.as_deref().map_or(Ok(()), save);
         drop(writer);
         let path = self.path().join(INDEX_CHECKPOINT_FILE);
         if let Err(error) = written.and_then(|()| write(self.fs(), &path, &draft.indexes)) {

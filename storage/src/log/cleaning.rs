@@ -181,8 +181,8 @@ impl Log {
             return Ok(());
         }
         let (fs, offset) = (self.fs(), next.base_offset());
-        let content = producers::missing_snapshot(fs, self.path(), before, offset)?;
-        let kept = producers::persist_snapshot(fs, self.path(), offset, content.as_deref());
+        let state = producers::missing_snapshot(fs, self.path(), before, offset)?;
+        let kept = self.persist_state(offset, state.as_ref());
         let log = || self.topic_partition.to_string();
         kept.map_err(|source| ReplaceError::Io { log: log(), source })
     }

@@ -3,6 +3,7 @@
 //! Only sealed, durable segments below the last stable offset are exported. Their bytes no longer change on a leader,
 //! and all their transactions are decided.
 
+use std::collections::HashMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 use storage_types::AbortedTxn;
 
 use super::leader_epoch_cache::EpochEntry;
-use super::producer_state::snapshot;
+use super::producer_state::{ProducerStateManager, snapshot};
 use super::read::{ReadError, with_next_base};
 use super::{Log, producers};
 use crate::fs::FileRegion;
@@ -54,6 +55,9 @@ pub struct Export {
     pub markers_end: Option<(Offset, LeaderEpoch)>,
     /// The producer state at `end_offset`, in the format of a `.snapshot` file.
     pub producer_snapshot: Vec<u8>,
+    /// Whether the producer state at `base_offset` is unknown. If so, `aborted` and `producer_snapshot` may be incomplete,
+    /// and [`Log::export_after`] completes them with the state from the bucket.
+    pub lacks_base_state: bool,
     /// The modification time of the last segment.
     pub modified_ms: i64,
 }
@@ -167,6 +171,23 @@ impl Log {
         until: Offset,
         bytes_target: u64,
     ) -> Result<Option<Export>, ReadError> {
+        let replay = |segments: &_| producers::state_before(self.fs(), self.path(), segments, from);
+        // Damage before `from` must not stop the uploads.
+        let base_state = self.with_segments(replay).ok().filter(|state| self.is_complete(state));
+        self.export_after(base_state.as_ref(), from, until, bytes_target)
+    }
+
+    /// Like [`Log::export`], but takes the producer state at `from` instead of rebuilding it.
+    ///
+    /// # Errors
+    /// As for [`Log::export`].
+    pub fn export_after(
+        &self,
+        base_state: Option<&ProducerStateManager>,
+        from: Offset,
+        until: Offset,
+        bytes_target: u64,
+    ) -> Result<Option<Export>, ReadError> {
         // Wait for a compaction that was replacing segments when tiering was enabled.
         drop(self.maintenance_lock.lock());
         let until = until.min(self.uploadable_end());
@@ -193,7 +214,13 @@ impl Log {
                 (size, end) = (size + len, Some((first + count, next_base)));
             }
             let Some((count, end_offset)) = end else { return Ok(None) };
-            Ok(Some(self.describe_export(segments, count, from..end_offset, regions)?))
+            Ok(Some(self.describe_export(
+                segments,
+                count,
+                from..end_offset,
+                regions,
+                base_state,
+            )?))
         })
     }
 
@@ -204,6 +231,7 @@ impl Log {
         count: usize,
         offsets: Range<Offset>,
         regions: Vec<FileRegion>,
+        base_state: Option<&ProducerStateManager>,
     ) -> Result<Export, SegmentError> {
         let Range { start: base_offset, end: end_offset } = offsets;
         let writer = self.writer.lock();
@@ -214,18 +242,71 @@ impl Log {
         epochs.truncate_from_end(end_offset);
         epochs.truncate_from_start(base_offset);
         let is_last_removed = self.is_in_gap(end_offset - 1)?;
-        let producers =
-            producers::state_before(self.fs(), self.path(), &segments[..count], end_offset)?;
+        let (fs, before) = (self.fs(), &segments[..count]);
+        let producers = match (producers::state_at(fs, self.path(), end_offset), base_state) {
+            (Some(stored), _) => stored,
+            (None, Some(base_state)) => {
+                let mut state = base_state.clone();
+                producers::replay(fs, before, base_offset..end_offset, &mut state, &mut |_| {})?;
+                state
+            }
+            (None, None) => producers::state_before(fs, self.path(), before, end_offset)?,
+        };
+        let mut aborted = self.aborted_in(segments, base_offset, end_offset)?;
+        if let Some(base_state) = base_state {
+            self.add_remote_aborts(segments, base_state, base_offset, &mut aborted)?;
+        }
         Ok(Export {
             base_offset,
             end_offset,
             regions,
-            aborted: self.aborted_in(segments, base_offset, end_offset)?,
+            aborted,
             epochs: epochs.entries().to_vec(),
             last_epoch: epochs.latest().filter(|_| !is_last_removed).map(|latest| latest.epoch),
             markers_end: markers_end.filter(|_| producers.first_undecided_offset().is_some()),
             producer_snapshot: snapshot::encode(&producers),
+            lacks_base_state: base_state.is_none(),
             modified_ms: segments[count - 1].modified_ms(self.fs())?,
         })
+    }
+
+    /// Adds the aborted transactions that began before the local log and are open in `state`, the state at `from`. A
+    /// transaction index lacks them or their first offset if it was written with an incomplete producer state.
+    fn add_remote_aborts(
+        &self,
+        segments: &[Arc<Segment>],
+        state: &ProducerStateManager,
+        from: Offset,
+        aborted: &mut Vec<AbortedTxn>,
+    ) -> Result<(), SegmentError> {
+        let Some(last_stable_offset) = state.first_undecided_offset() else { return Ok(()) };
+        let local_start = self.stored_start_offset();
+        let first_offsets: HashMap<_, _> = state
+            .active_producers()
+            .filter_map(|it| Some((it.producer_id(), it.current_txn_first_offset()?)))
+            .filter(|(_, first_offset)| *first_offset < local_start)
+            .collect();
+        if first_offsets.is_empty() {
+            return Ok(());
+        }
+        // A snapshot proves that the later entries were written with a complete state.
+        let mut bases = segments.iter().map(|it| it.base_offset()).filter(|base| *base > from);
+        let reliable_from =
+            bases.find(|base| producers::has_snapshot(self.fs(), self.path(), *base));
+        let mut found = match reliable_from {
+            // The reversed bounds select the transactions that begin before `from` and end at or after `offset`.
+            Some(offset) => self.aborted_in(segments, offset, from)?,
+            None => Vec::new(),
+        };
+        let commits = first_offsets.keys().map(|producer_id| (*producer_id, true)).collect();
+        let scanned = from..reliable_from.unwrap_or(Offset::MAX);
+        for (producer_id, last_offset) in self.opposite_markers(scanned, &commits)? {
+            let first_offset = first_offsets[&producer_id];
+            found.push(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset });
+        }
+        aborted.retain(|txn| found.iter().all(|it| it.last_offset != txn.last_offset));
+        aborted.extend(found);
+        aborted.sort_unstable_by_key(|txn| txn.first_offset);
+        Ok(())
     }
 }

@@ -183,12 +183,24 @@ pub struct ProducerStateManager {
     unreplicated: BTreeMap<Offset, Offset>,
     /// The high watermark at the last call of [`Self::remove_expired`].
     idle_below: Offset,
+    /// See [`Self::start_offset`].
+    start_offset: Offset,
 }
 
 impl ProducerStateManager {
     /// Creates an empty state.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates the state of a log that has neither the batches before `start_offset` nor a snapshot of them.
+    pub fn starting_at(start_offset: Offset) -> Self {
+        Self { start_offset, ..Self::default() }
+    }
+
+    /// Returns the offset before which the batches are unknown. It is 0 for a state that derives from a snapshot.
+    pub fn start_offset(&self) -> Offset {
+        self.start_offset
     }
 
     /// Builds the state from snapshot entries. Unlike in Kafka, no producer expires here, because a timestamp does not
@@ -412,11 +424,6 @@ impl ProducerStateManager {
     /// Frees the slots of removed producers, because the broker's limit counts only entries.
     fn shrink(&mut self) {
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
-    }
-
-    /// Removes all producers, after the log has been fully truncated.
-    pub fn clear(&mut self) {
-        *self = Self::new();
     }
 
     /// Returns the state of one producer.

@@ -2,7 +2,7 @@
 //!
 //! A snapshot is written at each roll and at a clean shutdown. It is not fsynced, because it has a CRC and a corrupt
 //! one only lengthens the replay. The exception is before the preceding segments are deleted or cleaned, when it
-//! becomes the only record of their producers.
+//! becomes the only local record of their producers. `remote_producers.rs` handles its loss in a tiered log.
 
 use std::io;
 use std::ops::Range;
@@ -33,7 +33,8 @@ const CONTROL_BATCH_BYTES_MAX: usize = 64 << 10;
 impl Log {
     /// Writes the snapshot of a closing log. Skips it for a small log without producers, which is as fast to replay.
     pub(super) fn write_last_snapshot(&self, writer: &Writer) {
-        if !writer.producers.is_empty() || self.size() > REPLAYED_BYTES_MAX {
+        let is_useful = !writer.producers.is_empty() || self.size() > REPLAYED_BYTES_MAX;
+        if is_useful && !self.may_be_incomplete(&writer.producers) {
             self.write_producer_snapshot(writer);
         }
     }
@@ -55,10 +56,35 @@ impl Log {
         }
     }
 
-    /// Writes a snapshot at the log end offset. A failure is only logged, because recovery can replay the log.
+    /// Returns the snapshot of `state`, or `None` if it is incomplete and must not be stored.
+    pub(super) fn encode_snapshot(&self, state: &ProducerStateManager) -> Option<Vec<u8>> {
+        self.is_complete(state).then(|| snapshot::encode(state))
+    }
+
+    /// Makes the snapshot of `state` at `offset` durable, unless it is incomplete. `None` keeps the existing snapshot.
+    /// It always fsyncs the directory.
+    pub(super) fn persist_state(
+        &self,
+        offset: Offset,
+        state: Option<&ProducerStateManager>,
+    ) -> io::Result<()> {
+        if state.is_some_and(|state| !self.is_complete(state)) {
+            return self.fs().sync_dir(self.path());
+        }
+        persist_snapshot(self.fs(), self.path(), offset, state.map(snapshot::encode).as_deref())
+    }
+
+    /// Writes a snapshot at the log end offset, unless the state is incomplete.
     pub(super) fn write_producer_snapshot(&self, writer: &Writer) {
-        let path = names::path(self.path(), writer.next_offset, SNAPSHOT_SUFFIX);
-        if let Err(error) = write(self.fs(), &path, &snapshot::encode(&writer.producers)) {
+        if let Some(content) = self.encode_snapshot(&writer.producers) {
+            self.write_snapshot(writer.next_offset, &content);
+        }
+    }
+
+    /// Writes the snapshot at `offset`. A failure is only logged, because the state can be rebuilt.
+    pub(super) fn write_snapshot(&self, offset: Offset, content: &[u8]) {
+        let path = names::path(self.path(), offset, SNAPSHOT_SUFFIX);
+        if let Err(error) = write(self.fs(), &path, content) {
             let path = path.display();
             tracing::warn!(%path, %error, "Failed to write a producer snapshot");
         }
@@ -70,18 +96,24 @@ fn write(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_whole(&*file, bytes)
 }
 
-/// Rebuilds the snapshot at `base_offset` from the segments `before` it. Returns `None` if a valid one exists.
+/// Rebuilds the state at `base_offset` from the segments `before` it. Returns `None` if a valid snapshot exists there.
 pub(super) fn missing_snapshot(
     fs: &dyn Fs,
     dir: &Path,
     before: &[Arc<Segment>],
     base_offset: Offset,
-) -> Result<Option<Vec<u8>>, SegmentError> {
+) -> Result<Option<ProducerStateManager>, SegmentError> {
     if has_snapshot(fs, dir, base_offset) {
         return Ok(None);
     }
-    let producers = state_before(fs, dir, before, base_offset)?;
-    Ok(Some(snapshot::encode(&producers)))
+    state_before(fs, dir, before, base_offset).map(Some)
+}
+
+/// Returns the state in the snapshot at `offset`, if `dir` has a valid one.
+pub(super) fn state_at(fs: &dyn Fs, dir: &Path, offset: Offset) -> Option<ProducerStateManager> {
+    read(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX))
+        .ok()
+        .map(ProducerStateManager::from_entries)
 }
 
 /// Returns whether `dir` has a valid snapshot at `offset`.
@@ -90,7 +122,7 @@ pub(super) fn has_snapshot(fs: &dyn Fs, dir: &Path, offset: Offset) -> bool {
 }
 
 /// Makes the snapshot at `offset` durable, first writing `content` if given.
-pub(super) fn persist_snapshot(
+fn persist_snapshot(
     fs: &dyn Fs,
     dir: &Path,
     offset: Offset,
@@ -125,7 +157,7 @@ pub(super) fn load(
     end: Offset,
 ) -> Result<ProducerStateManager, SegmentError> {
     let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-    let mut producers = ProducerStateManager::new();
+    let mut producers = ProducerStateManager::starting_at(start);
     let mut from = start;
     if offsets.last().is_some_and(|last| *last > end) {
         // These describe truncated records and must not reappear after new ones are appended.
@@ -175,7 +207,7 @@ pub(super) fn state_before(
         .into_iter()
         .rev()
         .filter(|offset| (start..=base_offset).contains(offset));
-    let mut producers = ProducerStateManager::new();
+    let mut producers = ProducerStateManager::starting_at(start);
     let mut from = start;
     for offset in usable {
         if let Ok(entries) = read(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX)) {

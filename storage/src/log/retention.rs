@@ -224,8 +224,9 @@ impl Log {
             return Ok(0);
         }
         self.persist_remote_epochs().map_err(|source| self.retention_error(source))?;
-        let has_producers = !self.lock_writer().producers.is_empty();
-        if let Some(first) = self.segments.load().get(count).filter(|_| has_producers) {
+        // Without a snapshot, a tiered log would need the bucket to learn that it has no producers.
+        let needs_snapshot = self.is_tiered() || !self.lock_writer().producers.is_empty();
+        if let Some(first) = self.segments.load().get(count).filter(|_| needs_snapshot) {
             self.persist_producers(&deletable.segments, first)?;
         }
         let no_sync = self.sync_lock.lock();
@@ -334,14 +335,14 @@ impl Log {
             let log = &self.topic_partition;
             tracing::warn!(%log, %reason, "Failed to persist the producer state of deleted segments");
         };
-        let content = match producers::missing_snapshot(fs, dir, old, offset) {
+        let state = match producers::missing_snapshot(fs, dir, old, offset) {
             Err(corruption @ SegmentError::Corrupt { .. }) => {
                 warn(&corruption);
                 return Ok(());
             }
-            content => content?,
+            state => state?,
         };
-        match producers::persist_snapshot(fs, dir, offset, content.as_deref()) {
+        match self.persist_state(offset, state.as_ref()) {
             Err(error) if is_out_of_space(&error) => {
                 warn(&error);
                 Ok(())

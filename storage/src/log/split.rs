@@ -22,7 +22,6 @@ use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, AppendPriority, retry_with_reserve};
 use crate::files::names::{self, LOG_SUFFIX, TAIL_SUFFIX};
 use crate::fs::remove_if_exists;
-use crate::log::producer_state::snapshot;
 use crate::segment::Segment;
 
 /// The part of the first segment that retention would delete if it were a segment.
@@ -89,9 +88,8 @@ impl Log {
         let state = producers::state_before(fs, dir, std::slice::from_ref(segment), *end_offset)?;
         let file = segment.file(fs)?;
         let path = names::path(dir, *end_offset, TAIL_SUFFIX);
-        let written = copy_range(fs, &*file, *position, segment.size(), &path).and_then(|()| {
-            producers::persist_snapshot(fs, dir, *end_offset, Some(&snapshot::encode(&state)))
-        });
+        let written = copy_range(fs, &*file, *position, segment.size(), &path)
+            .and_then(|()| self.persist_state(*end_offset, Some(&state)));
         written.map_err(|source| {
             // A later deletion of the old segment would make startup adopt the file.
             let removed = remove_if_exists(fs, &path).and_then(|()| fs.sync_dir(dir));

@@ -12,6 +12,7 @@ mod invariants;
 mod lost_markers;
 mod open_files;
 mod recovery;
+mod remote_producers;
 mod repair;
 mod replicas;
 mod retention;

@@ -65,10 +65,10 @@ impl Log {
     /// Sets the committed remote range. It performs no I/O, and does not wait for a hung directory.
     pub fn set_remote(self: &Arc<Self>, range: Option<RemoteRange>) {
         let previous = self.remote();
-        if previous == range {
-            return;
+        if previous != range {
+            self.start.update(|offsets| offsets.set_remote(range));
         }
-        self.start.update(|offsets| offsets.set_remote(range));
+        self.is_remote_known.store(true, Ordering::Release);
         let start = |range: Option<RemoteRange>| range.map(|range| range.start_offset);
         if start(range) != start(previous) {
             self.change_or_defer(|log, mut writer| {

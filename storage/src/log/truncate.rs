@@ -218,7 +218,7 @@ impl Log {
         let new = Arc::new(Segment::new(Arc::clone(self.segment_dir()), offset));
         self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
         writer.active = Arc::clone(&new);
-        writer.producers.clear();
+        *writer.producers = ProducerStateManager::starting_at(offset);
         self.segments.store(Arc::new(vec![new]));
         self.start.update(|offsets| offsets.restart_at(offset));
         writer.commit.restart_at(offset);

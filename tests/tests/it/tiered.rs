@@ -24,6 +24,7 @@ mod mirror;
 mod operations;
 mod ownership;
 mod procedures;
+mod producer_state;
 mod read;
 mod replicas;
 mod restore;

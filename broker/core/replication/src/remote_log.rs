@@ -33,7 +33,7 @@ pub trait Bootstrap: Debug + Send + Sync {
 pub enum BootstrapRole {
     /// Its leader no longer has the records below this offset.
     Follower(Offset),
-    /// It is about to lead, but its log does not continue the remote log or may lack the markers of its transactions.
+    /// It is about to lead, but its log does not continue the remote log or may lack its producers or markers.
     Leader,
 }
 

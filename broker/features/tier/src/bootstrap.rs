@@ -5,8 +5,8 @@
 //! fetches, so no response to an earlier fetch offset can follow the reset.
 //!
 //! A bootstrap is *required* after `OFFSET_MOVED_TO_TIERED_STORAGE`, and for a new leader whose log does not continue the
-//! bucket. A follower uses the first segment that reaches its leader's local log, because disabling tiering keeps only the
-//! local records. A leader uses the last one.
+//! bucket or lacks its producers. A follower uses the first segment that reaches its leader's local log, because disabling
+//! tiering keeps only the local records. A leader uses the last one.
 //!
 //! With `follower.fetch.last.tiered.offset.enable` (KIP-1023), a follower uses the last one too. A bootstrap is then
 //! *optional* for an out-of-sync follower that is empty or far behind, which fetches from the leader while the object store
@@ -16,6 +16,7 @@
 //!
 //! Invariant: the reset of a follower only increases the log end offset, so it removes no record that the bucket lacks.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -189,11 +190,26 @@ impl ReplicaBootstrap {
             if log.check_remote(&range).map_err(|error| error.to_string())?.needs_reset() {
                 reset(log, &state, leader_epoch)?;
             }
-            log.restore_markers(state.end_offset, &state.open_transactions, leader_epoch, now_ms)
-                .map_err(|error| error.to_string())
+            end_transactions(log, &state, leader_epoch, now_ms).map_err(|error| error.to_string())
         };
         log.run_job(job).ok_or(NO_RESPONSE)?
     }
+}
+
+/// Completes the producer state of a new leader, and ends the uploaded transactions with their outcomes in the bucket.
+fn end_transactions(
+    log: LogJob<'_>,
+    state: &RemoteState,
+    leader_epoch: LeaderEpoch,
+    now_ms: i64,
+) -> Result<(), Box<dyn Error>> {
+    let (end_offset, open) = (state.end_offset, &state.open_transactions);
+    // This comes first, because it can remove the only local snapshot.
+    log.truncate_contradicting_markers(end_offset, open, leader_epoch)?;
+    if let Some(snapshot) = &state.producer_snapshot {
+        log.restore_producers(end_offset, snapshot)?;
+    }
+    Ok(log.restore_markers(end_offset, open, leader_epoch, now_ms)?)
 }
 
 /// Returns whether a follower whose log ends at `log_end` should skip the uploaded records.
@@ -244,6 +260,9 @@ async fn download(
 ) -> Result<RemoteState, String> {
     let slot = tier.bootstrap_slots.0.acquire().await;
     let mut state = read_state(tier, key, from).await?;
+    if state.damage.is_some() {
+        tier.check_owner_marker().await?;
+    }
     drop(slot);
     // A restore aborts the open transactions in a step that follows the creation of their topic.
     loop {
@@ -259,6 +278,15 @@ async fn download(
         }
         sleep(RESTORE_POLL_INTERVAL).await;
     }
+}
+
+/// Returns the end offset and the producer snapshot of the last remote segment, if there is one.
+pub(crate) async fn last_producer_snapshot(
+    tier: &Arc<Tier>,
+    key: PartitionKey,
+) -> Result<Option<(Offset, Bytes)>, String> {
+    let state = read_state(tier, key, Offset::MAX).await?;
+    state.damage.map_or(Ok(Some(state.end_offset).zip(state.producer_snapshot)), Err)
 }
 
 /// Reads the state after the first intact segment that ends at or after `from`, or after the last segment.

@@ -11,6 +11,9 @@ pub enum TierError {
     Bucket(#[from] BucketError),
     #[error("object {key} is corrupt: {reason}. Restore it from a backup of the bucket")]
     Corrupt { key: String, reason: String },
+    /// The store did not serve a read of the previous remote segment.
+    #[error("cannot download the previous producer snapshot: {0}")]
+    SnapshotUnavailable(String),
     /// The local log could not be read.
     #[error("cannot read the local log: {0}")]
     Log(String),

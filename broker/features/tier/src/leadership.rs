@@ -40,11 +40,18 @@ impl Tier {
     pub fn led_partition(&self, image: &MetadataImage, key: PartitionKey) -> Option<LedPartition> {
         let topic = image.topics.by_id(&key.0)?;
         let state = topic.partition(key.1).filter(|state| state.leader == Some(self.node_id))?;
+        let log = self.local_log(image, key)?;
+        Some(LedPartition { key, leader_epoch: state.leader_epoch, log })
+    }
+
+    /// Returns this broker's log of a partition in `image`.
+    pub(crate) fn local_log(&self, image: &MetadataImage, key: PartitionKey) -> Option<Arc<Log>> {
+        let topic = image.topics.by_id(&key.0)?;
         let name = TopicPartition::new(topic.name.clone(), key.1);
         let log = self.logs.get(&name)?;
         // The logs can be ahead of the image, and a new topic may have the same name.
         let is_same_topic = self.logs.topic_id(&name).is_none_or(|id| id == key.0);
-        is_same_topic.then_some(LedPartition { key, leader_epoch: state.leader_epoch, log })
+        is_same_topic.then_some(log)
     }
 
     /// Returns the partitions with `remote.storage.enable=true` that this broker leads, ordered by their key.

@@ -19,6 +19,7 @@ mod leadership;
 mod manifests;
 mod metrics;
 pub mod owner;
+mod producers;
 mod quota;
 pub mod read;
 mod retention;
@@ -170,6 +171,7 @@ impl Tier {
         self.supervise("retention", retention::run);
         self.supervise("compaction", compaction::run);
         self.supervise("leader epoch", epochs::run);
+        self.supervise("producer state", producers::run);
     }
 
     /// Returns `node.id`.

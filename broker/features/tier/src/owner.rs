@@ -196,6 +196,21 @@ impl Tier {
         self.check_owner()
     }
 
+    /// Checks that the bucket has this cluster's marker. Without it, a missing object may only be in another bucket. Unlike
+    /// [`Tier::verify_owner`], it also succeeds while the cluster must not write.
+    pub(crate) async fn check_owner_marker(&self) -> Result<(), String> {
+        let owner = self.image().tier.owner;
+        let markers = read_markers(self.bucket()).await.map_err(|error| error.to_string())?;
+        if markers.iter().any(|marker| owner.is_none_or(|owner| owner == *marker)) {
+            return Ok(());
+        }
+        Err(format!(
+            "{} lacks this cluster's marker: mount the bucket or correct barnabas.tier.url. If the bucket is lost, \
+             disable tiering for the topic",
+            self.bucket().url()
+        ))
+    }
+
     /// Runs the ownership check, and stores its result.
     ///
     /// # Errors

@@ -231,8 +231,6 @@ fn first_unstable_offset_waits_for_replicated_markers() {
     let entries = snapshot::decode(&bytes).unwrap();
     let back = load_and_expire(entries, i64::MAX, 1);
     assert_eq!((back.first_unstable_offset(), back.len()), (Some(Offset(30)), 1));
-    state.clear();
-    assert_eq!(state.first_unstable_offset(), None);
 }
 
 #[test]

@@ -3,26 +3,20 @@
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
-use crate::log::producer_state::{TransactionVersion, snapshot};
+use crate::log::producer_state::TransactionVersion;
 use crate::{EndTransaction, RemoteRange, UploadedTransaction};
 
 /// The epoch of the unclean leader.
-const EPOCH: LeaderEpoch = LeaderEpoch(5);
+pub(super) const EPOCH: LeaderEpoch = LeaderEpoch(5);
 
 /// The end of the uploaded records.
-const END: Offset = Offset(4);
+pub(super) const END: Offset = Offset(4);
 
 /// In the bucket, producer 7 has committed and producer 8 has aborted.
-const OUTCOMES: [UploadedTransaction; 2] = [
-    UploadedTransaction {
-        producer_id: ProducerId(7),
-        producer_epoch: 0,
-        first_offset: Offset(0),
-        is_committed: true,
-    },
+pub(super) const OUTCOMES: [UploadedTransaction; 2] = [
+    UploadedTransaction { producer_id: ProducerId(7), first_offset: Offset(0), is_committed: true },
     UploadedTransaction {
         producer_id: ProducerId(8),
-        producer_epoch: 0,
         first_offset: Offset(2),
         is_committed: false,
     },
@@ -33,7 +27,7 @@ fn tiered() -> TestDisk {
 }
 
 /// Returns the range that the leader of `commit_epoch` has uploaded. Its markers at offsets 4 and 5 have `marker_epoch`.
-fn uploaded(marker_epoch: i32, commit_epoch: i32) -> Option<RemoteRange> {
+pub(super) fn uploaded(marker_epoch: i32, commit_epoch: i32) -> Option<RemoteRange> {
     Some(RemoteRange {
         start_offset: Offset::ZERO,
         end_offset: END,
@@ -45,7 +39,7 @@ fn uploaded(marker_epoch: i32, commit_epoch: i32) -> Option<RemoteRange> {
 }
 
 /// Appends two transactional records.
-fn write(log: &Arc<Log>, epoch: i32, producer_id: i64, sequence: i32) {
+pub(super) fn write(log: &Arc<Log>, epoch: i32, producer_id: i64, sequence: i32) {
     let builder = BatchBuilder::new().producer(producer_id, 0, sequence).transactional(true);
     let batch = build(builder, 2, 7);
     log.lead_alone(epoch)
@@ -53,7 +47,7 @@ fn write(log: &Arc<Log>, epoch: i32, producer_id: i64, sequence: i32) {
         .unwrap();
 }
 
-fn end(log: &Arc<Log>, epoch: i32, producer_id: i64, committed: bool) {
+pub(super) fn end(log: &Arc<Log>, epoch: i32, producer_id: i64, committed: bool) {
     let end = EndTransaction {
         producer_id: ProducerId(producer_id),
         producer_epoch: 0,
@@ -66,7 +60,7 @@ fn end(log: &Arc<Log>, epoch: i32, producer_id: i64, committed: bool) {
 }
 
 /// Returns a log whose sealed segment has the records of [`OUTCOMES`].
-fn with_open_transactions(disk: &TestDisk) -> Arc<Log> {
+pub(super) fn with_open_transactions(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();
     write(&log, 0, 7, 0);
     write(&log, 0, 8, 0);
@@ -77,8 +71,9 @@ fn with_open_transactions(disk: &TestDisk) -> Arc<Log> {
 /// Asserts that the check fails in [`EPOCH`], restores the markers twice, and starts leading.
 fn restore(log: &Arc<Log>) {
     log.become_follower(EPOCH);
-    assert!(!log.has_uploaded_markers(EPOCH) && !log.check_uploaded_markers(EPOCH));
+    assert!(!log.has_uploaded_markers(EPOCH));
     for _ in 0..2 {
+        log.in_job().truncate_contradicting_markers(END, &OUTCOMES, EPOCH).unwrap();
         log.in_job().restore_markers(END, &OUTCOMES, EPOCH, 9).unwrap();
     }
     log.lead_alone(EPOCH.0).flush().unwrap();
@@ -128,56 +123,6 @@ fn lost_markers_are_written_again_and_outlast_the_bucket() {
     let log = disk.open();
     // The transaction of producer 9 is not uploaded, so it stays open.
     assert_eq!(outcomes(&log.lead_alone(6)), (vec![(8, 7)], 4));
-}
-
-/// Returns the range of an uploader whose high watermark was two records after the markers.
-fn uploaded_later() -> Option<RemoteRange> {
-    let markers_end = Some((Offset(8), LeaderEpoch(0)));
-    uploaded(0, 0).map(|range| RemoteRange { markers_end, ..range })
-}
-
-/// Returns an empty log that starts after the uploaded records.
-fn starting_at_end(producer_snapshot: Option<&[u8]>) -> Arc<Log> {
-    let log = tiered().create();
-    log.become_follower(LeaderEpoch(0));
-    log.in_job().reset(END, &[], producer_snapshot, LeaderEpoch(0)).unwrap();
-    log.set_remote(uploaded_later());
-    log
-}
-
-#[test]
-fn a_log_that_has_lost_only_records_after_the_markers_needs_no_download() {
-    let whole = with_open_transactions(&tiered());
-    whole.set_remote(uploaded_later());
-    let producers = snapshot::encode(&whole.writer.lock().producers);
-    for log in [whole, starting_at_end(Some(&producers))] {
-        end(&log, 0, 7, true);
-        assert!(!log.check_uploaded_markers(EPOCH));
-        end(&log, 0, 8, false);
-        assert!(log.check_uploaded_markers(EPOCH));
-    }
-}
-
-#[test]
-fn lost_markers_are_written_again_without_the_producer_snapshot() {
-    let log = starting_at_end(None);
-    // Only producer 8 has local records, and its transaction appears to start with them.
-    write(&log, 0, 8, 2);
-    restore(&log);
-    assert!(log.has_uploaded_markers(EPOCH.next()));
-    assert_eq!((log.log_end_offset(), log.last_stable_offset()), (Offset(8), Offset(8)));
-    assert_eq!([7, 8].map(|id| log.may_commit_from(END, ProducerId(id)).unwrap()), [true, false]);
-}
-
-#[test]
-fn a_forgotten_transaction_keeps_its_epoch_and_does_not_end_a_later_one() {
-    let log = starting_at_end(None);
-    write(&log, 1, 7, 2);
-    log.become_follower(EPOCH);
-    let transactions = [OUTCOMES[0], UploadedTransaction { producer_epoch: 3, ..OUTCOMES[1] }];
-    log.in_job().restore_markers(END, &transactions, EPOCH, 9).unwrap();
-    assert_eq!(log.producer(ProducerId(7)).unwrap().current_txn_first_offset(), Some(END));
-    assert_eq!(log.producer(ProducerId(8)).unwrap().producer_epoch(), 3);
 }
 
 #[test]

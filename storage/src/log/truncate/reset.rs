@@ -39,10 +39,11 @@ impl LogJob<'_> {
         producer_snapshot: Option<&[u8]>,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
-        let entries = producer_snapshot.map(snapshot::decode).transpose()?.unwrap_or_default();
+        let entries = producer_snapshot.map(snapshot::decode).transpose()?;
+        let unknown = || ProducerStateManager::starting_at(offset);
         let state = InheritedState {
             epochs: epochs.iter().filter(|entry| entry.start_offset < offset).copied().collect(),
-            producers: ProducerStateManager::from_entries(entries),
+            producers: entries.map_or_else(unknown, ProducerStateManager::from_entries),
         };
         self.restart_at(offset, offset, Some(leader_epoch), Some(state))
     }
@@ -71,12 +72,7 @@ impl Log {
             }
             producers::remove_beyond(fs, dir, None)?;
         }
-        if !writer.producers.is_empty() {
-            let content = snapshot::encode(&writer.producers);
-            retry_with_reserve(fs, self.dir(), || {
-                producers::persist_snapshot(fs, dir, offset, Some(&content))
-            })?;
-        }
+        retry_with_reserve(fs, self.dir(), || self.persist_state(offset, Some(&writer.producers)))?;
         self.write_epochs_now(writer)?;
         retry_with_reserve(fs, self.dir(), || self.create_active_file(writer))?;
         self.sync_metadata_and_dir()?;

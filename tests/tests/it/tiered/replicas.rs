@@ -48,7 +48,7 @@ pub(super) fn create_on(
 }
 
 /// Sends the first batch of an idempotent producer, which has the record at offset 0. Returns its offset.
-fn send_first_batch(client: &mut Client, (topic, index): Partition<'_>) -> i64 {
+pub(super) fn send_first_batch(client: &mut Client, (topic, index): Partition<'_>) -> i64 {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     let records = [(i64::try_from(now).unwrap(), value_at(0))];
     let request =
@@ -59,7 +59,7 @@ fn send_first_batch(client: &mut Client, (topic, index): Partition<'_>) -> i64 {
 }
 
 /// Asserts that the leader has exactly the records before `end`, and recognizes a retry of the first batch.
-fn assert_intact(client: &mut Client, partition: Partition<'_>, end: i64) {
+pub(super) fn assert_intact(client: &mut Client, partition: Partition<'_>, end: i64) {
     assert_eq!(send_first_batch(client, partition), 0, "the retry is a duplicate");
     assert_eq!(list_offset(client, partition, EARLIEST), Ok(0));
     assert_eq!(list_offset(client, partition, LATEST), Ok(end));
@@ -78,7 +78,7 @@ pub(super) fn wait_for_isr(cluster: &Cluster, topic: &str, replicas: &[i32]) {
 }
 
 /// Reassigns partition 0, and connects to its leader once that is complete.
-fn reassign(cluster: &Cluster, topic: &str, replicas: &[i32]) -> Client {
+pub(super) fn reassign(cluster: &Cluster, topic: &str, replicas: &[i32]) -> Client {
     let partition = ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
     let request = alter_partition_reassignments::Request {
         topics: vec![ReassignableTopic { name: topic.into(), partitions: vec![partition] }],

@@ -1,11 +1,13 @@
 //! Uploads that end before the markers of their transactions.
 
 use tests::cluster::NODES;
+use tests::configs;
 use tests::coordinator::retry_transient;
 use tests::runbook::{assign, check_on_every_replica, read_all};
 use tests::topics::create_topic_on;
 use tests::transactions::{Producer, describe};
 
+use super::producer_state::{delete_snapshots, wait_for_local_deletion};
 use super::replicas::{create_on, elect_uncleanly, wait_for_isr};
 use super::switching::{DISABLE, ENABLE, set};
 use super::*;
@@ -90,12 +92,10 @@ fn leader_changes_keep_the_local_copies_and_need_no_store() {
     check_on_every_replica(&bootstrap, TOPIC, &records);
 }
 
-#[test]
-fn an_unclean_leader_writes_the_lost_markers_of_uploaded_transactions() {
-    let bucket = TestBucket::directory();
-    let mut cluster = start_cluster(&bucket);
-    let mut leader = create_on(&cluster, TOPIC, &[1, 2], &[("local.retention.ms", "-2")]);
-    let mut writers = ["commits", "aborts"].map(|id| Writer::start(&cluster, id));
+/// Uploads a committed and an aborted transaction whose markers are only on node 1, and stops both replicas.
+fn lose_markers(cluster: &mut Cluster) {
+    let mut leader = create_on(cluster, TOPIC, &[1, 2], &[("local.retention.ms", "-2")]);
+    let mut writers = ["commits", "aborts"].map(|id| Writer::start(cluster, id));
     writers[0].append(&mut leader, "committed", true);
     writers[1].append(&mut leader, "aborted", false);
     writers[1].append(&mut leader, "aborted too", true);
@@ -107,16 +107,28 @@ fn an_unclean_leader_writes_the_lost_markers_of_uploaded_transactions() {
             (writers[0].producer.end(&mut client, 3, true) == 0).then_some(client)
         })
     });
-    let _ = Writer::start(&cluster, "aborts");
+    let _ = Writer::start(cluster, "aborts");
     wait_until_uploaded(&mut leader, ORDERS, 2);
-
     cluster.kill(1);
+}
+
+/// Starts and elects node 2, asserts that it appends both markers, and returns the committed values.
+fn assert_markers_are_restored(cluster: &mut Cluster) -> [String; 2] {
     cluster.launch(2);
     cluster.wait_until_serving(2);
-    elect_uncleanly(&cluster, TOPIC);
-    produce(&mut connect_to_leader(&cluster, ORDERS), ORDERS, 5..6);
+    elect_uncleanly(cluster, TOPIC);
+    produce(&mut connect_to_leader(cluster, ORDERS), ORDERS, 5..6);
     let expected = ["committed".to_owned(), String::from_utf8(value_at(5)).unwrap()];
-    assert_eq!(names(&cluster), expected);
+    assert_eq!(names(cluster), expected);
+    expected
+}
+
+#[test]
+fn an_unclean_leader_writes_the_lost_markers_of_uploaded_transactions() {
+    let bucket = TestBucket::directory();
+    let mut cluster = start_cluster(&bucket);
+    lose_markers(&mut cluster);
+    let expected = assert_markers_are_restored(&mut cluster);
 
     cluster.start_all();
     wait_for_isr(&cluster, TOPIC, &[1, 2]);
@@ -125,4 +137,20 @@ fn an_unclean_leader_writes_the_lost_markers_of_uploaded_transactions() {
         assign(&cluster.bootstrap(), TOPIC, &[replicas]);
         assert_eq!(names(&cluster), expected);
     }
+}
+
+#[test]
+fn an_unclean_leader_without_producer_snapshots_writes_the_lost_markers() {
+    let bucket = TestBucket::directory();
+    let mut cluster = start_cluster(&bucket);
+    lose_markers(&mut cluster);
+    // Node 2 deletes its copy of the uploaded records while the partition has no leader.
+    cluster.launch(2);
+    cluster.wait_until_serving(2);
+    let mut client = Client::connect(&cluster.bootstrap_of(2));
+    configs::set(&mut client, (configs::TOPIC, TOPIC), &[("local.retention.ms", "100")]);
+    wait_for_local_deletion(&cluster, 2);
+    cluster.kill(2);
+    delete_snapshots(&cluster.data_of(2));
+    assert_markers_are_restored(&mut cluster);
 }

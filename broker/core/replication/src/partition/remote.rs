@@ -1,7 +1,8 @@
 //! Prepares the log of a new leader that contradicts the bucket, which is authoritative below the committed end offset.
 //!
-//! Such a leader was elected uncleanly, or belongs to a restored cluster. It rejects all requests until a [`Bootstrap`]
-//! has given it the state at the committed end offset, and the markers of the uploaded transactions.
+//! Such a leader was elected uncleanly, belongs to a restored cluster, or has lost its producer snapshots. It rejects all
+//! requests until a [`Bootstrap`] has given it the state at the committed end offset, and the markers of the uploaded
+//! transactions.
 //!
 //! The truncation before a leader copies another cluster (`copying.rs`) runs in the same step.
 
@@ -70,8 +71,12 @@ impl Partition {
             if Some(remote) != expected || remote.commit_epoch > Some(leader_epoch) {
                 return Ok(false);
             }
-            if !log.check_remote(&remote)?.needs_reset() {
-                return Ok(log.check_uploaded_markers(leader_epoch));
+            let agreement = log.check_remote(&remote)?;
+            if !agreement.needs_reset() {
+                // The snapshot in the bucket is useless if a gap follows it.
+                let needs_producers =
+                    agreement == RemoteAgreement::Agrees && !log.has_remote_producers();
+                return Ok(!needs_producers && log.has_uploaded_markers(leader_epoch));
             }
             if remote.has_records() {
                 return Ok(false);
@@ -100,12 +105,13 @@ impl Wake for Partition {
     }
 }
 
-/// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded
-/// transactions, or cannot be checked without the disk.
+/// Returns whether a log lacks the committed end offset, has diverged below it, may lack the producers or the markers
+/// of uploaded records, or cannot be checked without the disk.
 pub(super) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
     let Some(remote) = log.remote() else {
         return false;
     };
     log.try_check_remote(&remote).is_none_or(RemoteAgreement::needs_reset)
+        || !log.has_remote_producers()
         || !log.has_uploaded_markers(epoch)
 }

@@ -110,22 +110,18 @@ pub(crate) async fn read_producers(
     // A snapshot has an entry for each retained batch of a producer.
     let open: BTreeMap<_, _> = entries
         .iter()
-        .filter_map(|it| {
-            Some((it.producer_id(), (it.producer_epoch(), it.current_txn_first_offset()?)))
-        })
+        .filter_map(|entry| Some((entry.producer_id(), entry.current_txn_first_offset()?)))
         .collect();
     let mut aborted = BTreeSet::new();
     if !open.is_empty() {
         let listed = read_footer(bucket, location).await?.aborted_between(end_offset, end_offset);
         aborted.extend(listed.iter().map(|txn| txn.producer_id));
     }
-    let transactions =
-        open.into_iter().map(|(producer_id, (producer_epoch, first_offset))| UploadedTransaction {
-            producer_id,
-            producer_epoch,
-            first_offset,
-            is_committed: !aborted.contains(&producer_id),
-        });
+    let transactions = open.into_iter().map(|(producer_id, first_offset)| UploadedTransaction {
+        producer_id,
+        first_offset,
+        is_committed: !aborted.contains(&producer_id),
+    });
     Ok((bytes.slice_ref(file), transactions.collect()))
 }
 

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use controller::command::{PartitionRef, SkipLeaderEpochs};
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
+use storage::log::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Manifest, ObjectKey, ObjectKind, partition_prefix};
 use storage::{Export, Log};
 
 use super::plan;
 use crate::error::TierError;
 use crate::leadership::LedPartition;
+use crate::read::{SegmentLocation, read_producers};
 use crate::writer::{ManifestWriter, PreparedCommit};
 use crate::{PartitionKey, Tier};
 
@@ -219,9 +221,8 @@ impl Draft {
         writer: &ManifestWriter,
         required_end: Option<Offset>,
     ) -> Result<bool, TierError> {
-        let LedPartition { key, log, .. } = writer.partition().clone();
-        let (from, now_ms) = (self.pointer.end_offset, tier.wall_ms());
-        let export = tier.blocking(move || export(&log, from, required_end, now_ms)).await?;
+        let key = writer.partition().key;
+        let export = self.next_export(tier, writer.partition(), required_end).await?;
         let Some(export) = export else { return Ok(false) };
         tier.count(Some(key), |counters| counters.copy_requests += 1);
         let (epochs, last_epoch) = (export.epochs.clone(), export.last_epoch);
@@ -235,6 +236,44 @@ impl Draft {
         self.manifest.push(segment, &epochs).map_err(TierError::log)?;
         (self.pointer.end_offset, self.pointer.last_epoch) = (segment.end_offset, last_epoch);
         Ok(true)
+    }
+
+    /// Exports the next remote segment. If the log lacks the producer state at its start, the previous one provides it.
+    async fn next_export(
+        &self,
+        tier: &Tier,
+        partition: &LedPartition,
+        required_end: Option<Offset>,
+    ) -> Result<Option<Export>, TierError> {
+        let (log, from, now_ms) = (partition.log.clone(), self.pointer.end_offset, tier.wall_ms());
+        let export = tier.blocking(move || export(&log, from, required_end, now_ms)).await?;
+        let Some(export) = export else { return Ok(None) };
+        let previous = self.manifest.segments.last().filter(|it| it.end_offset == from);
+        let Some(&segment) = previous.filter(|_| export.lacks_base_state) else {
+            return Ok(Some(export));
+        };
+        let LedPartition { key, log, .. } = partition.clone();
+        let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
+        let content = match read_producers(tier.bucket(), &location).await {
+            Ok((content, _)) => content,
+            Err(error) if error.is_transient() => {
+                return Err(TierError::SnapshotUnavailable(error.to_string()));
+            }
+            Err(error) => {
+                tier.check_owner_marker().await.map_err(TierError::SnapshotUnavailable)?;
+                // Waiting would be permanent, and would fill the disk.
+                let message = format!("uploading only the local producer state: {error}");
+                tier.record_error(Some(key), &message);
+                return Ok(Some(export));
+            }
+        };
+        tier.blocking(move || {
+            let entries = snapshot::decode(&content).map_err(TierError::log)?;
+            let state = ProducerStateManager::from_entries(entries);
+            log.export_after(Some(&state), from, export.end_offset, u64::MAX)
+                .map_err(TierError::log)
+        })
+        .await
     }
 }
 
