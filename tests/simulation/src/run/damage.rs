@@ -1,4 +1,5 @@
-//! Damages one file of a stopped node: a flipped bit, a truncation, a deletion or an old version.
+//! Damages one file of a stopped node: a flipped bit, a truncation, a deletion or an old version. It also deletes the
+//! producer snapshots of the tiered topic.
 //!
 //! The choice omits the damage that docs/operate/durability.md lists as undetected or as needing an operator.
 
@@ -14,6 +15,7 @@ use storage::fs::{Fs, MemFs, read_file, replace_file};
 use super::node::Node;
 use super::plan::{Feature, Plan};
 use super::random::{one_in, pick, sample};
+use super::topics::Topic;
 
 /// The position of the CRC in a batch.
 const CRC_POSITION: usize = 17;
@@ -69,6 +71,19 @@ pub(super) fn apply(plan: &Plan, node: &Node, old: &[MemFs]) {
     tracing::info!("Damaging {} on node {}: {fault:?}", path.display(), node.id);
     let old = old.get(index).map(|old| read(old, &path)).unwrap_or_default();
     damage(&files, &path, fault, &old).expect("the files are in memory");
+}
+
+/// Sometimes deletes all producer snapshots of the tiered topic. The bucket has a copy, so any number of nodes may lose them.
+pub(super) fn delete_tiered_snapshots(node: &Node) {
+    for disk in &node.machine.disks {
+        let (files, dir) = (disk.files(), disk.path.join(format!("{}-0", Topic::Tiered.name())));
+        let Some(entries) = files.list(&dir).ok().filter(|_| one_in(2)) else { continue };
+        tracing::info!("Deleting the producer snapshots in {} on node {}", dir.display(), node.id);
+        for entry in entries.iter().filter(|entry| entry.name.ends_with(".snapshot")) {
+            damage(&files, &dir.join(&entry.name), Fault::Deletion, &[])
+                .expect("the files are in memory");
+        }
+    }
 }
 
 fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)> {

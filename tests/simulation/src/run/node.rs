@@ -118,6 +118,7 @@ impl Node {
             self.machine.remount();
             damage::apply(&self.plan, self, &self.old_files.borrow());
         }
+        damage::delete_tiered_snapshots(self);
         self.old_files.replace(self.machine.disks.iter().map(|disk| disk.files().copy()).collect());
     }
 
