@@ -206,7 +206,8 @@ impl Tier {
         }
         Err(format!(
             "{} lacks this cluster's marker: mount the bucket or correct barnabas.tier.url. If the bucket is lost, \
-             disable tiering for the topic",
+             set remote.storage.enable=false and remote.log.delete.on.disable=true for the topic, which then keeps only its \
+             local records",
             self.bucket().url()
         ))
     }

@@ -57,6 +57,8 @@ pub struct PartitionStatus {
     pub lag_segments: u64,
     /// The reason that the next upload has been held back for some time, without an error.
     pub waiting: Option<&'static str>,
+    /// Whether this new leader rejects requests, because its bootstrap has failed with `last_error`.
+    pub is_unavailable: bool,
     /// The last error since the last successful commit.
     pub last_error: Option<LastError>,
 }
@@ -200,6 +202,7 @@ fn partition_status(
         lag_bytes,
         lag_segments,
         waiting,
+        is_unavailable: last_error.is_some() && !log.is_hung() && !partition.is_active(),
         last_error,
     }
 }

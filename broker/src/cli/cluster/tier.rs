@@ -24,9 +24,9 @@ pub(super) fn text(status: &TierStatus) -> String {
         rows.extend(ids.iter().map(|id| vec![id.to_string(), Style::Warning.paint(state)]));
     }
     table(&mut out, &rows);
-    for BrokerStatus { id, suspended, waiting, last_error, .. } in &status.brokers {
+    for BrokerStatus { id, suspended, unavailable, waiting, last_error, .. } in &status.brokers {
         // Writing to a string cannot fail.
-        if let Some(reason) = waiting {
+        for reason in [unavailable, waiting].into_iter().flatten() {
             let _ = write!(out, "\nOn node {id}, {reason}\n");
         }
         if let Some(reason) = suspended {

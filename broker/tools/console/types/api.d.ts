@@ -308,6 +308,7 @@ declare namespace Api {
     is_starting: boolean;
     overdue_backup: string | null;
     missing_upload: string | null;
+    unavailable: string | null;
     waiting: string | null;
     topics: Record<string, TierUsage>;
     failed_reads: number;

@@ -8,6 +8,7 @@ use tests::runbook::assign;
 
 use super::replicas::{assert_intact, create_on, reassign, send_first_batch, wait_for_isr};
 use super::*;
+use crate::commands::{run_cli, run_cli_until};
 
 const TOPIC: &str = "orders";
 const ORDERS: Partition<'static> = (TOPIC, 0);
@@ -50,9 +51,13 @@ fn a_leader_needs_the_store_only_after_it_has_lost_its_snapshots() {
     cluster.stop(1);
     delete_snapshots(&cluster.data_of(1));
     cluster.start_all();
-    let _ = cluster.broker(1).process().wait_for_line("the new leader cannot start at the end");
+    let finding = "partition orders-0 is unavailable";
+    for command in ["cluster status", "doctor"] {
+        run_cli_until(&cluster.bootstrap(), command, finding);
+    }
     bucket.resume();
     assert_intact(&mut connect_to_leader(&cluster, ORDERS), ORDERS, 100);
+    assert!(!run_cli(&cluster.bootstrap(), "cluster status").stdout.contains(finding));
     cluster.stop_together(&NODES);
 }
 

@@ -3,6 +3,7 @@
 use broker_client::json_api::tier::{BrokerStatus, LastError, Usage, VerifiedSegment};
 use broker_tier::Tier;
 use broker_tier::owner::OwnerState;
+use broker_tier::status::PartitionStatus;
 use controller::ApiError;
 use protocol_codec::{ErrorCode, Offset};
 
@@ -20,6 +21,7 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
             Some(format!("the last confirmed backup is {seconds} s behind, and {}", age.error?))
         }),
         missing_upload: tier.missing_upload(None),
+        unavailable: describe_unavailable(&status.partitions),
         failed_reads: tier.reader().stats().fetch_errors,
         last_error: status
             .last_error
@@ -45,6 +47,22 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
         broker.topics.entry(partition.topic_partition.topic.to_string()).or_default().add(&usage);
     }
     broker
+}
+
+/// Returns the cause and the fix if any of the `partitions` is unavailable.
+fn describe_unavailable(partitions: &[PartitionStatus]) -> Option<String> {
+    let mut unavailable = partitions.iter().filter(|partition| partition.is_unavailable);
+    let first = unavailable.next()?;
+    let subject = match unavailable.count() {
+        0 => format!("partition {} is", first.topic_partition),
+        others => format!("{} partitions are", others + 1),
+    };
+    Some(format!(
+        "{subject} unavailable, because the new leader lacks uploaded records or their producer state. Make the bucket \
+         available, or move the leadership to another in-sync replica with barnabas cluster reassign and barnabas cluster \
+         elect. The last error was: {}",
+        first.last_error.as_ref()?.message
+    ))
 }
 
 /// Verifies the first remote segment of a partition that ends after `offset`.

@@ -215,6 +215,8 @@ pub struct BrokerStatus {
     pub overdue_backup: Option<String>,
     /// The cause and the fix if the bucket lacks the last upload of any partition.
     pub missing_upload: Option<String>,
+    /// The cause and the fix if any partition is unavailable until its new leader has read the bucket.
+    pub unavailable: Option<String>,
     /// The name of one waiting partition and the cause.
     pub waiting: Option<String>,
     /// The totals of the partitions that the broker leads.

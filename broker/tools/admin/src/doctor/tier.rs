@@ -59,6 +59,9 @@ fn evaluate(status: &TierStatus) -> Vec<Finding> {
     }
     for broker in &status.brokers {
         let id = broker.id;
+        if let Some(reason) = &broker.unavailable {
+            findings.push(problem(format!("on broker {id}, {reason}")));
+        }
         if let Some(reason) = &broker.overdue_backup {
             findings.push(problem(format!(
                 "a restore may lack recent changes: on broker {id}, {reason}"

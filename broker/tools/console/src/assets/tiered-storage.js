@@ -40,6 +40,7 @@ const TOPIC_COLUMNS = [
 /** @param {Api.TierBroker} broker */
 function brokerNotice(broker) {
   const { id, suspended, overdue_backup: overdue, failing_partitions: failing, last_error: error } = broker;
+  if (broker.unavailable) return notice("critical", `On broker ${id}, ${broker.unavailable}`);
   if (suspended) return notice("critical", `Broker ${id} does not upload: ${suspended}`);
   if (overdue) return notice("critical", `A restore may lack recent changes: on broker ${id}, ${overdue}`);
   if (broker.missing_upload) return notice("critical", `On broker ${id}, ${broker.missing_upload}`);
