@@ -156,6 +156,8 @@ impl<H: Host> Delivery<'_, H> {
         let barrier = Barrier { now_ms, end: self.partition.log.log_end_offset() };
         self.load_progress().await?;
         self.update_index().await?;
+        // The index may now have records that were written after the clock was set back.
+        let barrier = Barrier { now_ms: now_ms.min(self.host.due_ms()), ..barrier };
         self.publish_status();
         if self.progress.in_flight.is_none() {
             let prepared = self.prepare_batch(barrier).await;

@@ -26,6 +26,8 @@ struct TestBroker {
     log: Arc<Log>,
     scheduler: Arc<Scheduler>,
     started: Instant,
+    /// The error of the next reading of the clock, after which it is set back.
+    clock_error_ms: Mutex<i64>,
     /// The target has a leader until it has received this many records.
     target_capacity: Mutex<i32>,
     /// The records that were sent to the target. It discards no duplicate, as if the producer had expired.
@@ -34,7 +36,8 @@ struct TestBroker {
 
 impl Host for Arc<TestBroker> {
     fn now_ms(&self) -> i64 {
-        START_MS + self.started.elapsed().as_millis() as i64
+        let error_ms = std::mem::take(&mut *self.clock_error_ms.lock());
+        START_MS + self.started.elapsed().as_millis() as i64 + error_ms
     }
 
     async fn log_changed(&self) {
@@ -79,6 +82,7 @@ impl TestBroker {
             log,
             scheduler: Arc::new(Scheduler::new(Arc::new(LiveConfig::new(loaded.config)))),
             started: Instant::now(),
+            clock_error_ms: Mutex::new(0),
             target_capacity: Mutex::new(target_capacity),
             received: Mutex::new(0),
         })
@@ -163,4 +167,16 @@ async fn status_reports_a_transaction_that_is_open_for_over_a_minute() {
     sleep(4 * DELAY).await;
     let expected = DeliveryError::OpenTransaction(Offset(1)).to_string();
     assert_eq!((partition.status().error, *broker.received.lock()), (Some(expected), 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clock_that_is_set_back_during_a_step_delivers_nothing_early() {
+    let broker = TestBroker::new(i32::MAX);
+    broker.schedule(BatchBuilder::new(), 1);
+    *broker.clock_error_ms.lock() = 3_600_000;
+    let _leader = broker.lead();
+    sleep(DELAY / 2).await;
+    assert_eq!(*broker.received.lock(), 0);
+    sleep(DELAY).await;
+    assert_eq!(*broker.received.lock(), 1);
 }
