@@ -10,6 +10,7 @@ use controller::image::topics::PartitionRegistration;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{Batch, BatchBuilder, Compression, ValidatedBatch, split_batches};
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use storage::log::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Footer, RemoteSegment};
 use storage::{
     AbortedTxn, CleanerClock, CommitLimit, EndTransaction, Log, RequiredAcks, TransactionVersion,
@@ -101,7 +102,10 @@ impl Replicas {
             log.become_follower(self.epoch);
             let epoch = self.epoch;
             let epochs = epochs.clone();
-            log.run_job(move |log| log.reset(end_offset, &epochs, None, epoch)).unwrap().unwrap();
+            let producers = snapshot::encode(&ProducerStateManager::new());
+            log.run_job(move |log| log.reset(end_offset, &epochs, Some(&producers), epoch))
+                .unwrap()
+                .unwrap();
         }
         self.committed.retain(|offset, _| *offset < end_offset);
         self.elect(1 - self.leader);

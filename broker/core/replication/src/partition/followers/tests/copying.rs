@@ -6,6 +6,7 @@ use controller::features::mirror::image::{
 };
 use protocol_codec::{ProducerId, Uuid};
 use storage::log::leader_epoch_cache::EpochEntry;
+use storage::log::producer_state::{ProducerStateManager, snapshot};
 use storage::{LogManager, RemoteRange};
 
 use super::*;
@@ -238,7 +239,10 @@ fn with_lost_epochs(logs: &Arc<LogManager>, last_epoch: i32) -> Arc<Partition> {
     let partition = lead(logs);
     let log = partition.log().unwrap();
     partition.update(&metadata(1, 8, &[0, 1]), WriteMode::default());
-    log.run_job(|log| log.reset(Offset(3), &[], None, LeaderEpoch(8))).unwrap().unwrap();
+    let producers = snapshot::encode(&ProducerStateManager::new());
+    log.run_job(move |log| log.reset(Offset(3), &[], Some(&producers), LeaderEpoch(8)))
+        .unwrap()
+        .unwrap();
     let last_epoch = Some(LeaderEpoch(last_epoch));
     log.set_remote(Some(RemoteRange { last_epoch, ..uploaded_to(3) }));
     partition
