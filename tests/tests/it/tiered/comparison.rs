@@ -98,6 +98,10 @@ impl Scenario {
                 assert_eq!(retry_transient(|| producer.append(client, 9, EVENTS.0, &records)), 0);
             }
             assert_eq!(retry_transient(|| producer.end(client, 3, commits)), 0);
+            if commits {
+                // If the first segment were combined with the next one, its largest timestamp would outlast its deletion.
+                wait_until_uploaded(client, EVENTS, 7);
+            }
         }
         self.wait_for(LATEST, END);
     }
