@@ -16,6 +16,8 @@ use crate::run::topics::{PartitionId, Topic};
 use crate::run::workloads::consumer::{self, EARLIEST, list_offset};
 use crate::run::world::{World, eventually};
 
+const LATEST: i64 = -1;
+
 /// The committed batches of a replica, including markers and aborted batches.
 pub(super) struct Log {
     pub(super) end: i64,
@@ -100,6 +102,19 @@ pub(super) async fn describe(
     world: &World,
 ) -> Result<BTreeMap<PartitionId, MetadataResponsePartition>, String> {
     health::describe(client, world.any_broker()).await.map(health::partitions)
+}
+
+/// Waits until the leader has committed its whole log.
+pub(super) async fn wait_until_committed(world: &World, id: PartitionId) {
+    let mut client = Client::new(5_000);
+    eventually(async || {
+        let leader = world.leader(id).ok_or_else(|| format!("{id} has no leader"))?;
+        let end = list_offset(&mut client, leader, id, LATEST).await?;
+        let committed = Log::read(&mut client, id, leader).await?.end;
+        let error = || format!("{id} ends at {end}, but its high watermark is {committed}");
+        (committed >= end).then_some(()).ok_or_else(error)
+    })
+    .await;
 }
 
 /// Waits until every replica has the batches and the offsets of the source's leader.

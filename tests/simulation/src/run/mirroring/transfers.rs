@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::clients::{Commit, Group, Writers, partitions, write};
 use super::cutover::{self, Points};
 use super::mirror::{Mirror, REQUEST_TIMEOUT, connect};
+use super::replicas::wait_until_committed;
 use super::share::{self, SHARE_GROUP, ShareConsumer};
 use super::stragglers::wait_for_sync;
 use super::{CUTOVERS, Scenario};
@@ -78,6 +79,10 @@ async fn write_late_records(scenario: &Scenario, points: &Points) {
                 write(source, id, &mut producer).await;
             }
         }
+    }
+    // The last batch of a stopped client could otherwise be committed after the repair, and need a second one.
+    for &id in points.keys().filter(|id| TOPICS.contains(&id.topic)) {
+        wait_until_committed(source, id).await;
     }
     let mut ledger = source.ledger.borrow_mut();
     cutover::discard_unmirrored(&mut ledger, points);
