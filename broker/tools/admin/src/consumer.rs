@@ -53,7 +53,7 @@ const STALLED_METADATA_AGE_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchRange {
     pub from: i64,
-    /// The exclusive end, or `None` to read indefinitely.
+    /// The exclusive end, or `None` to read indefinitely. A partition that ends before it causes a [`ConsumerStall`].
     pub until: Option<i64>,
 }
 
@@ -113,7 +113,7 @@ impl ConsumerStall {
 }
 
 impl Consumer {
-    /// Creates a consumer for `ranges` of one topic. It fails if a leader stays unreachable for `retry_timeout`.
+    /// Creates a consumer for `ranges` of one topic. It fails if a [`ConsumerStall`] lasts for `retry_timeout`.
     pub fn new(
         cluster: &Cluster,
         topic: Topic,
@@ -222,7 +222,7 @@ impl Consumer {
             }
         };
         let mut fetched = Vec::new();
-        let mut retriable_error = None;
+        let (mut retriable_error, mut early_end, mut is_readable) = (None, None, false);
         for entry in response.responses {
             // The topic may have been deleted since the request was sent.
             let topic = self.topics.identify(&entry.topic, entry.topic_id);
@@ -230,12 +230,14 @@ impl Consumer {
             for data in entry.partitions {
                 match self.handle_partition(&topic, data).await? {
                     PartitionOutcome::Records(records) => fetched.push((topic.clone(), records)),
-                    PartitionOutcome::Nothing => {}
+                    PartitionOutcome::Nothing => is_readable = true,
+                    PartitionOutcome::EndsEarly(error) => early_end = Some(error),
                     PartitionOutcome::Retry(error) => retriable_error = Some(error),
                 }
             }
         }
-        match retriable_error {
+        // A partition that ends early must not delay the others.
+        match retriable_error.or(early_end.filter(|_| !is_readable && fetched.is_empty())) {
             Some(error) => self.handle_error(error).await?,
             None => (self.stall, self.backoff) = (None, RETRY_BACKOFF),
         }
@@ -369,6 +371,14 @@ impl Consumer {
             }
             Err(error) => return Err(ConsumeError::Partition { partition, offset: from, error }),
         }
+        let end = match self.isolation {
+            Isolation::ReadCommitted => data.last_stable_offset,
+            Isolation::ReadUncommitted => data.high_watermark,
+        };
+        if let Some(until) = until.filter(|_| (0..=from).contains(&end)) {
+            // A new leader can be behind for a moment, but a truncated log may never reach the end of the range.
+            return Ok(PartitionOutcome::EndsEarly(early_end_error(&partition, end, until)));
+        }
         let fetched = match Fetched::read(data, (from, until), self.isolation) {
             Ok(fetched) => fetched,
             Err(error) => return Err(ConsumeError::Unreadable { partition, offset: from, error }),
@@ -444,10 +454,21 @@ impl Consumer {
     }
 }
 
+/// Returns the retriable error for a partition whose readable records end at `end`, before the end of its range.
+fn early_end_error(partition: &TopicPartition, end: i64, until: i64) -> ClusterError {
+    let message = format!(
+        "partition {partition} has the end offset {end} instead of {until}, because its last records are not \
+         replicated yet or were truncated; after a truncation, repeat the command"
+    );
+    ClusterError::Rejected { code: ErrorCode::OffsetNotAvailable, message: Some(message) }
+}
+
 /// The outcome of a Fetch for one partition.
 enum PartitionOutcome {
     Records(Fetched),
     Nothing,
+    /// The readable records end before the range does.
+    EndsEarly(ClusterError),
     /// The partition must be fetched again, possibly from another leader.
     Retry(ClusterError),
 }

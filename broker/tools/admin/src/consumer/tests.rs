@@ -131,6 +131,58 @@ async fn consumer_reads_between_any_two_positions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn range_beyond_the_log_end_fails_unless_its_records_arrive() {
+    let node = TestNode::start(&[]).await;
+    let cluster = cluster(&node).await;
+    for (name, isolation) in [("a", Isolation::ReadCommitted), ("b", Isolation::ReadUncommitted)] {
+        create(&cluster, name, 1, &[]).await;
+        produce(&cluster, name, 0..2, config(Compression::None)).await;
+        let topic = Topic::find(&cluster, name).await.unwrap();
+        let open = |until, timeout| {
+            let ranges = [(0, FetchRange { from: 2, until })];
+            Consumer::new(&cluster, topic.clone(), ranges, isolation, timeout)
+        };
+
+        let mut expired = open(Some(3), Duration::ZERO);
+        // The timeout may not have expired at the first error.
+        let error = expired.next().await.and(expired.next().await).unwrap_err().to_string();
+        assert!(error.contains("has the end offset 2 instead of 3"), "{error}");
+
+        let mut unbounded = open(None, Duration::ZERO);
+        unbounded.next().await.unwrap();
+        assert_eq!(unbounded.stall(), None);
+
+        let mut waiting = open(Some(3), RETRY_TIMEOUT);
+        waiting.next().await.unwrap();
+        assert!(waiting.stall().is_some());
+        produce(&cluster, name, 2..3, config(Compression::None)).await;
+        let mut ends = Vec::new();
+        while let Some(fetched) = waiting.next().await.unwrap() {
+            ends.extend(fetched.iter().map(|(_, records)| records.next_offset));
+        }
+        assert_eq!(ends, [3]);
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partition_that_ends_early_does_not_stall_the_others() {
+    let node = TestNode::start(&[]).await;
+    let cluster = cluster(&node).await;
+    create(&cluster, "plain", 2, &[]).await;
+    produce(&cluster, "plain", 0..1, config(Compression::None)).await;
+    let topic = Topic::find(&cluster, "plain").await.unwrap();
+    let ranges = [0, 1].map(|index| (index, FetchRange { from: 0, until: Some(1) }));
+    let isolation = Isolation::ReadCommitted;
+    let mut consumer = Consumer::new(&cluster, topic, ranges, isolation, RETRY_TIMEOUT);
+    assert_eq!(consumer.next().await.unwrap().unwrap().len(), 1);
+    assert_eq!(consumer.stall(), None);
+    consumer.next().await.unwrap();
+    assert!(consumer.stall().is_some());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn producer_reports_errors() {
     let node = TestNode::start(&["auto.create.topics.enable=false"]).await;
     let cluster = cluster(&node).await;
