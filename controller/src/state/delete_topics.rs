@@ -156,7 +156,7 @@ fn protect_source_fence(image: &MetadataImage, name: &str, id: &Uuid) -> Result<
     let Some(topic) = fenced else { return Ok(()) };
     Err(ApiError::invalid(format!(
         "Topic {name} stores the original configs of its fenced source. First run `barnabas mirror unfence {} \
-         --topics {name}`. If the source is gone, make all topics writable and delete the mirror.",
+         --topics {name}`, and wait up to a minute. If the source is gone, make all topics writable and delete the mirror.",
         topic.mirror
     )))
 }

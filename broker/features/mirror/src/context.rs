@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_client::cluster::ClusterError;
 use broker_client::json_api::mirror::{
-    MirrorRequest, PartitionProgress, PeerRequest, TopicProgress,
+    MirrorRequest, PartitionProgress, PeerRequest, SyncStatus, TopicProgress,
 };
 use broker_client::json_api::{JsonResponse as _, encode_request};
 use broker_coordinator::group::GroupCoordinator;
@@ -130,6 +130,13 @@ impl Context {
         }
     }
 
+    /// Returns the status of a mirror's sync task, or `None` if no reachable broker runs it.
+    pub(crate) async fn sync_status(&self, mirror: &str) -> Option<SyncStatus> {
+        let broker = syncing_broker(&self.node.image())?;
+        let request = PeerRequest::SyncStatus { mirror: mirror.to_owned() };
+        self.call::<Option<SyncStatus>>(broker, request).await.ok().flatten()
+    }
+
     /// Submits changes to the controller, and returns the result of each.
     pub(crate) async fn submit(
         &self,
@@ -192,4 +199,9 @@ pub(crate) fn source_error(error: ClusterError) -> ApiError {
 /// Returns the text of an error for a status.
 pub(crate) fn message(error: ApiError) -> String {
     error.message.unwrap_or_else(|| error.code.name().to_owned())
+}
+
+/// Returns the broker that syncs the mirrors, which is the active one with the lowest ID.
+pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
+    image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id).min()
 }

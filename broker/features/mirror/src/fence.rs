@@ -6,7 +6,7 @@
 mod late;
 mod requests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_client::cluster::Cluster;
@@ -18,8 +18,9 @@ use controller::image::configs::READ_ONLY;
 use node_common::shell;
 use parking_lot::Mutex;
 use protocol_codec::{ApiKey, ErrorCode};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
+use self::late::FenceRequest;
 pub(crate) use self::late::LateRequests;
 use self::requests::{Change, explicit};
 use crate::configs::{FENCE_SIZE_LIMIT, SourceConfig};
@@ -76,10 +77,7 @@ pub(crate) async fn plan(
         let name = local.name();
         let mut original_configs = FencedConfigs::new();
         for (_, configs) in described.remove(name).unwrap_or_else(|| Err(unreported(name)))? {
-            let is_set = |(key, value): (&str, &str)| explicit(&configs, key) == Some(value);
-            if local.mirrored.source_fence.is_none()
-                && (is_set(FENCE_SIZE_LIMIT) || is_set(BARNABAS))
-            {
+            if local.mirrored.source_fence.is_none() && has_fence(&configs) {
                 return Err(format!(
                     "topic {name} already has a fence, whose original configs this mirror does not know"
                 ));
@@ -103,11 +101,16 @@ pub(crate) async fn plan(
     Ok(fences)
 }
 
-/// Sets the fences of those `topics` that have one.
+/// Sets the fences of those `topics` that have one. It records a failed request in `late`.
 ///
 /// # Errors
 /// An online replica does not report its fence yet. Call it again later.
-pub(crate) async fn set(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(), String> {
+pub(crate) async fn set(
+    context: &Context,
+    source: &Cluster,
+    topics: &[LocalTopic<'_>],
+    late: &Mutex<LateRequests>,
+) -> Result<(), String> {
     let topics = with_fence(topics, false);
     if topics.is_empty() {
         return Ok(());
@@ -117,7 +120,8 @@ pub(crate) async fn set(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(
     let mut missing = differences(source, &listed, &changes).await;
     // Configs are changed by name, so a recreated topic must be left alone.
     changes.retain(|(it, _)| missing.contains_key(it.name()) && !listed.is_gone(*it));
-    requests::alter(source, &changes, false).await?;
+    check_current(context, &changes).await?;
+    alter(source, &changes, FenceRequest::Set, late).await?;
     missing
         .pop_first()
         .map_or(Ok(()), |(_, reason)| Err(format!("the source is not fenced yet: {reason}")))
@@ -144,36 +148,94 @@ pub(crate) async fn verify(source: &Cluster, topics: &[LocalTopic<'_>]) -> Resul
     requests::probe(source, &list(source, &topics).await?, &topics, expected).await
 }
 
-/// Restores the original configs of those `topics` whose fences are being lifted, and forgets each fence that no replica
-/// reports any more. It records a failed request in `late`.
+/// Restores the original configs of those `topics` whose fences are being lifted. It records a failed request in `late`.
+///
+/// A fence that no replica reports any more is forgotten. While a `late` request may set it again, its topic stays in
+/// `unfenced` instead.
 pub(crate) async fn restore(
     context: &Context,
     source: &Source,
     topics: &[LocalTopic<'_>],
     late: &Mutex<LateRequests>,
+    unfenced: &mut BTreeSet<String>,
 ) -> Result<(), String> {
     let mut topics = with_fence(topics, true);
+    let watched: Vec<_> =
+        topics.iter().copied().filter(|it| unfenced.contains(it.name())).collect();
+    *unfenced = watched.iter().map(|local| local.name().to_owned()).collect();
     if topics.is_empty() {
         return Ok(());
     }
     let source = &source.cluster().await.map_err(|error| error.to_string())?;
     let listed = list(source, &topics).await?;
-    let mut changes = changes(&topics, |fence| fence.original_configs.clone());
-    changes.retain(|(local, _)| !listed.is_gone(*local));
-    // An operator may have restored the configs after the mirror's user had lost the permission.
-    let altered = requests::alter(source, &changes, false).await;
-    if altered.is_err() {
-        changes.iter().for_each(|(local, _)| late.lock().record(local.name(), Instant::now()));
+    let mut at_risk: BTreeSet<&str> = topics.iter().map(|local| local.name()).collect();
+    at_risk.retain(|topic| late.lock().may_set(topic, Instant::now()));
+    // An operator may have changed the configs since they were restored, so only a new fence is reverted.
+    let described = requests::describe(source, &listed, &watched).await;
+    for local in watched.iter().filter(|local| !listed.is_gone(**local)) {
+        let Some(Ok(replicas)) = described.get(local.name()) else {
+            at_risk.insert(local.name());
+            continue;
+        };
+        if replicas.iter().any(|(_, configs)| has_fence(configs)) {
+            unfenced.remove(local.name());
+        }
     }
+    let mut changes = changes(&topics, |fence| fence.original_configs.clone());
+    changes.retain(|(local, _)| !listed.is_gone(*local) && !unfenced.contains(local.name()));
+    check_current(context, &changes).await?;
+    // An operator may have restored the configs after the mirror's user had lost the permission.
+    let altered = alter(source, &changes, FenceRequest::Lift, late).await;
     let mut remaining = differences(source, &listed, &changes).await;
     topics.retain(|local| !remaining.contains_key(local.name()));
+    let may_return = |local: &mut LocalTopic<'_>| at_risk.contains(local.name());
+    unfenced.extend(topics.extract_if(.., may_return).map(|local| local.name().to_owned()));
     let lifted = topics.iter().map(|it| it.change(MirrorTopicChange::ForgetSourceFence)).collect();
     context.submit_all(lifted).await.map_err(message)?;
     remaining.pop_first().map_or(Ok(()), |(_, reason)| altered.and(Err(reason)))
 }
 
+fn has_fence(configs: &[SourceConfig]) -> bool {
+    [FENCE_SIZE_LIMIT, BARNABAS].iter().any(|(key, value)| explicit(configs, key) == Some(value))
+}
+
+/// Checks with the active controller that the changes are still wanted. The source cannot reject the stale requests of a
+/// broker that has lost the controller.
+async fn check_current(context: &Context, changes: &[Change<'_>]) -> Result<(), String> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let image = context.latest_image().await.map_err(|error| {
+        format!(
+            "this cluster needs its active controller to change a source fence: {}",
+            message(error)
+        )
+    })?;
+    for (local, _) in changes {
+        let current = image.mirrors.topic(&local.topic.id);
+        if current.is_none_or(|it| it.source_fence != local.mirrored.source_fence) {
+            return Err(format!(
+                "another command has changed the fence of topic {}; the broker retries",
+                local.name()
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn alter(
+    source: &Cluster,
+    changes: &[Change<'_>],
+    request: FenceRequest,
+    late: &Mutex<LateRequests>,
+) -> Result<(), String> {
+    requests::alter(source, changes, false).await.inspect_err(|_| {
+        changes.iter().for_each(|(it, _)| late.lock().record(request, it.name(), Instant::now()));
+    })
+}
+
 /// Forgets the fences of those `topics` whose source no longer has them, as after its failback. Every online replica
-/// must confirm that, and a draining topic may not have set its fence yet.
+/// must confirm that, and a draining topic or a `late` request may still set its fence.
 ///
 /// It updates `broken`, which has a message for each topic whose fence is partly reverted. Such a fence is kept, because
 /// its other configs must still be restored.
@@ -181,6 +243,7 @@ pub(crate) async fn review(
     context: &Context,
     source: &Cluster,
     topics: &[LocalTopic<'_>],
+    late: &Mutex<LateRequests>,
     broken: &mut BTreeMap<String, String>,
 ) -> Result<(), String> {
     let mut topics = with_fence(topics, false);
@@ -188,6 +251,7 @@ pub(crate) async fn review(
     if topics.is_empty() {
         return Ok(());
     }
+    let began = Instant::now();
     let described = requests::describe(source, &list(source, &topics).await?, &topics).await;
     let mut removed = Vec::new();
     for local in topics {
@@ -201,7 +265,7 @@ pub(crate) async fn review(
         if remains {
             let reason = breach(local.name(), fence, replicas);
             broken.extend(reason.map(|reason| (local.name().to_owned(), reason)));
-        } else {
+        } else if !late.lock().may_set(local.name(), began) {
             let steps = [MirrorTopicChange::LiftSourceFence, MirrorTopicChange::ForgetSourceFence];
             removed.extend(steps.map(|step| local.change(step)));
         }
@@ -266,8 +330,13 @@ pub(crate) async fn wait_until_lifted(
     let deadline = Instant::now() + LIFT_TIMEOUT;
     loop {
         let image = context.node.image();
-        let topics = select(&image, &mirror.name, selection, |_| false)?;
-        let Some(local) = with_fence(&topics, true).pop() else { return Ok(()) };
+        let mut topics = with_fence(&select(&image, &mirror.name, selection, |_| false)?, true);
+        if !topics.is_empty()
+            && let Ok(Some(status)) = timeout_at(deadline, context.sync_status(&mirror.name)).await
+        {
+            topics.retain(|local| !status.unfenced.contains(local.name()));
+        }
+        let Some(local) = topics.pop() else { return Ok(()) };
         if Instant::now() >= deadline {
             return Err(ApiError::invalid(format!(
                 "the change has taken effect in this cluster, but the source fence of topic {} is not lifted yet; the \
@@ -280,9 +349,20 @@ pub(crate) async fn wait_until_lifted(
     }
 }
 
-/// Returns `false` if the topic has changed its state at most once, to begin its first promotion.
-pub(crate) fn may_have_been_lifted(local: LocalTopic<'_>) -> bool {
-    local.mirrored.state_epoch > u64::from(local.mirrored.state == MirrorState::Draining)
+/// Returns the requests that the previous sync task may have sent just before it ended.
+pub(crate) fn inherited_requests(topics: &[LocalTopic<'_>], now: Instant) -> LateRequests {
+    let mut late = LateRequests::default();
+    for local in topics {
+        let topic = local.mirrored;
+        // No fence was lifted if the only change of the state began the first promotion.
+        if topic.state_epoch > u64::from(topic.state == MirrorState::Draining) {
+            late.record(FenceRequest::Lift, local.name(), now);
+        }
+        if topic.source_fence.is_some() {
+            late.record(FenceRequest::Set, local.name(), now);
+        }
+    }
+    late
 }
 
 pub(crate) fn with_fence<'a>(topics: &[LocalTopic<'a>], is_lifting: bool) -> Vec<LocalTopic<'a>> {

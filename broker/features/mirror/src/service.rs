@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_client::json_api::encode_body;
 use broker_client::json_api::mirror::{
-    MirrorRequest, MirrorStatus, PeerRequest, Settings, SyncStatus, TopicState, TopicStatus,
+    MirrorRequest, MirrorStatus, PeerRequest, Settings, TopicState, TopicStatus,
 };
 use broker_component::Component;
 use broker_coordinator::group::GroupCoordinator;
@@ -25,10 +25,12 @@ use protocol_codec::ErrorCode;
 use storage::fs::Fs;
 use tokio::runtime::Handle;
 
-use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, ShareStore, message};
+use crate::context::{
+    Context, CreateTopic, LocalPeer, LocalTopic, ShareStore, message, syncing_broker,
+};
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
-use crate::sync::{MirrorSync, may_retire_source, syncing_broker};
+use crate::sync::{MirrorSync, may_retire_source};
 use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics, transfer, writes};
 
 /// How long a request waits for the source's new topics.
@@ -260,11 +262,7 @@ impl Mirroring {
     }
 
     async fn describe(&self, mirror: &Mirror) -> MirrorStatus {
-        let sync = async {
-            let broker = syncing_broker(&self.context.node.image())?;
-            let request = PeerRequest::SyncStatus { mirror: mirror.name.to_string() };
-            self.context.call::<Option<SyncStatus>>(broker, request).await.ok().flatten()
-        };
+        let sync = self.context.sync_status(&mirror.name);
         let (sync, mut progress) = tokio::join!(sync, self.context.progress(&mirror.name));
         let image = self.context.node.image();
         let mut topics = Vec::new();
@@ -282,7 +280,9 @@ impl Mirroring {
                 MirrorState::Failed { reason } => (TopicState::Failed, Some(reason.to_string())),
             };
             let partitions = progress.remove(local.name()).filter(|_| !state.is_cut_over());
-            let fence = local.mirrored.source_fence.as_ref();
+            let is_unfenced = sync.as_ref().is_some_and(|it| it.unfenced.contains(local.name()));
+            let fence =
+                local.mirrored.source_fence.as_ref().filter(|it| !(it.is_lifting && is_unfenced));
             topics.push(TopicStatus {
                 topic: local.name().to_owned(),
                 state,

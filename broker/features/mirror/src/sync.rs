@@ -1,7 +1,7 @@
 //! The task that one broker runs for each mirror. It syncs topics, committed offsets and ACLs, and completes promotions.
 //!
 //! The task stores nothing, so any broker can take it over. Two brokers may run it for a short time, which is safe
-//! because the controller rejects a change that is based on an old state.
+//! because the controller rejects a change that is based on an old state. The source cannot, so [`fence`] guards its changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use controller::command::MirrorTopicChange;
 use controller::features::mirror::image::{Mirror, MirrorState};
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
-use protocol_codec::{BrokerId, Uuid};
+use protocol_codec::Uuid;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::checkpoint::Checkpoints;
@@ -37,11 +37,6 @@ const METADATA_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Lengthens [`METADATA_INTERVAL`], because each round reads the configs of every topic.
 const METADATA_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(2);
-
-/// Returns the broker that syncs the mirrors, which is the active one with the lowest ID.
-pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
-    image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id).min()
-}
 
 /// Returns whether the cutover of all topics has begun. The source may then be gone, which is no error.
 pub(crate) fn may_retire_source(image: &MetadataImage, mirror: &str) -> bool {
@@ -236,17 +231,19 @@ impl MirrorSync {
         let (source, mut ends) = (self.open(), SourceEnds::default());
         let mut checkpoints = Checkpoints::default();
         let mut fences_due = Instant::now();
-        // The previous task may have sent a request just before it ended.
-        for local in LocalTopic::all(&self.context.node.image(), &self.name) {
-            if fence::may_have_been_lifted(local) {
-                self.late_requests.lock().record(local.name(), Instant::now());
-            }
-        }
+        *self.late_requests.lock() = fence::inherited_requests(
+            &LocalTopic::all(&self.context.node.image(), &self.name),
+            Instant::now(),
+        );
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
             let all = LocalTopic::all(&image, &self.name);
+            let mut unfenced = self.status.lock().unfenced.clone();
             let unfence_error =
-                fence::restore(&self.context, &source, &all, &self.late_requests).await.err();
+                fence::restore(&self.context, &source, &all, &self.late_requests, &mut unfenced)
+                    .await
+                    .err();
+            self.status.lock().unfenced = unfenced;
             self.status.lock().unfence_error = unfence_error;
             let waiting_for =
                 match self.watch_round(&source, &mut ends, &mut checkpoints, &image).await {
@@ -275,7 +272,8 @@ impl MirrorSync {
         let mut broken = self.broken_fences();
         if self.mirror(image).is_some_and(|mirror| !mirror.is_paused)
             && let Ok(cluster) = source.cluster().await
-            && let Err(error) = fence::review(&self.context, &cluster, all, &mut broken).await
+            && let Err(error) =
+                fence::review(&self.context, &cluster, all, &self.late_requests, &mut broken).await
         {
             tracing::debug!(mirror = %self.name, "Failed to check the source fences: {error}");
         }
@@ -337,13 +335,23 @@ impl MirrorSync {
         for local in fence::with_fence(topics, false) {
             self.late_requests.lock().check(local.name(), Instant::now())?;
         }
+        // An operator may have stopped the producers with the configs of a fence, which this task would revert.
+        if let Some(local) =
+            topics.iter().find(|it| self.status.lock().unfenced.contains(it.name()))
+        {
+            return Err(format!(
+                "the source may still apply an unconfirmed request to set the previous fence of topic {}; the \
+                 promotion continues within a minute",
+                local.name()
+            ));
+        }
         let progress = self.context.progress(&self.name).await;
         let blockers = ends.blockers(topics, &progress);
         let mut due = topics.to_vec();
         if !blockers.is_empty() {
             due.retain(|local| local.mirrored.promotion.is_some_and(|it| !it.waits_for_idle));
         }
-        fence::set(source, &due).await?;
+        fence::set(&self.context, source, &due, &self.late_requests).await?;
         if !blockers.is_empty() {
             return Ok(blockers);
         }

@@ -149,7 +149,7 @@ pub struct MirrorTopic {
     /// Set in `Draining`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promotion: Option<Promotion>,
-    /// Set before the source topic is changed, and until its original configs are verified again.
+    /// Set before the source topic is changed, and until its original configs are verified and no late request can change them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_fence: Option<SourceFence>,
     /// Set before the first transactional batch since `since_ms` is copied. It outlasts the state of the producers.

@@ -8,11 +8,11 @@ use serde_json::json;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
-use tests::mirror::{Mirror, Sources, read_log, topic_status};
+use tests::mirror::{CONFIG_DIR_KEY, Mirror, Sources, read_log, topic_status};
 use tests::ports::free_port;
 use tests::proxy::Proxy;
 use tests::schedule::{PartitionClient, Record, now_ms};
-use tests::transactions::produce_request;
+use tests::transactions::{Producer, produce_request};
 
 use super::cutover::begin;
 use super::{MIRROR, Pair, Site, assert_contains, lines, node_behind, write};
@@ -254,21 +254,94 @@ fn a_fence_is_neither_lost_with_its_topic_nor_reported_without_being_set() {
     destination.run(delete);
 }
 
-#[test]
-fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
+/// Mirrors `orders` through a proxy that can withhold config changes.
+fn pair_with_proxy() -> (Pair, Proxy) {
     let address = format!("127.0.0.1:{}", free_port());
     let proxy = Proxy::start(address.clone(), ApiKey::IncrementalAlterConfigs);
     let pair = Pair::of(node_behind(&proxy, &address), Node::new());
     pair.sources.set(MIRROR, proxy.address(), &[]);
-    let mut pair = pair.with_mirrored(&["orders"]);
+    (pair.with_mirrored(&["orders"]), proxy)
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_fence_that_a_late_request_sets_again_is_lifted_again() {
+    let (pair, proxy) = pair_with_proxy();
     let Pair { source, mirror, .. } = &pair;
     source.write("orders", 10..11);
-    mirror.run("promote --source-stopped --no-wait");
-    let mut producer = begin(source, ("orders", &[0]));
-    mirror.run("promote --fence --no-wait");
-    wait_until("the fence", || {
-        (try_write(&source.address, "orders", 1) == ErrorCode::NotEnoughReplicas).then_some(())
+    mirror.run("promote --fence --when-idle --no-wait");
+    proxy.withhold_next();
+    mirror.wait_for_state("orders", "stopped");
+    assert_late_fence_is_lifted(&pair, "unfence");
+}
+
+#[test]
+fn a_late_fence_of_a_killed_broker_is_lifted_after_a_cancellation() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    let mut producer = block_fenced_promotion(&pair.source, &pair.mirror);
+    pair.destination.kill();
+    pair.destination.restart();
+    assert_late_fence_is_lifted(&pair, "promote --cancel");
+
+    assert_eq!(producer.end(&mut pair.source.client(), 3, false), 0);
+    pair.mirror.run("promote --source-stopped --no-wait");
+    wait_for_delay(&pair.mirror);
+}
+
+fn assert_late_fence_is_lifted(Pair { source, mirror, .. }: &Pair, command: &str) {
+    mirror.run(command);
+    assert_eq!(try_write(&source.address, "orders", 1), ErrorCode::None);
+    // This has the effect of the late request.
+    source.run("config set --topic orders barnabas.read.only=true");
+    wait_for_write_result(source, ErrorCode::None);
+}
+
+fn wait_for_write_result(source: &Site, expected: ErrorCode) {
+    wait_until(&format!("a write returns {expected}"), || {
+        (try_write(&source.address, "orders", 1) == expected).then_some(())
     });
+}
+
+/// Starts a promotion of `orders` that has set its fence, and waits for an open transaction.
+fn block_fenced_promotion(source: &Site, mirror: &Mirror) -> Producer {
+    source.write("orders", 10..11);
+    mirror.run("promote --source-stopped --no-wait");
+    let producer = begin(source, ("orders", &[0]));
+    mirror.run("promote --fence --no-wait");
+    wait_for_write_result(source, ErrorCode::NotEnoughReplicas);
+    producer
+}
+
+#[test]
+#[ignore = "needs the timeout of a controller request; run ./test full"]
+fn a_broker_without_a_controller_does_not_set_a_fence_again() {
+    let sources = Sources::default();
+    let source = Site::start(Node::new(), &sources);
+    source.run("topic create orders --partitions 1");
+    source.write("orders", 0..10);
+    sources.set(MIRROR, &source.address, &[]);
+    let mut destination = Cluster::start(&[(CONFIG_DIR_KEY, sources.dir())]);
+    destination.wait_until_healthy();
+    let mirror = Mirror::new(MIRROR, &destination.bootstrap_of(1));
+    mirror.run("create");
+    mirror.run("wait");
+    block_fenced_promotion(&source, &mirror);
+
+    // For broker 1, this is the same as a cancellation on the other side of a network partition.
+    destination.kill(2);
+    destination.kill(3);
+    source.run("topic alter orders --unset barnabas.read.only --yes");
+    mirror.wait_for("the broker waits for the controller", |status| {
+        assert_eq!(try_write(&source.address, "orders", 1), ErrorCode::None);
+        status["sync"]["waiting_for"].to_string().contains("needs its active controller")
+    });
+}
+
+#[test]
+fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
+    let (mut pair, proxy) = pair_with_proxy();
+    let Pair { source, mirror, .. } = &pair;
+    let mut producer = block_fenced_promotion(source, mirror);
 
     proxy.withhold_next();
     mirror.run("promote --cancel");

@@ -171,6 +171,9 @@ pub struct SyncStatus {
     pub waiting_for: BTreeMap<String, String>,
     /// The reason why a source fence cannot be lifted.
     pub unfence_error: Option<String>,
+    /// The topics whose source fence is lifted, but still watched because a late request may set it again.
+    #[serde(default)]
+    pub unfenced: BTreeSet<String>,
     /// The number of offsets that the source has beyond the cutover point, for each stopped topic that has any.
     pub written_after_cutover: BTreeMap<String, i64>,
     pub offsets: OffsetsStatus,
