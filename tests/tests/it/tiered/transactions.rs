@@ -108,6 +108,8 @@ fn lose_markers(cluster: &mut Cluster) {
         })
     });
     let _ = Writer::start(cluster, "aborts");
+    // A new epoch makes the completion of the commit durable. Otherwise the next coordinator sends its marker again.
+    let _ = Writer::start(cluster, "commits");
     wait_until_uploaded(&mut leader, ORDERS, 2);
     cluster.kill(1);
 }
