@@ -54,6 +54,14 @@ impl NodeContext {
     pub fn image(&self) -> Arc<MetadataImage> {
         self.controller.image()
     }
+
+    /// Returns the partitions of `topic` that this broker leads according to [`Self::image`].
+    pub fn led_partitions(&self, topic: &str) -> Vec<i32> {
+        let image = self.image();
+        let Some(topic) = image.topics.by_name(topic) else { return Vec::new() };
+        let led = topic.numbered_partitions().filter(|it| it.1.leader == Some(self.node_id));
+        led.map(|it| it.0).collect()
+    }
 }
 
 /// Connections to the other brokers, by id.

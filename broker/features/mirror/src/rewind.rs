@@ -10,8 +10,8 @@ use broker_coordinator::group::event::OffsetFetch;
 use broker_coordinator::group::offsets::copy::CopyMode;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::transaction::view::TransactionFilter;
+use controller::ApiError;
 use controller::command::TruncateTopic;
-use controller::{ApiError, MetadataImage};
 use futures_util::future::join_all;
 use node_common::internal_topics::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol_codec::messages::offset_commit::{
@@ -81,17 +81,16 @@ pub(crate) async fn handle(
     validate_only: bool,
 ) -> Result<(), ApiError> {
     // A coordinator that has seen the fence adds the topics to no further transaction.
-    let image = context.latest_image().await?;
-    check_transactions(context, topics).await?;
+    context.latest_image().await?;
+    let led = context.node.led_partitions(TRANSACTION_STATE_TOPIC);
+    check_transactions(context, &led, topics).await?;
     // Otherwise the next coordinator could resend markers, which a read-only topic rejects.
-    for partition in led_partitions(context, &image, TRANSACTION_STATE_TOPIC) {
+    for partition in led {
         context.transactions.write_completed(partition).await.map_err(unavailable)?;
     }
-    let led = led_partitions(context, &image, OFFSETS_TOPIC);
-    check_loaded(&led, &loaded_partitions(context))?;
-    let (listed, mut commits) = (context.groups.list_groups().await, Vec::new());
+    let led = context.node.led_partitions(OFFSETS_TOPIC);
+    let (listed, mut commits) = (context.groups.list_groups(&led).await, Vec::new());
     check(listed.error_code)?;
-    check_loaded(&led, &loaded_partitions(context))?;
     let mut shares = Vec::new();
     for group in listed.groups {
         let (id, before) = (&group.group_id, commits.len() + shares.len());
@@ -119,26 +118,6 @@ pub(crate) async fn handle(
         writes.push(context.groups.copy_offsets(CopyMode::Force, commit));
     }
     join_all(writes).await.into_iter().try_for_each(|it| it.map(|_| ()).map_err(unavailable))
-}
-
-fn led_partitions(context: &Context, image: &MetadataImage, name: &str) -> Vec<i32> {
-    let Some(topic) = image.topics.by_name(name) else { return Vec::new() };
-    let led = topic.numbered_partitions().filter(|it| it.1.leader == Some(context.node.node_id));
-    led.map(|it| it.0).collect()
-}
-
-fn loaded_partitions(context: &Context) -> Vec<i32> {
-    let mut loaded = Vec::new();
-    context.groups.visit_shards(|partition, _, _| loaded.push(partition));
-    loaded
-}
-
-/// A coordinator that has stopped, or has not seen its election yet, omits groups from its list without an error.
-fn check_loaded(led: &[i32], loaded: &[i32]) -> Result<(), ApiError> {
-    if led.iter().all(|partition| loaded.contains(partition)) {
-        return Ok(());
-    }
-    Err(unavailable(ErrorCode::CoordinatorNotAvailable))
 }
 
 /// Returns a group's offsets, capped at the truncation offsets. The lower ones are included, because the sync replaces
@@ -212,9 +191,13 @@ async fn plan_share_group(
 }
 
 /// A read-only topic accepts no marker, so a transaction that includes it could not complete before the next cutover.
-async fn check_transactions(context: &Context, topics: &Topics) -> Result<(), ApiError> {
+async fn check_transactions(
+    context: &Context,
+    led: &[i32],
+    topics: &Topics,
+) -> Result<(), ApiError> {
     let filter = TransactionFilter { states: None, producer_ids: Vec::new(), longer_than_ms: -1 };
-    let mut listed = context.transactions.list(filter).await.map_err(unavailable)?;
+    let mut listed = context.transactions.list(led, filter).await.map_err(unavailable)?;
     listed.retain(|it| !it.transaction_state.starts_with("Complete"));
     let ids = listed.into_iter().map(|it| it.transactional_id).collect();
     for state in context.transactions.describe(ids).await {
@@ -245,15 +228,4 @@ fn unavailable(code: ErrorCode) -> ApiError {
     ApiError::invalid(format!(
         "a coordinator of this cluster is not ready ({code}); retry, or run `barnabas doctor`"
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_coordinator_must_have_loaded_all_partitions_that_it_leads() {
-        let loaded: [&[i32]; 3] = [&[2, 0], &[0, 1], &[]];
-        assert_eq!(loaded.map(|it| check_loaded(&[0, 2], it).is_ok()), [true, false, false]);
-    }
 }

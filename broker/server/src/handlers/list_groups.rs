@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::list_groups::{Request, Response};
 
@@ -18,7 +19,8 @@ pub(crate) async fn handle(
     // Any client can send a million filters, so they are applied here and not in the coordinator.
     let (states, types) =
         (NameFilter::new(&request.states_filter), NameFilter::new(&request.types_filter));
-    let mut response = broker.groups().list_groups().await;
+    let led = broker.node().led_partitions(OFFSETS_TOPIC);
+    let mut response = broker.groups().list_groups(&led).await;
     response.groups.retain(|group| {
         let resource = Resource::Group(&group.group_id);
         states.matches(&group.group_state)

@@ -4,6 +4,7 @@ use broker_coordinator::transaction::state::TransactionState;
 use broker_coordinator::transaction::view::TransactionFilter;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use node_common::pattern::Pattern;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::list_transactions::{Request, Response};
@@ -46,7 +47,8 @@ pub(crate) async fn handle(
         producer_ids,
         longer_than_ms: request.duration_filter,
     };
-    let response = match broker.transactions().list(filter).await {
+    let led = broker.node().led_partitions(TRANSACTION_STATE_TOPIC);
+    let response = match broker.transactions().list(&led, filter).await {
         Ok(mut transaction_states) => {
             let _turn = broker.net().cpu.turn(&context.connection).await;
             // Matching can be slow, so it runs outside the coordinator and only on IDs that the client may describe.

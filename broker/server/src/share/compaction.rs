@@ -54,7 +54,7 @@ async fn all_are_written(coordinator: &ShareCoordinator, partitions: usize) -> b
     let any_key = || ShareKey::new(&"".into(), Uuid::ZERO, 0);
     let event =
         |token| Event { token, key: any_key(), request: StateRequest::Summarize, stamp: None };
-    let Ok(replies) = coordinator.submit_read_all(event) else { return false };
+    let Ok(replies) = coordinator.submit_read_all(&[], event) else { return false };
     if replies.len() < partitions {
         return false;
     }

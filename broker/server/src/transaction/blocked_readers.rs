@@ -63,7 +63,7 @@ async fn find_locally(
 ) -> Option<describe_transactions::TransactionState> {
     let filter =
         TransactionFilter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
-    let listed = coordinator.list(filter).await.ok()?.pop()?;
+    let listed = coordinator.list(&[], filter).await.ok()?.pop()?;
     coordinator.describe(vec![listed.transactional_id]).await.pop()
 }
 

@@ -2,9 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{list_groups, list_transactions};
 use tests::client::Client;
-use tests::cluster::{Cluster, NODES};
+use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs::set_for_all_brokers;
+use tests::coordinator::{GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE, wait_for_coordinator};
 use tests::numbered::NumberedProducer;
 use tests::runbook::partitions;
 use tests::topics::{create_topic, create_topic_on};
@@ -108,6 +111,30 @@ fn a_leader_freezes_for_five_seconds() {
     load.produce_until(|_| frozen.elapsed() > Duration::from_secs(5));
     cluster.thaw(leader);
     check(cluster, load);
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn an_isolated_coordinator_returns_errors_instead_of_empty_listings() {
+    let mut cluster = Cluster::start(&[]);
+    cluster.wait_until_healthy();
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    for key_type in [GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE] {
+        wait_for_coordinator(&mut client, key_type, "app");
+    }
+    cluster.wait_until_healthy();
+    let mut wait_for = |expected: ErrorCode| {
+        wait_until(&format!("both listings return {expected}"), || {
+            let groups = client.call(4, &list_groups::Request::default()).error_code;
+            let transactions = client.call(0, &list_transactions::Request::default()).error_code;
+            ([groups, transactions] == [expected.code(); 2]).then_some(())
+        });
+    };
+    wait_for(ErrorCode::None);
+    [2, 3].into_iter().for_each(|id| cluster.freeze(id));
+    wait_for(ErrorCode::CoordinatorLoadInProgress);
+    [2, 3].into_iter().for_each(|id| cluster.thaw(id));
+    wait_for(ErrorCode::None);
 }
 
 /// The machine that runs all nodes is suspended for longer than a session and the timeout of a hung disk.

@@ -295,13 +295,14 @@ impl GroupCoordinator {
         groups
     }
 
-    /// Lists the groups in all partitions that this broker leads.
-    pub async fn list_groups(&self) -> list_groups::Response {
+    /// Lists the groups in all partitions that this broker leads. The response has an error unless these include
+    /// the `required` partitions.
+    pub async fn list_groups(&self, required: &[i32]) -> list_groups::Response {
         let error = |error: ErrorCode| list_groups::Response {
             error_code: error.into(),
             ..Default::default()
         };
-        let waiters = match self.submit_read_all(Event::ListGroups) {
+        let waiters = match self.submit_read_all(required, Event::ListGroups) {
             Ok(waiters) => waiters,
             Err(code) => return error(code),
         };
@@ -309,8 +310,10 @@ impl GroupCoordinator {
         for waiter in waiters {
             match await_reply(Ok(waiter)).await {
                 Ok(GroupResponse::ListGroups(listed)) => groups.extend(listed),
-                // The partition has just moved to another broker, which lists its groups.
-                Err(ErrorCode::NotCoordinator) => {}
+                // The shard may be reloading here, in which case no other broker lists its groups.
+                Err(ErrorCode::NotCoordinator) => {
+                    return error(ErrorCode::CoordinatorLoadInProgress);
+                }
                 other => return error(reply_error(other)),
             }
         }

@@ -64,7 +64,7 @@ impl Fixture {
     }
 
     async fn list(&self) -> list_groups::Response {
-        self.coordinator.list_groups().await
+        self.coordinator.list_groups(&[]).await
     }
 
     async fn state(&self) -> String {

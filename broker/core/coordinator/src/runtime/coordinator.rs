@@ -262,18 +262,15 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     /// Submits a read-only event to every shard.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS` if a shard is still loading. `COORDINATOR_NOT_AVAILABLE` if the write queue of a
-    /// shard is full.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` if a shard is still loading, or a `required` partition is suspended or has just
+    /// moved. `COORDINATOR_NOT_AVAILABLE` if the write queue of a shard is full or the coordinator has stopped.
     pub fn submit_read_all(
         &self,
+        required: &[i32],
         event: impl Fn(Token) -> M::Event,
     ) -> Result<Vec<oneshot::Receiver<Reply<M::Response>>>, ErrorCode> {
-        let is_loading = |slot: &ShardSlot<M>| matches!(slot, ShardSlot::Loading { .. });
-        if self.shared.slots.read().values().any(is_loading) {
-            return Err(ErrorCode::CoordinatorLoadInProgress);
-        }
+        let shards = self.shared.all_shards(required)?;
         let now = self.shared.now();
-        let shards = self.shared.active_shards();
         shards.iter().map(|shard| shard.submit(now, Access::Read, None, &event)).collect()
     }
 }

@@ -106,6 +106,22 @@ impl<M: StateMachine> RuntimeState<M> {
         self.shard(partition).ok().filter(|shard| shard.number() == number)
     }
 
+    /// Returns all shards, or an error if one is loading or a `required` partition has none.
+    pub(super) fn all_shards(&self, required: &[i32]) -> Result<Vec<Arc<Shard<M>>>, ErrorCode> {
+        let slots = self.slots.read();
+        if self.is_stopped.load(Ordering::Acquire) {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
+        if !required.iter().all(|partition| slots.contains_key(partition)) {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
+        let shards = slots.values().map(|slot| match slot {
+            ShardSlot::Active(shard) => Ok(Arc::clone(shard)),
+            ShardSlot::Loading { .. } => Err(ErrorCode::CoordinatorLoadInProgress),
+        });
+        shards.collect()
+    }
+
     pub(super) fn active_shards(&self) -> Vec<Arc<Shard<M>>> {
         let slots = self.slots.read();
         let active = slots.values().filter_map(|slot| match slot {

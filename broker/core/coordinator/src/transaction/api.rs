@@ -98,17 +98,18 @@ impl TransactionCoordinator {
     /// Lists the transactional IDs in all partitions that this broker leads.
     ///
     /// # Errors
-    /// A partition is still loading or unavailable.
+    /// A partition is still loading or unavailable, or a `required` partition is not loaded here.
     pub async fn list(
         &self,
+        required: &[i32],
         filter: TransactionFilter,
     ) -> Result<Vec<list_transactions::TransactionState>, ErrorCode> {
         let mut listed = Vec::new();
-        for waiter in self.submit_read_all(|token| Event::List(token, filter.clone()))? {
+        for waiter in self.submit_read_all(required, |token| Event::List(token, filter.clone()))? {
             match await_reply(Ok(waiter)).await {
                 Ok(TxnResponse::Listed(of_partition)) => listed.extend(of_partition),
-                // The partition has just moved to another broker, which lists its ids.
-                Err(ErrorCode::NotCoordinator) => {}
+                // The shard may be reloading here, in which case no other broker lists its IDs.
+                Err(ErrorCode::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
                 other => return Err(other.err().unwrap_or(ErrorCode::UnknownServerError)),
             }
         }

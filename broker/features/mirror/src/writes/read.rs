@@ -71,7 +71,7 @@ pub(crate) async fn transactional_ids(
 ) -> Result<Vec<(i64, String)>, ApiError> {
     producer_ids.order_by_key(|id| *id);
     let filter = TransactionFilter { states: None, producer_ids, longer_than_ms: -1 };
-    let states = context.transactions.list(filter).await.map_err(ApiError::bare)?;
+    let states = context.transactions.list(&[], filter).await.map_err(ApiError::bare)?;
     Ok(states.iter().map(named).collect())
 }
 

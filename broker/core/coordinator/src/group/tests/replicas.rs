@@ -86,3 +86,27 @@ fn delete_topic(fixture: &Fixture) {
     let topic = DeletedTopic { name: "t".into(), id: Uuid::ZERO };
     fixture.coordinator.notify_all(|| Event::TopicsDeleted(vec![topic.clone()]));
 }
+
+/// A listing without an error claims to have all groups of the partitions that the broker leads.
+#[tokio::test(start_paused = true)]
+async fn a_listing_fails_if_its_shard_is_reloaded_unloaded_or_stopped() {
+    let log = new_log();
+    let fixture = Fixture::start(&log).await;
+    assert_eq!(fixture.commit(1).await, 0);
+    log.hold();
+    delete_topic(&fixture);
+    let reload = async {
+        fixture.coordinator.resigned(fixture.partition());
+        fixture.coordinator.elected(fixture.partition(), 0);
+    };
+    let (listed, ()) = tokio::join!(biased; fixture.list(), reload);
+    assert_eq!(listed.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+
+    fixture.coordinator.resigned(fixture.partition());
+    assert_eq!(fixture.list().await.error_code, 0);
+    let listed = fixture.coordinator.list_groups(&[fixture.partition()]).await;
+    assert_eq!(listed.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+
+    fixture.coordinator.stop();
+    assert_eq!(fixture.list().await.error_code, ErrorCode::CoordinatorNotAvailable.code());
+}
