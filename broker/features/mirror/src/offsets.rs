@@ -6,6 +6,7 @@
 
 mod commit_log;
 pub(crate) mod configs;
+mod list;
 mod moved;
 mod read;
 mod round;
@@ -39,6 +40,9 @@ use crate::selection::Matcher;
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.
 pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
+
+/// Limits how long one unresponsive broker delays the groups of the others.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The shortest interval for group configs.
 const CONFIGS_INTERVAL: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use serde_json::json;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
-use tests::mirror::{CONFIG_DIR_KEY, Mirror, Sources, read_log, topic_status};
+use tests::mirror::{CONFIG_DIR_KEY, Mirror, Sources, committed_offset, read_log, topic_status};
 use tests::ports::free_port;
 use tests::proxy::Proxy;
 use tests::schedule::{PartitionClient, Record, now_ms};
@@ -207,6 +207,32 @@ fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
     pair.mirror.wait_for_state("orders", "stopped");
     assert_eq!(try_write(&pair.source.address, "orders", 1), ErrorCode::NotEnoughReplicas);
     assert_eq!(pair.destination.log("orders"), pair.source.log("orders"));
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_promotion_is_refused_while_no_broker_lists_a_group() {
+    let offsets =
+        [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
+    let (sources, mut source) = (Sources::default(), Cluster::start(&offsets));
+    source.wait_until_healthy();
+    let from = source.bootstrap();
+    let _ = run_cli(&from, "topic create orders --partitions 1").ok();
+    write(&from, "orders", 0..10);
+    let _ = run_cli(&from, "consume orders --group billing --from start -n 4").ok();
+    source.stop(source.leader("__consumer_offsets", 0, -1));
+
+    sources.set(MIRROR, &from, &[]);
+    let destination = Site::start(Node::new(), &sources);
+    let mirror = Mirror::new(MIRROR, &destination.address);
+    mirror.run("create");
+    mirror.run("wait");
+    assert_contains(mirror.try_run("promote --fence").failed(), "__consumer_offsets-0 is offline");
+
+    source.start_all();
+    source.wait_until_healthy();
+    mirror.run("promote --fence");
+    assert_eq!(committed_offset(&destination.address, "billing", ("orders", 0)), Some(4));
 }
 
 #[test]

@@ -152,9 +152,14 @@ fn a_fence_without_its_permissions_is_refused_before_anything_changes() {
     let (pair, admin) = (secured_pair(&secured), secured.admin());
     let grant = |acl: &str| run_as(&admin, &pair.source, &format!("acl add --user bob {acl}"), "");
     grant("--operation Describe --group * --cluster");
-    grant("--operation Read --operation DescribeConfigs --topic * --group *");
+    grant("--operation Read --operation DescribeConfigs --topic orders --group *");
     pair.sources.set(MIRROR, &pair.source.address, &secured.access("bob").java());
+    assert_contains(pair.mirror.try_run("check").failed(), "__consumer_offsets");
     pair.mirror.run("create");
+    let error = pair.mirror.try_run("promote --fence").failed();
+    assert_contains(error, "needs Describe on topic __consumer_offsets");
+    run_as(&admin, &pair.source, "produce orders", "record\n");
+    grant("--operation Describe --topic __consumer_offsets");
     for operation in ["AlterConfigs", "Write"] {
         let error = pair.mirror.try_run("promote --fence").failed();
         assert_contains(error, &format!("needs {operation} on"));

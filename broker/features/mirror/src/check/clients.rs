@@ -88,8 +88,11 @@ async fn check_groups_of(
     matcher: &Matcher,
     findings: &mut Findings,
 ) -> Result<Vec<list_groups::ListedGroup>, ClusterError> {
-    let mut listed = source.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
-    check(listed.error_code, None)?;
+    let attempt = || async {
+        let listed = source.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
+        check(listed.error_code, None).map(|()| listed)
+    };
+    let mut listed = source.retry(attempt).await?;
     listed.groups.retain(|group| matcher.matches(&group.group_id));
     let groups: Vec<_> = listed.groups.iter().map(|group| group.group_id.clone()).collect();
     for chunk in groups.chunks(GROUPS_PER_REQUEST) {

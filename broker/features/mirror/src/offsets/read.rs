@@ -8,10 +8,13 @@ use futures_util::future::join_all;
 use protocol_codec::messages::describe_share_group_offsets::{
     self, DescribeShareGroupOffsetsRequestGroup,
 };
-use protocol_codec::messages::{list_groups, offset_fetch};
+use protocol_codec::messages::list_groups::ListedGroup;
+use protocol_codec::messages::offset_fetch;
 use protocol_codec::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::SOURCE_TIMEOUT;
+use super::list::{self, Coverage, Listing};
 use super::share_state::skip_completed;
 
 /// The last OffsetFetch version for a single group. Kafka 2.8 has no later one, so the requests are pipelined instead.
@@ -21,9 +24,6 @@ const CONCURRENT_FETCHES_MAX: usize = 256;
 
 /// Limits the partitions that concurrent requests name, because each of them takes memory in a response.
 const NAMED_PARTITIONS_MAX: usize = 100_000;
-
-/// Limits how long one unresponsive broker delays the groups of the others.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a group with a pending commit is read again. Of many running applications, one nearly always has such a commit.
 const PENDING_TIMEOUT: Duration = Duration::from_millis(500);
@@ -51,6 +51,19 @@ pub(super) struct SourceGroup {
     pub(super) error: Option<String>,
 }
 
+impl SourceGroup {
+    fn listed(coordinator: i32, group: &ListedGroup) -> Self {
+        Self {
+            coordinator: Some(coordinator),
+            has_members: !["", "Empty", "Dead"].contains(&&*group.group_state),
+            is_share_group: &*group.protocol_type == "share",
+            is_standalone: group.protocol_type.is_empty(),
+            has_configs: !["", "classic"].contains(&&*group.group_type.to_lowercase()),
+            ..Self::default()
+        }
+    }
+}
+
 /// The position of a group in one partition.
 #[derive(Debug, Default)]
 pub(super) struct SourceOffset {
@@ -71,14 +84,19 @@ pub(super) struct SourceOffset {
 /// topics are read, and a pending transactional commit yields an error code.
 pub(super) async fn groups(
     source: &Cluster,
+    coverage: Coverage,
     is_selected: &(dyn Fn(&str) -> bool + Sync),
     stable: &BTreeMap<String, i32>,
     known: &mut Known,
     error: &mut Option<String>,
 ) -> BTreeMap<String, SourceGroup> {
-    let mut listed = BTreeMap::new();
+    let (mut listing, mut listed) = (Listing::new(), BTreeMap::new());
+    let result = list::groups(source, coverage, &mut listing).await;
+    for (name, (coordinator, group)) in listing {
+        listed.insert(name, SourceGroup::listed(coordinator, &group));
+    }
     known.retain(|name, _| is_selected(name));
-    match list(source, &mut listed).await {
+    match result {
         Ok(()) => {
             for (name, &is_share_group) in known.iter() {
                 let unlisted = SourceGroup { is_share_group, ..SourceGroup::default() };
@@ -120,36 +138,6 @@ pub(super) async fn groups(
     }
 }
 
-/// Adds the groups of all brokers that respond, and returns the last error.
-async fn list(
-    source: &Cluster,
-    groups: &mut BTreeMap<String, SourceGroup>,
-) -> Result<(), ClusterError> {
-    source.metadata(Some(&[])).await?;
-    let requests: Vec<_> =
-        source.brokers().into_iter().map(|id| (id, list_groups::Request::default())).collect();
-    let mut result = Ok(());
-    for (id, response) in source.send_to_each_within(requests, TIMEOUT).await {
-        match response.and_then(|it| check(it.error_code, None).map(|()| it.groups)) {
-            Ok(listed) => {
-                for group in listed {
-                    let entry = SourceGroup {
-                        coordinator: Some(id),
-                        has_members: !["", "Empty", "Dead"].contains(&&*group.group_state),
-                        is_share_group: &*group.protocol_type == "share",
-                        is_standalone: group.protocol_type.is_empty(),
-                        has_configs: !["", "classic"].contains(&&*group.group_type.to_lowercase()),
-                        ..SourceGroup::default()
-                    };
-                    groups.insert(group.group_id.to_string(), entry);
-                }
-            }
-            Err(error) => result = Err(error.with_context(&format!("broker {id}"))),
-        }
-    }
-    result
-}
-
 async fn fetch(
     source: &Cluster,
     name: &str,
@@ -172,9 +160,9 @@ async fn fetch(
         }
     };
     let result = match group.coordinator {
-        Some(_) => timeout(TIMEOUT, attempt()).await,
+        Some(_) => timeout(SOURCE_TIMEOUT, attempt()).await,
         // A retry discards the cached coordinator.
-        None => timeout(TIMEOUT, source.retry(attempt)).await,
+        None => timeout(SOURCE_TIMEOUT, source.retry(attempt)).await,
     };
     match result {
         Ok(Err(error)) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
@@ -183,7 +171,7 @@ async fn fetch(
             ))
         }
         Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("its coordinator was not available within {TIMEOUT:?}")),
+        Err(_) => Err(format!("its coordinator was not available within {SOURCE_TIMEOUT:?}")),
     }
 }
 

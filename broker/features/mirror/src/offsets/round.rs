@@ -13,6 +13,7 @@ use node_common::shell;
 use protocol_codec::{ErrorCode, Uuid};
 use tokio::time::{Instant, sleep};
 
+use super::list::Coverage;
 use super::read::{self, Known, SourceGroup};
 use super::target::Target;
 use super::{OFFSETS_PER_COMMIT, write};
@@ -45,6 +46,13 @@ impl<'a> Scope<'a> {
         match self {
             Self::Promotion(topics) | Self::Preflight(topics) => topics,
             Self::All | Self::Group(_) => &[],
+        }
+    }
+
+    fn coverage(self) -> Coverage {
+        match self {
+            Self::Promotion(_) | Self::Preflight(_) => Coverage::Complete,
+            Self::All | Self::Group(_) => Coverage::Available,
         }
     }
 
@@ -182,7 +190,8 @@ impl<'a> Round<'a> {
         if !matches!(scope, Scope::All) {
             stable.extend(self.targets.iter().map(|(name, it)| (name.clone(), it.partition_count)));
         }
-        let groups = read::groups(source, &is_selected, &stable, known, &mut self.error).await;
+        let (coverage, error) = (scope.coverage(), &mut self.error);
+        let groups = read::groups(source, coverage, &is_selected, &stable, known, error).await;
         if groups.is_empty() {
             return Ok(());
         }
@@ -356,7 +365,8 @@ impl<'a> Round<'a> {
         };
         let is_selected = |group: &str| group == name;
         let (all, mut known) = (BTreeMap::new(), Known::new());
-        let groups = read::groups(source, &is_selected, &all, &mut known, &mut self.error).await;
+        let (coverage, error) = (self.scope.coverage(), &mut self.error);
+        let groups = read::groups(source, coverage, &is_selected, &all, &mut known, error).await;
         let Some(group) = groups.get(name) else { return };
         if self.error.is_none() {
             self.error = group.error.clone();
