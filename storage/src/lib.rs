@@ -85,6 +85,7 @@ pub use log_manager::{
 pub use protocol_codec::TopicPartition;
 pub use rate_limiter::RateLimiter;
 pub use segment::SegmentError;
+pub use storage_fs::detached::spawn_detached;
 pub use storage_fs::ensure_invariant;
 pub use storage_fs::invariant::Violation;
 use storage_fs::{clock_reading, isolate};

@@ -120,8 +120,9 @@ fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
         let start = |part| thread::Builder::new().spawn_scoped(scope, move || check(part));
         let threads = partitions.chunks(share).map(start).collect::<io::Result<Vec<_>>>()?;
         let mut is_restored = false;
-        for thread in threads {
-            is_restored |= thread.join().map_err(|_| io::Error::other("a thread panicked"))??;
+        let results: Vec<_> = threads.into_iter().map(thread::ScopedJoinHandle::join).collect();
+        for result in results {
+            is_restored |= result.map_err(|_| io::Error::other("a thread panicked"))??;
         }
         Ok(is_restored)
     })

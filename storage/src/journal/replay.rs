@@ -381,9 +381,10 @@ impl<'a> JournalReader<'a> {
         }
         thread::scope(|scope| {
             let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            threads.into_iter().try_fold(0, |sum, thread| {
+            let results: Vec<_> = threads.into_iter().map(thread::ScopedJoinHandle::join).collect();
+            results.into_iter().try_fold(0, |sum, result| {
                 let panicked = |_| Err(self.io_error(io::Error::other("a thread has panicked")));
-                Ok(sum + thread.join().unwrap_or_else(panicked)?)
+                Ok(sum + result.unwrap_or_else(panicked)?)
             })
         })
     }

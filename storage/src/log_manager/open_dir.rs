@@ -172,9 +172,10 @@ pub(super) fn open_logs(
 ) {
     let log_config = &Arc::new(config.default_log_config.clone());
     thread::scope(|scope| {
+        let mut threads = Vec::new();
         for dir in loaders {
             let workers = config.recovery_threads_per_data_dir.clamp(1, dir.total.max(1));
-            scope.spawn(move || {
+            threads.push(scope.spawn(move || {
                 let run = |()| dir.run(log_config, now_ms, progress, opened);
                 if for_each(vec![(); workers], workers, run).len() < workers {
                     dir.fail("a thread panicked while opening its logs");
@@ -182,7 +183,11 @@ pub(super) fn open_logs(
                 if dir.sync_later && dir.dir.is_online() && !dir.dir.sync_filesystem() {
                     dir.fail("the recovered logs could not be fsynced");
                 }
-            });
+            }));
+        }
+        // Dropping a handle would race with the thread's exit; see `spawn_detached`.
+        for thread in threads {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         }
     });
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use storage_fs::detached::spawn_detached;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::backend::{Backend, ObjectInfo, Progress, Response};
@@ -54,11 +55,10 @@ impl Directory {
         Box::pin(async move {
             let permit = self.threads.clone().acquire_owned().await;
             let (root, (sender, receiver)) = (self.root.clone(), oneshot::channel());
-            let thread =
-                std::thread::Builder::new().name("bucket-io".to_owned()).spawn(move || {
-                    drop(sender.send(work(&root).map_err(|error| explain(&root, &error))));
-                    drop(permit);
-                });
+            let thread = spawn_detached("bucket-io", move || {
+                drop(sender.send(work(&root).map_err(|error| explain(&root, &error))));
+                drop(permit);
+            });
             let failed = |cause: String| BucketError::new(ErrorKind::Unavailable, cause);
             thread.map_err(|error| failed(format!("cannot start a thread: {error}")))?;
             receiver.await.map_err(|_| failed("the I/O thread panicked".to_owned()))?

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::Arc;
-use std::thread;
 
 use arc_swap::ArcSwap;
 use controller::image::client_quotas::{ClientQuotasImage, IP, QuotaKey};
 use parking_lot::Mutex;
+use storage_fs::detached::spawn_detached;
 
 /// The configured connection rate limits per IP address.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl IpLimits {
         }
         let addresses = self.clone();
         let task = move || addresses.resolve_all(resolve);
-        if let Err(error) = thread::Builder::new().name("quota-hosts".into()).spawn(task) {
+        if let Err(error) = spawn_detached("quota-hosts", task) {
             self.hosts.lock().is_resolving = false;
             tracing::warn!(
                 "Failed to start resolving hostnames, so their connection quotas are not enforced: {error}"

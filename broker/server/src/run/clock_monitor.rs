@@ -170,7 +170,10 @@ impl Saver {
             }
         };
         match thread::Builder::new().name("clock-file".to_owned()).spawn(write) {
-            Ok(thread) => self.last = Some((Instant::now(), thread)),
+            Ok(thread) => {
+                let finished = self.last.replace((Instant::now(), thread));
+                drop(finished.map(|(_, thread)| thread.join()));
+            }
             Err(error) => tracing::warn!(%error, "Failed to start the thread that saves the time"),
         }
     }

@@ -111,7 +111,7 @@ impl LogManager {
     pub(super) fn start_move_workers(self: &Arc<Self>) {
         let mut threads = self.mover.threads.lock();
         let Some((clock, _)) = self.mover.environment.get() else { return };
-        threads.retain(|thread| !thread.is_finished());
+        threads.extract_if(.., |thread| thread.is_finished()).for_each(|it| drop(it.join()));
         while !self.mover.stop.is_set() {
             let mut logs = self.logs.write();
             let mut queues = logs.moves.queues.iter_mut();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use broker_config::kerberos::{KerberosLogin, Keytab, TicketSource};
 use node_common::bounded_file;
 use parking_lot::Mutex;
+use storage_fs::detached::spawn_detached;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::gss::{Context, Credentials, KerberosError, Name, Usage};
@@ -53,7 +54,7 @@ impl GssapiClient {
         let (login, host) = (login.clone(), host.to_lowercase());
         let (sender, receiver) = oneshot::channel();
         // On Tokio's blocking pool, a KDC that hangs would delay the shutdown.
-        let thread = std::thread::Builder::new().name("kerberos".to_owned()).spawn(move || {
+        let thread = spawn_detached("kerberos", move || {
             let _permit = permit;
             let _cancelled = sender.send(Self::start_blocking(&login, &host));
         });
@@ -168,7 +169,7 @@ fn spawn_renewal(
         return receiver;
     }
     let name = principal.to_owned();
-    let thread = std::thread::Builder::new().name("kerberos-renew".to_owned()).spawn(move || {
+    let thread = spawn_detached("kerberos-renew", move || {
         let result = renew();
         RENEWING.lock().remove(&name);
         let _gone = sender.send(result);

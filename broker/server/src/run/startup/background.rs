@@ -2,7 +2,6 @@
 //! changes.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::Instant;
 
 use broker_config::{BrokerConfig, LiveConfig};
@@ -28,6 +27,7 @@ use node_common::internal_topics::SHARE_STATE_TOPIC;
 use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use node_common::task::spawn;
 use protocol_codec::Uuid;
+use storage::spawn_detached;
 use storage::{CleanerClock, ClockReading, LogManager, RecoveryReport, TickReport, TopicPartition};
 use tokio::sync::{Notify, watch};
 
@@ -258,13 +258,12 @@ pub(super) fn start_cleaner(
         }
         let (logs, clock, settings) = (logs.clone(), Arc::clone(&clock), Arc::clone(&settings));
         // Reconfiguring waits for the cleaner threads, which must not block the metadata publisher.
-        let spawned =
-            thread::Builder::new().name("log-cleaner-settings".to_owned()).spawn(move || {
-                let Some(logs) = logs.upgrade() else { return };
-                if let Err(error) = logs.reconfigure_cleaner(&*settings, clock) {
-                    tracing::error!(%error, "Failed to restart the log cleaner with its new configs");
-                }
-            });
+        let spawned = spawn_detached("log-cleaner-settings", move || {
+            let Some(logs) = logs.upgrade() else { return };
+            if let Err(error) = logs.reconfigure_cleaner(&*settings, clock) {
+                tracing::error!(%error, "Failed to restart the log cleaner with its new configs");
+            }
+        });
         if let Err(error) = spawned {
             tracing::error!(%error, "Failed to spawn the thread that reconfigures the log cleaner");
         }

@@ -11,6 +11,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use parking_lot::MutexGuard;
 
 use super::{HUNG_CHECK_INTERVAL, IoWatch, Latency, run_blocking};
+use crate::detached::spawn_detached;
 use crate::isolate::catch_panic;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -81,8 +82,7 @@ impl IoWatch {
         }
         drop(jobs);
         let watch = Arc::clone(self);
-        let helper = std::thread::Builder::new().name("log-dir-jobs".to_owned());
-        if let Err(error) = helper.spawn(move || watch.run_jobs()) {
+        if let Err(error) = spawn_detached("log-dir-jobs", move || watch.run_jobs()) {
             tracing::warn!(%error, "Cannot start a thread for disk I/O, so the caller performs it");
             self.run_jobs();
         }

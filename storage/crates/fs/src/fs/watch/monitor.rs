@@ -145,6 +145,7 @@ impl MonitoredDir {
     }
 
     fn start_probe(&mut self) {
+        drop(self.probe_thread.take_if(|it| it.is_finished()).map(JoinHandle::join));
         let probe = Arc::clone(&self.probe);
         let spawned = thread::Builder::new().name("disk-probe".to_owned()).spawn(move || probe());
         self.probe_thread = spawned
