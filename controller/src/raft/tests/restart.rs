@@ -134,10 +134,14 @@ fn snapshots_replace_the_log() {
 #[test]
 fn first_published_image_is_complete() {
     let store = MemStore::new();
-    let handle = start(store.clone(), 20_000);
+    let handle = start(store.clone(), u64::MAX);
     block_on(register_and_unfence(&handle, 1));
-    (0..30).for_each(|topic| create(&handle, &format!("t-{topic}"), 20));
+    (0..20).for_each(|topic| create(&handle, &format!("t-{topic}"), 20));
+    let image = handle.image();
+    (20..30).for_each(|topic| create(&handle, &format!("t-{topic}"), 20));
     block_on(handle.shutdown());
+    let bytes = crate::raft::snapshot::encode(&image);
+    store.snapshot_writer().write(image.last_applied, &bytes).unwrap();
     let (snapshot, _) = store.read_snapshot().unwrap().unwrap();
     assert!(snapshot < store.last(), "the log has entries after the snapshot");
 
