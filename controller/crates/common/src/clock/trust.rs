@@ -156,15 +156,14 @@ impl Trust {
         earlier.retain(|it| !is_vouched_for && self.remaining_ms(it) > 0);
         self.earlier = earlier;
         self.later.take_if(|it| self.now.boot_ms - it.since_ms >= SET_BACK_MS.min(confirm_ms));
-        // A new broker waits with the others. They do not wait for it, so replacing brokers prolongs nothing.
+        // A new broker waits with the others, even if they outvote it. They do not wait for it, so replacing brokers
+        // prolongs nothing.
         let is_waiting =
             |it: &PeerClock| it.earliest.is_some_and(|offset| !agree(offset, it.system));
         let is_undecided =
             if responses.is_empty() { !peers.is_empty() } else { responses.iter().any(is_waiting) };
-        self.is_new &= is_undecided
-            && !is_vouched_for
-            && self.outvoted_by.is_none()
-            && self.now.system_ms - self.jumped_to_ms < confirm_ms;
+        self.is_new &=
+            is_undecided && !is_vouched_for && self.now.system_ms - self.jumped_to_ms < confirm_ms;
         if let Some(offset) = self.outvoted_by {
             self.later = None;
             self.consider(offset);

@@ -113,6 +113,17 @@ fn new_broker_waits_only_as_long_as_the_others() {
     assert_eq!(check(&mut trust, 1, WEEK, &[also_new; 2]), [WEEK; 2]);
 }
 
+/// Otherwise it would confirm their own jump to them.
+#[test]
+fn outvoted_new_broker_does_not_trust_a_time_that_the_others_doubt() {
+    for error in [9 * WEEK, -WEEK] {
+        let mut trust = new(error);
+        assert_eq!(check(&mut trust, 0, error, &[peer(WEEK, 0); 2])[0], -TRUE);
+        assert!(trust.reading(0).age_ms(TRUE) <= 0);
+        assert_eq!(check(&mut trust, 1, error, &[peer(WEEK, WEEK); 2])[0], error.min(WEEK));
+    }
+}
+
 #[test]
 fn backward_jump_is_doubted_for_a_minute() {
     let mut trust = running();
