@@ -134,11 +134,11 @@ async fn promote(
         }
     }
     let status = if kind == Kind::FencedPromotion {
-        let status = mirror.stop(Some(safeguard)).await;
+        let status = mirror.promote(safeguard, &scenario.injector).await;
         sleep(millis(0..=10_000)).await;
         status
     } else {
-        tokio::join!(mirror.stop(Some(safeguard)), writers.finish()).0
+        tokio::join!(mirror.promote(safeguard, &scenario.injector), writers.finish()).0
     };
     tokio::select! {
         biased;
@@ -185,7 +185,7 @@ async fn fail_over(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) 
             node.kill();
         }
     }
-    let status = mirror.stop(None).await;
+    let status = mirror.fail_over().await;
     for node in source.nodes.iter().filter(|node| node.down_until.get() == Duration::MAX) {
         node.down_until.set(kernel::now() + millis(0..=2_000));
     }

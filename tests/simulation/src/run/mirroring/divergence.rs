@@ -53,7 +53,7 @@ pub(super) async fn run(source: &'static World, destination: &'static World) {
         Err(mirror.explain(format!("{id} has diverged, but its mirror does not fail")).await)
     })
     .await;
-    mirror.stop(None).await;
+    mirror.fail_over().await;
     eventually(async || check_unchanged(destination, id, &original).await).await;
     count("detected divergences");
 }

@@ -11,6 +11,7 @@ use broker_client::json_api::{JsonResponse as _, decode_response, encode_request
 use broker_client::{ClientConfig, Security};
 
 use super::clients::Commit;
+use super::injector::Injector;
 use crate::kernel;
 use crate::run::client::Client;
 use crate::run::node::MIRROR;
@@ -159,9 +160,23 @@ impl Mirror {
         self.check_state(&status, TopicState::Mirroring)
     }
 
-    /// Promotes with a safeguard or fails over without one, and returns the status once all topics are writable.
-    pub(super) async fn stop(&mut self, safeguard: Option<Safeguard>) -> MirrorStatus {
-        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(safeguard).await).await
+    /// Promotes all topics, and returns the status once they are writable.
+    pub(super) async fn promote(
+        &mut self,
+        safeguard: Safeguard,
+        injector: &Injector,
+    ) -> MirrorStatus {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || {
+            // Lost heartbeats move the sync task, and each new one waits a minute for the requests of its predecessor.
+            injector.limit_network_faults();
+            self.try_stop(Some(safeguard)).await
+        })
+        .await
+    }
+
+    /// Fails over all topics, and returns the status once they are writable.
+    pub(super) async fn fail_over(&mut self) -> MirrorStatus {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(None).await).await
     }
 
     async fn try_stop(&mut self, safeguard: Option<Safeguard>) -> Result<MirrorStatus, String> {
