@@ -20,7 +20,6 @@ use broker_replication::error_mapping::ToErrorCode as _;
 use controller::ApiError;
 use controller::command::{MirrorChange, ValidateMirrors};
 use controller::features::mirror::image::Mirror;
-use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
@@ -219,7 +218,6 @@ async fn check_hidden_topics(
     if patterns.is_empty() || names.len() < patterns.len() {
         names.push(PROBE_TOPIC);
     }
-    names.push(OFFSETS_TOPIC);
     for topic in source.metadata(Some(names.as_slice())).await?.topics {
         let is_denied = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
         match name_of(&topic) {
@@ -228,16 +226,11 @@ async fn check_hidden_topics(
                               complete, or grant Describe on all topics";
                 findings.unknown(Permission, advice, "");
             }
-            OFFSETS_TOPIC if is_denied => {
-                let advice = "a promotion must confirm that every group has a coordinator; grant the mirror's user Describe on this topic";
-                findings.blocker(Permission, advice, OFFSETS_TOPIC);
-            }
-            PROBE_TOPIC | OFFSETS_TOPIC => {}
             name if is_denied => {
                 let advice = "the mirror's user lacks a permission; grant Read and DescribeConfigs on these topics";
                 findings.blocker(Permission, advice, name);
             }
-            name if topic.error_code != 0 => {
+            name if name != PROBE_TOPIC && topic.error_code != 0 => {
                 findings.warning(Source, "the source has no such topic; check these names", name);
             }
             _ => {}

@@ -6,7 +6,7 @@
 
 mod commit_log;
 pub(crate) mod configs;
-mod list;
+pub(crate) mod list;
 mod moved;
 mod read;
 mod round;
@@ -31,6 +31,7 @@ use protocol_codec::Uuid;
 use tokio::time::{Instant, sleep};
 
 use self::commit_log::CommitLog;
+use self::list::Gap;
 use self::read::Known;
 use self::round::{Report, Round, Scope};
 use self::target::is_synced;
@@ -50,10 +51,10 @@ const CONFIGS_INTERVAL: Duration = Duration::from_secs(2);
 /// Lengthens [`CONFIGS_INTERVAL`], because the configs of every group are read.
 const CONFIGS_INTERVAL_PER_GROUP: Duration = Duration::from_millis(2);
 
-/// How long the check before a promotion waits for a pending commit or for the end of an election.
-const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a pending commit or an election may take before it is reported.
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-const PREFLIGHT_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a group that has moved is left behind after a stray commit on the source.
 const STRAY_COMMIT_PERIOD: Duration = Duration::from_secs(300);
@@ -69,6 +70,8 @@ pub(crate) struct OffsetSync {
     history: BTreeMap<String, History>,
     commit_log: CommitLog,
     configs_due: Option<Instant>,
+    /// The end of the first round since which every listing has had a gap.
+    gap_since: Option<Instant>,
 }
 
 /// The past activity of a group on the source.
@@ -136,7 +139,7 @@ impl OffsetSync {
             return round.blockers().into_iter().next().map_or(Ok(()), Err);
         }
         self.status.error = round.first_error();
-        if self.status.error.is_none() {
+        if self.status.error.is_none() && round.gap.is_none() {
             self.status.synced_at_ms = Some(now_ms);
         }
         let invisible = round.reports.iter();
@@ -149,7 +152,17 @@ impl OffsetSync {
             keep_local_use(&self.status.listed, &mut reports);
         }
         self.record(reports, &in_log, Instant::now());
-        self.status.error.clone().map_or(Ok(()), Err)
+        let result = self.status.error.clone().map_or(Ok(()), Err);
+        self.report_gap(round.gap, Instant::now());
+        result
+    }
+
+    /// Reports a gap that outlasts an election. A shorter one only delays the commands that wait for a complete round.
+    fn report_gap(&mut self, gap: Option<Gap>, now: Instant) {
+        self.gap_since = gap.map(|_| self.gap_since.unwrap_or(now));
+        if self.gap_since.is_some_and(|since| now - since >= RETRY_TIMEOUT) {
+            self.status.error = self.status.error.take().or(gap.map(|gap| gap.to_string()));
+        }
     }
 
     /// Returns the result of the last round that covered all topics.
@@ -171,19 +184,20 @@ impl OffsetSync {
     ) -> Result<Vec<String>, Vec<String>> {
         let mirror = context.node.image().mirrors.get(mirror).cloned();
         let Some(mirror) = mirror.filter(|_| !topics.is_empty()) else { return Ok(Vec::new()) };
-        let deadline = Instant::now() + PREFLIGHT_TIMEOUT;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         let mut known = Known::new();
         loop {
             let scope = Scope::Preflight(topics);
             let round = Round::run(context, &mirror, source, scope, &mut known).await;
-            if round.first_error().is_none() || Instant::now() >= deadline {
+            if (round.first_error().is_none() && round.gap.is_none()) || Instant::now() >= deadline
+            {
                 let reports = round.reports.values().filter(|it| it.keeps_local_offsets);
                 let groups: Vec<_> = reports.map(|report| &report.status).collect();
                 let reasons = [round.blockers(), moved::refusals(&groups, confirmed)].concat();
                 let names = groups.iter().map(|status| status.group.clone());
                 return if reasons.is_empty() { Ok(names.collect()) } else { Err(reasons) };
             }
-            sleep(PREFLIGHT_INTERVAL).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -381,6 +395,18 @@ mod tests {
         let status = sync.status();
         assert_eq!((status.groups, status.moved, status.diverged), (10_000, 9999, 1));
         assert_eq!((status.listed.len(), &*status.listed[0].group), (LISTED_GROUPS_MAX, "9999"));
+    }
+
+    #[test]
+    fn repeated_elections_are_no_error_but_an_offline_coordinator_is() {
+        let (mut sync, start) = (OffsetSync::default(), Instant::now());
+        let gap = Some(Gap::NoCoordinator(7));
+        for (step, gap) in (0..).zip([gap, None, gap]) {
+            sync.report_gap(gap, start + RETRY_TIMEOUT * step);
+            assert_eq!(sync.status().error, None);
+        }
+        sync.report_gap(gap, start + RETRY_TIMEOUT * 3);
+        assert!(sync.status().error.unwrap().contains("__consumer_offsets-7"));
     }
 
     #[test]

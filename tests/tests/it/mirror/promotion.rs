@@ -210,29 +210,41 @@ fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
 }
 
 #[test]
-#[ignore = "needs ten seconds; run ./test full"]
-fn a_promotion_is_refused_while_no_broker_lists_a_group() {
+#[ignore = "needs twenty seconds; run ./test full"]
+fn no_command_succeeds_while_no_broker_lists_a_group() {
     let offsets =
-        [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
+        [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
     let (sources, mut source) = (Sources::default(), Cluster::start(&offsets));
     source.wait_until_healthy();
     let from = source.bootstrap();
     let _ = run_cli(&from, "topic create orders --partitions 1").ok();
     write(&from, "orders", 0..10);
-    let _ = run_cli(&from, "consume orders --group billing --from start -n 4").ok();
-    source.stop(source.leader("__consumer_offsets", 0, -1));
+    // These names belong to the partitions 0 and 1, which have different leaders.
+    for group in ["shipping", "billing"] {
+        let _ = run_cli(&from, &format!("consume orders --group {group} --from start -n 4")).ok();
+    }
+    source.stop(source.leader("__consumer_offsets", 1, -1));
 
     sources.set(MIRROR, &from, &[]);
     let destination = Site::start(Node::new(), &sources);
+    let offset = |group| committed_offset(&destination.address, group, ("orders", 0));
     let mirror = Mirror::new(MIRROR, &destination.address);
+    let reason = "__consumer_offsets-1 is offline";
+    assert_contains(mirror.try_run("check").failed(), reason);
     mirror.run("create");
-    mirror.run("wait");
-    assert_contains(mirror.try_run("promote --fence").failed(), "__consumer_offsets-0 is offline");
+    mirror.wait_for("the available group is synced, and the gap is reported", |status| {
+        offset("shipping") == Some(4) && status["sync"]["offsets"]["error"].is_string()
+    });
+    for command in ["wait --for 1s", "readiness --idle 1s", "promote --fence"] {
+        assert_contains(mirror.try_run(command).failed(), reason);
+    }
+    mirror.run("wait --group shipping");
 
     source.start_all();
     source.wait_until_healthy();
+    mirror.run("wait");
     mirror.run("promote --fence");
-    assert_eq!(committed_offset(&destination.address, "billing", ("orders", 0)), Some(4));
+    assert_eq!(offset("billing"), Some(4));
 }
 
 #[test]

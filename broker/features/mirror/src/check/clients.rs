@@ -4,18 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_client::json_api::mirror::check::FindingKind::{Config, Feature, Permission, User};
+use broker_client::json_api::mirror::check::FindingKind::{
+    Config, Feature, Permission, Source, User,
+};
 use broker_config::BrokerConfig;
 use controller::MetadataImage;
 use controller::image::client_quotas::{QuotaEntity, Quotas};
 use node_common::sort::OrderBy as _;
-use protocol_codec::messages::{
-    describe_client_quotas, describe_cluster, describe_groups, list_groups,
-};
+use protocol_codec::messages::{describe_client_quotas, describe_cluster, describe_groups};
 use protocol_codec::{ApiKey, ErrorCode};
+use tokio::time::{Instant, sleep};
 
 use super::findings::Findings;
 use crate::context::Context;
+use crate::offsets::list::{self, Gap, Listing};
+use crate::offsets::{RETRY_INTERVAL, RETRY_TIMEOUT};
 use crate::selection::Matcher;
 use crate::{acls, offsets};
 
@@ -34,11 +37,13 @@ pub(super) async fn check_groups(
     topics: &[&str],
     findings: &mut Findings,
 ) -> usize {
-    let mut groups = Vec::new();
+    let mut listing = list_groups(source, findings).await;
+    listing.groups.retain(|name, _| matcher.matches(name));
     for broker in source.brokers() {
-        let result = check_groups_of(source, broker, matcher, findings).await;
-        groups.append(&mut findings.or_incomplete("the groups", result));
+        let result = check_permissions(source, broker, &listing, findings).await;
+        findings.or_incomplete("the permissions on groups", result);
     }
+    let groups: Vec<_> = listing.groups.into_values().map(|(_, group)| group).collect();
     // Classic groups have no configs.
     let names: Vec<&str> = groups
         .iter()
@@ -82,19 +87,37 @@ async fn hides_share_state(source: &Cluster) -> Result<bool, ClusterError> {
     }
 }
 
-async fn check_groups_of(
+/// Returns the groups that could be listed, and reports if there may be others.
+async fn list_groups(source: &Cluster, findings: &mut Findings) -> Listing {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
+    let (listing, result) = loop {
+        let mut listing = Listing::default();
+        let result = list::groups(source, &mut listing).await;
+        let is_transient = matches!(listing.gap, Some(Gap::NoCoordinator(_)))
+            || result.as_ref().is_err_and(ClusterError::is_retriable);
+        if !is_transient || Instant::now() >= deadline {
+            break (listing, result);
+        }
+        sleep(RETRY_INTERVAL).await;
+    };
+    findings.or_incomplete("the groups", result);
+    match listing.gap {
+        Some(gap @ Gap::Unauthorized) => findings.blocker(Permission, &gap.to_string(), ""),
+        Some(gap @ Gap::NoCoordinator(_)) => findings.unknown(Source, &gap.to_string(), ""),
+        None => {}
+    }
+    listing
+}
+
+/// Reports the groups of one coordinator that the mirror's user may list, but not read.
+async fn check_permissions(
     source: &Cluster,
     broker: i32,
-    matcher: &Matcher,
+    listing: &Listing,
     findings: &mut Findings,
-) -> Result<Vec<list_groups::ListedGroup>, ClusterError> {
-    let attempt = || async {
-        let listed = source.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
-        check(listed.error_code, None).map(|()| listed)
-    };
-    let mut listed = source.retry(attempt).await?;
-    listed.groups.retain(|group| matcher.matches(&group.group_id));
-    let groups: Vec<_> = listed.groups.iter().map(|group| group.group_id.clone()).collect();
+) -> Result<(), ClusterError> {
+    let listed = listing.groups.values().filter(|(coordinator, _)| *coordinator == broker);
+    let groups: Vec<_> = listed.map(|(_, group)| group.group_id.clone()).collect();
     for chunk in groups.chunks(GROUPS_PER_REQUEST) {
         let request = describe_groups::Request { groups: chunk.to_vec(), ..Default::default() };
         for group in source.send(SendTo::Broker(broker), &request).await?.groups {
@@ -104,7 +127,7 @@ async fn check_groups_of(
             }
         }
     }
-    Ok(listed.groups)
+    Ok(())
 }
 
 /// Reports the users, ACLs and quotas that this cluster would lack.

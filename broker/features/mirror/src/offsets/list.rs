@@ -1,118 +1,132 @@
 //! Lists the groups of the source.
 //!
 //! Each broker lists the groups that it coordinates at that moment. A group whose coordinator is moving or offline can be
-//! missing from all responses, and none of them has an error.
+//! missing from all responses, and none of them has an error. A listing is therefore complete only if the latest leader of
+//! each partition of `__consumer_offsets` has reported the same leader epoch before and after its groups.
 
 use std::collections::BTreeMap;
 
-use broker_client::cluster::{Cluster, ClusterError, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use futures_util::future::join_all;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::list_groups::{self, ListedGroup};
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
+use tokio::time::timeout;
 
 use super::SOURCE_TIMEOUT;
 
-/// The groups by name, each with the broker that has listed it.
-pub(super) type Listing = BTreeMap<String, (i32, ListedGroup)>;
+/// The leader epoch of each partition of `__consumer_offsets` according to one broker, and whether that broker leads it.
+type Leaderships = BTreeMap<i32, (i32, bool)>;
 
-/// The highest leader epoch of each partition of `__consumer_offsets`, and the broker that reports itself as its leader.
-type Coordinators = BTreeMap<i32, (i32, Option<i32>)>;
+/// The groups of the source.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    /// The groups by name, each with the broker that has listed it.
+    pub(crate) groups: BTreeMap<String, (i32, ListedGroup)>,
+    /// The reason why groups may be missing although all brokers have responded.
+    pub(crate) gap: Option<Gap>,
+}
 
-/// Whether a listing may lack the groups whose coordinator is moving or offline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Coverage {
-    /// The listing may omit such groups, because a later round finds them or the caller knows their names.
-    Available,
-    /// The listing must include every group.
-    Complete,
+/// The reason why a listing may lack groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Gap {
+    #[error(
+        "the leader of {OFFSETS_TOPIC}-{0} is offline or has just changed, so its groups are unknown; retry when that \
+         partition has a leader"
+    )]
+    NoCoordinator(i32),
+    #[error(
+        "the mirror's user needs Describe on topic {OFFSETS_TOPIC}, to confirm that every group has a coordinator"
+    )]
+    Unauthorized,
 }
 
 /// Adds the source's groups to `listing`.
 ///
 /// # Errors
-/// A broker has failed, or the listing may not have the required coverage. The groups that were found are still added.
-pub(super) async fn groups(
-    source: &Cluster,
-    coverage: Coverage,
-    listing: &mut Listing,
-) -> Result<(), ClusterError> {
+/// A broker has failed. The groups of the others are still added.
+pub(crate) async fn groups(source: &Cluster, listing: &mut Listing) -> Result<(), ClusterError> {
     source.metadata(Some(&[])).await?;
-    let brokers = source.brokers();
-    if coverage == Coverage::Available {
-        return list(source, &brokers, listing).await;
-    }
-    let before = coordinators(source, &brokers).await?;
-    list(source, &brokers, listing).await?;
-    let after = coordinators(source, &brokers).await?;
-    let Some(partition) = first_unstable(&before, &after) else { return Ok(()) };
-    let message = Some(format!(
-        "the leader of {OFFSETS_TOPIC}-{partition} is offline or has just changed, so its groups are unknown; retry \
-         when that partition has a leader"
-    ));
-    Err(ClusterError::Rejected { code: ErrorCode::CoordinatorNotAvailable, message })
-}
-
-/// Adds the groups of all brokers that respond, and returns the last error.
-async fn list(
-    source: &Cluster,
-    brokers: &[i32],
-    listing: &mut Listing,
-) -> Result<(), ClusterError> {
-    let requests = brokers.iter().map(|id| (*id, list_groups::Request::default())).collect();
-    let mut result = Ok(());
-    for (id, response) in source.send_to_each_within(requests, SOURCE_TIMEOUT).await {
-        match response.and_then(|it| check(it.error_code, None).map(|()| it.groups)) {
-            Ok(groups) => {
-                listing.extend(groups.into_iter().map(|it| (it.group_id.to_string(), (id, it))));
+    let list = |id| async move {
+        let result = timeout(SOURCE_TIMEOUT, list_broker(source, id)).await.unwrap_or_else(|_| {
+            let message = Some(format!("no response within {SOURCE_TIMEOUT:?}"));
+            Err(ClusterError::Rejected { code: ErrorCode::RequestTimedOut, message })
+        });
+        (id, result)
+    };
+    let (mut brokers, mut result) = (Vec::new(), Ok(()));
+    for (id, listed) in join_all(source.brokers().into_iter().map(list)).await {
+        match listed {
+            Ok((groups, leaderships)) => {
+                let groups = groups.into_iter().map(|it| (it.group_id.to_string(), (id, it)));
+                listing.groups.extend(groups);
+                brokers.push(leaderships);
             }
             Err(error) => result = Err(error.with_context(&format!("broker {id}"))),
         }
     }
-    result
+    result?;
+    listing.gap = match brokers.into_iter().collect::<Option<Vec<_>>>() {
+        Some(brokers) => first_unlisted(&brokers).map(Gap::NoCoordinator),
+        None => Some(Gap::Unauthorized),
+    };
+    Ok(())
 }
 
-/// Returns the coordinators, or an empty map if the topic does not exist. It queries every broker, because a new leader
-/// lists no group until it learns of its election.
-async fn coordinators(source: &Cluster, brokers: &[i32]) -> Result<Coordinators, ClusterError> {
+/// Returns the groups of one broker, and the leaderships that it has kept during the listing if it reveals them.
+async fn list_broker(
+    source: &Cluster,
+    broker: i32,
+) -> Result<(Vec<ListedGroup>, Option<Leaderships>), ClusterError> {
+    let before = leaderships(source, broker).await?;
+    let response = source.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
+    check(response.error_code, None)?;
+    let Some(before) = before else { return Ok((response.groups, None)) };
+    let after = leaderships(source, broker).await?;
+    Ok((response.groups, after.map(|after| kept(&before, after))))
+}
+
+/// Returns an empty map if the topic does not exist, and `None` if the user may not describe it. Each broker must report its
+/// own view, because a new leader lists no group until it learns of its election.
+async fn leaderships(source: &Cluster, broker: i32) -> Result<Option<Leaderships>, ClusterError> {
     let topic = MetadataRequestTopic { name: Some(OFFSETS_TOPIC.into()), ..Default::default() };
     let request = metadata::Request {
         topics: Some(vec![topic]),
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    let requests = brokers.iter().map(|id| (*id, request.clone())).collect();
-    let mut coordinators = Coordinators::new();
-    for (id, response) in source.send_to_each_within(requests, SOURCE_TIMEOUT).await {
-        let response = response.map_err(|error| error.with_context(&format!("broker {id}")))?;
-        response.topics.iter().try_for_each(|topic| check_offsets_topic(topic.error_code))?;
-        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            let reported = (partition.leader_epoch, (partition.leader_id == id).then_some(id));
-            let newest = coordinators.entry(partition.partition_index).or_insert(reported);
-            *newest = reported.max(*newest);
+    let mut leaderships = Leaderships::new();
+    for topic in source.send(SendTo::Broker(broker), &request).await?.topics {
+        match ErrorCode::from_code(topic.error_code) {
+            Some(ErrorCode::UnknownTopicOrPartition) => {}
+            Some(ErrorCode::TopicAuthorizationFailed) => return Ok(None),
+            _ => check(topic.error_code, None)?,
+        }
+        for partition in topic.partitions {
+            let leadership = (partition.leader_epoch, partition.leader_id == broker);
+            leaderships.insert(partition.partition_index, leadership);
         }
     }
-    Ok(coordinators)
+    Ok(Some(leaderships))
 }
 
-fn check_offsets_topic(code: i16) -> Result<(), ClusterError> {
-    match ErrorCode::from_code(code) {
-        Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
-        Some(ErrorCode::TopicAuthorizationFailed) => {
-            let message = format!(
-                "the mirror's user needs Describe on topic {OFFSETS_TOPIC}, to confirm that every group has a coordinator"
-            );
-            check(code, Some(&message))
-        }
-        _ => check(code, None),
+/// Returns the epochs in `after`. The broker counts as the leader only of the partitions that it led in both observations.
+fn kept(before: &Leaderships, mut after: Leaderships) -> Leaderships {
+    for (partition, (epoch, is_leader)) in &mut after {
+        *is_leader &= before.get(partition) == Some(&(*epoch, true));
     }
+    after
 }
 
-/// Returns a partition that did not have one leader during the whole time between two observations.
-fn first_unstable(before: &Coordinators, after: &Coordinators) -> Option<i32> {
-    before.iter().find_map(|(partition, state @ (_, leader))| {
-        (leader.is_none() || after.get(partition) != Some(state)).then_some(*partition)
-    })
+/// Returns a partition that none of the `brokers` leads in its highest leader epoch.
+fn first_unlisted(brokers: &[Leaderships]) -> Option<i32> {
+    let mut latest = Leaderships::new();
+    for (&partition, &leadership) in brokers.iter().flatten() {
+        let highest = latest.entry(partition).or_insert(leadership);
+        *highest = leadership.max(*highest);
+    }
+    latest.into_iter().find_map(|(partition, (_, is_led))| (!is_led).then_some(partition))
 }
 
 #[cfg(test)]
@@ -120,15 +134,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_coordinator_must_keep_its_partition_during_the_listing() {
-        let unstable = |before, after| {
-            let with = |state| Coordinators::from([(0, (4, Some(1))), (1, state)]);
-            first_unstable(&with(before), &with(after))
+    fn the_latest_leader_must_keep_its_partition_during_the_listing() {
+        // Each broker has its view of partition 1 before and after its listing.
+        let unlisted = |brokers: &[[(i32, bool); 2]]| {
+            let view = |leadership| Leaderships::from([(0, (4, true)), (1, leadership)]);
+            let brokers = brokers.iter().map(|[before, after]| kept(&view(*before), view(*after)));
+            first_unlisted(&brokers.collect::<Vec<_>>())
         };
-        assert_eq!(unstable((2, Some(3)), (2, Some(3))), None);
-        assert_eq!(unstable((2, Some(3)), (3, Some(1))), Some(1));
-        assert_eq!(unstable((2, Some(3)), (4, Some(3))), Some(1));
-        assert_eq!(unstable((2, None), (2, Some(3))), Some(1));
-        assert_eq!(unstable((2, None), (2, None)), Some(1));
+        let (leader, follower) = ([(2, true); 2], [(2, false); 2]);
+        assert_eq!(unlisted(&[follower, leader, follower]), None);
+        assert_eq!(unlisted(&[leader, [(1, true), (2, false)], [(1, false); 2]]), None);
+        assert_eq!(unlisted(&[follower, follower]), Some(1));
+        assert_eq!(unlisted(&[leader, [(3, false); 2]]), Some(1), "the leader is stale");
+        assert_eq!(unlisted(&[[(2, true), (3, false)], follower]), Some(1));
+        assert_eq!(unlisted(&[[(2, true), (4, true)], follower]), Some(1));
+        assert_eq!(unlisted(&[[(1, false), (2, true)], follower]), Some(1));
     }
 }

@@ -14,7 +14,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::SOURCE_TIMEOUT;
-use super::list::{self, Coverage, Listing};
+use super::list::{self, Gap, Listing};
 use super::share_state::skip_completed;
 
 /// The last OffsetFetch version for a single group. Kafka 2.8 has no later one, so the requests are pipelined instead.
@@ -77,22 +77,24 @@ pub(super) struct SourceOffset {
     pub(super) error_code: i16,
 }
 
-/// Returns the selected groups that have or may have offsets, and stores a failure to list them in `error`.
+/// Returns the selected groups that have or may have offsets. It stores a failure to list them in `error`, and the reason
+/// why others may exist in `gap`.
 ///
 /// No broker lists a group whose coordinator is moving or offline. The `known` groups are therefore read until their
 /// coordinator confirms that they have no offsets. `stable` has partition counts by topic. If there are any, only these
 /// topics are read, and a pending transactional commit yields an error code.
 pub(super) async fn groups(
     source: &Cluster,
-    coverage: Coverage,
     is_selected: &(dyn Fn(&str) -> bool + Sync),
     stable: &BTreeMap<String, i32>,
     known: &mut Known,
     error: &mut Option<String>,
+    gap: &mut Option<Gap>,
 ) -> BTreeMap<String, SourceGroup> {
-    let (mut listing, mut listed) = (Listing::new(), BTreeMap::new());
-    let result = list::groups(source, coverage, &mut listing).await;
-    for (name, (coordinator, group)) in listing {
+    let (mut listing, mut listed) = (Listing::default(), BTreeMap::new());
+    let result = list::groups(source, &mut listing).await;
+    *gap = listing.gap;
+    for (name, (coordinator, group)) in listing.groups {
         listed.insert(name, SourceGroup::listed(coordinator, &group));
     }
     known.retain(|name, _| is_selected(name));

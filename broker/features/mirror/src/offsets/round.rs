@@ -13,7 +13,7 @@ use node_common::shell;
 use protocol_codec::{ErrorCode, Uuid};
 use tokio::time::{Instant, sleep};
 
-use super::list::Coverage;
+use super::list::Gap;
 use super::read::{self, Known, SourceGroup};
 use super::target::Target;
 use super::{OFFSETS_PER_COMMIT, write};
@@ -46,13 +46,6 @@ impl<'a> Scope<'a> {
         match self {
             Self::Promotion(topics) | Self::Preflight(topics) => topics,
             Self::All | Self::Group(_) => &[],
-        }
-    }
-
-    fn coverage(self) -> Coverage {
-        match self {
-            Self::Promotion(_) | Self::Preflight(_) => Coverage::Complete,
-            Self::All | Self::Group(_) => Coverage::Available,
         }
     }
 
@@ -136,6 +129,8 @@ pub(super) struct Round<'a> {
     pub(super) reports: BTreeMap<String, Report>,
     /// A failure that can affect any group.
     pub(super) error: Option<String>,
+    /// The reason why the source may have groups that this round has not found.
+    pub(super) gap: Option<Gap>,
 }
 
 impl<'a> Round<'a> {
@@ -148,7 +143,7 @@ impl<'a> Round<'a> {
         known: &mut Known,
     ) -> Self {
         let targets = Target::all(&context.node.image(), &mirror.name);
-        let mut round = Self { scope, targets, reports: BTreeMap::new(), error: None };
+        let mut round = Self { scope, targets, reports: BTreeMap::new(), error: None, gap: None };
         if let Err(error) = round.try_run(context, mirror, source, known).await {
             round.error = Some(error);
         }
@@ -165,7 +160,8 @@ impl<'a> Round<'a> {
     /// Returns all reasons why a group would not resume here where it is on the source.
     pub(super) fn blockers(&self) -> Vec<String> {
         let reasons = self.reports.values().filter_map(|report| report.status.reason.clone());
-        self.error.clone().into_iter().chain(reasons).collect()
+        let gap = self.gap.map(|gap| gap.to_string());
+        self.error.clone().into_iter().chain(gap).chain(reasons).collect()
     }
 
     async fn try_run(
@@ -190,8 +186,8 @@ impl<'a> Round<'a> {
         if !matches!(scope, Scope::All) {
             stable.extend(self.targets.iter().map(|(name, it)| (name.clone(), it.partition_count)));
         }
-        let (coverage, error) = (scope.coverage(), &mut self.error);
-        let groups = read::groups(source, coverage, &is_selected, &stable, known, error).await;
+        let (error, gap) = (&mut self.error, &mut self.gap);
+        let groups = read::groups(source, &is_selected, &stable, known, error, gap).await;
         if groups.is_empty() {
             return Ok(());
         }
@@ -365,8 +361,8 @@ impl<'a> Round<'a> {
         };
         let is_selected = |group: &str| group == name;
         let (all, mut known) = (BTreeMap::new(), Known::new());
-        let (coverage, error) = (self.scope.coverage(), &mut self.error);
-        let groups = read::groups(source, coverage, &is_selected, &all, &mut known, error).await;
+        let (error, gap) = (&mut self.error, &mut self.gap);
+        let groups = read::groups(source, &is_selected, &all, &mut known, error, gap).await;
         let Some(group) = groups.get(name) else { return };
         if self.error.is_none() {
             self.error = group.error.clone();
