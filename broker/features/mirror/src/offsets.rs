@@ -52,9 +52,9 @@ const CONFIGS_INTERVAL: Duration = Duration::from_secs(2);
 const CONFIGS_INTERVAL_PER_GROUP: Duration = Duration::from_millis(2);
 
 /// How long a pending commit or an election may take before it is reported.
-pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const GRACE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a group that has moved is left behind after a stray commit on the source.
 const STRAY_COMMIT_PERIOD: Duration = Duration::from_secs(300);
@@ -70,7 +70,7 @@ pub(crate) struct OffsetSync {
     history: BTreeMap<String, History>,
     commit_log: CommitLog,
     configs_due: Option<Instant>,
-    /// The end of the first round since which every listing has had a gap.
+    /// The end of the first of the consecutive rounds whose listings were incomplete.
     gap_since: Option<Instant>,
 }
 
@@ -112,8 +112,8 @@ impl OffsetSync {
     /// Runs one round for all topics that are mirrored or promoted, or the final one for the topics in `final_for`.
     ///
     /// # Errors
-    /// The first reason why an offset was not synced. A final round also fails for a pending transactional commit, and for a
-    /// group that is behind or has diverged.
+    /// The first reason why an offset was not synced. A final round also fails for an incomplete listing, a pending
+    /// transactional commit, or a group that is behind or has diverged.
     pub(crate) async fn sync(
         &mut self,
         context: &Context,
@@ -152,15 +152,16 @@ impl OffsetSync {
             keep_local_use(&self.status.listed, &mut reports);
         }
         self.record(reports, &in_log, Instant::now());
+        // A gap is not returned as an error, because the caller would conclude that the source may have been retired.
         let result = self.status.error.clone().map_or(Ok(()), Err);
         self.report_gap(round.gap, Instant::now());
         result
     }
 
-    /// Reports a gap that outlasts an election. A shorter one only delays the commands that wait for a complete round.
+    /// Stores a gap in the status once it has lasted for [`GRACE_PERIOD`], so that an election is not reported as an error.
     fn report_gap(&mut self, gap: Option<Gap>, now: Instant) {
         self.gap_since = gap.map(|_| self.gap_since.unwrap_or(now));
-        if self.gap_since.is_some_and(|since| now - since >= RETRY_TIMEOUT) {
+        if self.gap_since.is_some_and(|since| now - since >= GRACE_PERIOD) {
             self.status.error = self.status.error.take().or(gap.map(|gap| gap.to_string()));
         }
     }
@@ -184,7 +185,7 @@ impl OffsetSync {
     ) -> Result<Vec<String>, Vec<String>> {
         let mirror = context.node.image().mirrors.get(mirror).cloned();
         let Some(mirror) = mirror.filter(|_| !topics.is_empty()) else { return Ok(Vec::new()) };
-        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let deadline = Instant::now() + GRACE_PERIOD;
         let mut known = Known::new();
         loop {
             let scope = Scope::Preflight(topics);
@@ -197,7 +198,7 @@ impl OffsetSync {
                 let names = groups.iter().map(|status| status.group.clone());
                 return if reasons.is_empty() { Ok(names.collect()) } else { Err(reasons) };
             }
-            sleep(RETRY_INTERVAL).await;
+            sleep(GRACE_POLL_INTERVAL).await;
         }
     }
 
@@ -402,10 +403,10 @@ mod tests {
         let (mut sync, start) = (OffsetSync::default(), Instant::now());
         let gap = Some(Gap::NoCoordinator(7));
         for (step, gap) in (0..).zip([gap, None, gap]) {
-            sync.report_gap(gap, start + RETRY_TIMEOUT * step);
+            sync.report_gap(gap, start + GRACE_PERIOD * step);
             assert_eq!(sync.status().error, None);
         }
-        sync.report_gap(gap, start + RETRY_TIMEOUT * 3);
+        sync.report_gap(gap, start + GRACE_PERIOD * 3);
         assert!(sync.status().error.unwrap().contains("__consumer_offsets-7"));
     }
 

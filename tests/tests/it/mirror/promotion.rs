@@ -211,7 +211,7 @@ fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
 
 #[test]
 #[ignore = "needs twenty seconds; run ./test full"]
-fn no_command_succeeds_while_no_broker_lists_a_group() {
+fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
     let offsets =
         [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
     let (sources, mut source) = (Sources::default(), Cluster::start(&offsets));
@@ -232,13 +232,17 @@ fn no_command_succeeds_while_no_broker_lists_a_group() {
     let reason = "__consumer_offsets-1 is offline";
     assert_contains(mirror.try_run("check").failed(), reason);
     mirror.run("create");
-    mirror.wait_for("the available group is synced, and the gap is reported", |status| {
-        offset("shipping") == Some(4) && status["sync"]["offsets"]["error"].is_string()
-    });
+    let before = mirror
+        .wait_for("the available group is synced, and the gap is reported", |status| {
+            offset("shipping") == Some(4) && status["sync"]["offsets"]["error"].is_string()
+        });
     for command in ["wait --for 1s", "readiness --idle 1s", "promote --fence"] {
         assert_contains(mirror.try_run(command).failed(), reason);
     }
     mirror.run("wait --group shipping");
+    let after = mirror.wait_for("the status is available", |_| true);
+    let synced_at = |status: &serde_json::Value| status["sync"]["offsets"]["synced_at_ms"].clone();
+    assert_eq!(synced_at(&after), synced_at(&before), "an incomplete listing counted as a sync");
 
     source.start_all();
     source.wait_until_healthy();

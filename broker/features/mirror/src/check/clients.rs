@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::findings::Findings;
 use crate::context::Context;
 use crate::offsets::list::{self, Gap, Listing};
-use crate::offsets::{RETRY_INTERVAL, RETRY_TIMEOUT};
+use crate::offsets::{GRACE_PERIOD, GRACE_POLL_INTERVAL};
 use crate::selection::Matcher;
 use crate::{acls, offsets};
 
@@ -87,9 +87,9 @@ async fn hides_share_state(source: &Cluster) -> Result<bool, ClusterError> {
     }
 }
 
-/// Returns the groups that could be listed, and reports if there may be others.
+/// Returns the listed groups, and adds a finding if the listing is incomplete.
 async fn list_groups(source: &Cluster, findings: &mut Findings) -> Listing {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
+    let deadline = Instant::now() + GRACE_PERIOD;
     let (listing, result) = loop {
         let mut listing = Listing::default();
         let result = list::groups(source, &mut listing).await;
@@ -98,7 +98,7 @@ async fn list_groups(source: &Cluster, findings: &mut Findings) -> Listing {
         if !is_transient || Instant::now() >= deadline {
             break (listing, result);
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(GRACE_POLL_INTERVAL).await;
     };
     findings.or_incomplete("the groups", result);
     match listing.gap {

@@ -16,8 +16,15 @@ use tokio::time::timeout;
 
 use super::SOURCE_TIMEOUT;
 
-/// The leader epoch of each partition of `__consumer_offsets` according to one broker, and whether that broker leads it.
-type Leaderships = BTreeMap<i32, (i32, bool)>;
+/// One broker's view of a partition of `__consumer_offsets`. Within an epoch, the leader's view is the greatest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Leadership {
+    leader_epoch: i32,
+    is_leader: bool,
+}
+
+/// By partition index.
+type Leaderships = BTreeMap<i32, Leadership>;
 
 /// The groups of the source.
 #[derive(Debug, Default)]
@@ -32,12 +39,13 @@ pub(crate) struct Listing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Gap {
     #[error(
-        "the leader of {OFFSETS_TOPIC}-{0} is offline or has just changed, so its groups are unknown; retry when that \
-         partition has a leader"
+        "the leader of {OFFSETS_TOPIC}-{0} is offline or has just changed, so the groups of that partition cannot be \
+         listed; if this persists, start the offline brokers of the source"
     )]
     NoCoordinator(i32),
     #[error(
-        "the mirror's user needs Describe on topic {OFFSETS_TOPIC}, to confirm that every group has a coordinator"
+        "the mirror's user needs Describe on topic {OFFSETS_TOPIC} to verify that the list of groups is complete; grant \
+         that permission on the source"
     )]
     Unauthorized,
 }
@@ -68,13 +76,13 @@ pub(crate) async fn groups(source: &Cluster, listing: &mut Listing) -> Result<()
     }
     result?;
     listing.gap = match brokers.into_iter().collect::<Option<Vec<_>>>() {
-        Some(brokers) => first_unlisted(&brokers).map(Gap::NoCoordinator),
+        Some(brokers) => first_without_stable_leader(&brokers).map(Gap::NoCoordinator),
         None => Some(Gap::Unauthorized),
     };
     Ok(())
 }
 
-/// Returns the groups of one broker, and the leaderships that it has kept during the listing if it reveals them.
+/// Returns the groups of one broker, and its stable leaderships unless the user may not describe the topic.
 async fn list_broker(
     source: &Cluster,
     broker: i32,
@@ -84,7 +92,7 @@ async fn list_broker(
     check(response.error_code, None)?;
     let Some(before) = before else { return Ok((response.groups, None)) };
     let after = leaderships(source, broker).await?;
-    Ok((response.groups, after.map(|after| kept(&before, after))))
+    Ok((response.groups, after.map(|after| stable_leaderships(&before, after))))
 }
 
 /// Returns an empty map if the topic does not exist, and `None` if the user may not describe it. Each broker must report its
@@ -104,7 +112,10 @@ async fn leaderships(source: &Cluster, broker: i32) -> Result<Option<Leaderships
             _ => check(topic.error_code, None)?,
         }
         for partition in topic.partitions {
-            let leadership = (partition.leader_epoch, partition.leader_id == broker);
+            let leadership = Leadership {
+                leader_epoch: partition.leader_epoch,
+                is_leader: partition.leader_id == broker,
+            };
             leaderships.insert(partition.partition_index, leadership);
         }
     }
@@ -112,21 +123,21 @@ async fn leaderships(source: &Cluster, broker: i32) -> Result<Option<Leaderships
 }
 
 /// Returns the epochs in `after`. The broker counts as the leader only of the partitions that it led in both observations.
-fn kept(before: &Leaderships, mut after: Leaderships) -> Leaderships {
-    for (partition, (epoch, is_leader)) in &mut after {
-        *is_leader &= before.get(partition) == Some(&(*epoch, true));
+fn stable_leaderships(before: &Leaderships, mut after: Leaderships) -> Leaderships {
+    for (partition, leadership) in &mut after {
+        leadership.is_leader &= before.get(partition) == Some(leadership);
     }
     after
 }
 
 /// Returns a partition that none of the `brokers` leads in its highest leader epoch.
-fn first_unlisted(brokers: &[Leaderships]) -> Option<i32> {
+fn first_without_stable_leader(brokers: &[Leaderships]) -> Option<i32> {
     let mut latest = Leaderships::new();
     for (&partition, &leadership) in brokers.iter().flatten() {
         let highest = latest.entry(partition).or_insert(leadership);
         *highest = leadership.max(*highest);
     }
-    latest.into_iter().find_map(|(partition, (_, is_led))| (!is_led).then_some(partition))
+    latest.into_iter().find_map(|(partition, it)| (!it.is_leader).then_some(partition))
 }
 
 #[cfg(test)]
@@ -137,9 +148,12 @@ mod tests {
     fn the_latest_leader_must_keep_its_partition_during_the_listing() {
         // Each broker has its view of partition 1 before and after its listing.
         let unlisted = |brokers: &[[(i32, bool); 2]]| {
-            let view = |leadership| Leaderships::from([(0, (4, true)), (1, leadership)]);
-            let brokers = brokers.iter().map(|[before, after]| kept(&view(*before), view(*after)));
-            first_unlisted(&brokers.collect::<Vec<_>>())
+            let of = |(leader_epoch, is_leader)| Leadership { leader_epoch, is_leader };
+            let view = |leadership| Leaderships::from([(0, of((4, true))), (1, of(leadership))]);
+            let brokers = brokers
+                .iter()
+                .map(|[before, after]| stable_leaderships(&view(*before), view(*after)));
+            first_without_stable_leader(&brokers.collect::<Vec<_>>())
         };
         let (leader, follower) = ([(2, true); 2], [(2, false); 2]);
         assert_eq!(unlisted(&[follower, leader, follower]), None);

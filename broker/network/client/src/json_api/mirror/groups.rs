@@ -11,7 +11,7 @@ pub const LISTED_TOPICS_MAX: usize = 10;
 /// The result of the latest sync of a mirror's committed offsets. The counts cover all groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetsStatus {
-    /// When the last sync without errors began, in milliseconds since the Unix epoch.
+    /// When the last sync that listed all groups and had no error began, in milliseconds since the Unix epoch.
     pub synced_at_ms: Option<i64>,
     /// For how long the syncing broker has watched the groups, in milliseconds. It knows no earlier commit on the source.
     pub observed_ms: u64,
@@ -30,7 +30,7 @@ pub struct OffsetsStatus {
     /// At most [`LISTED_GROUPS_MAX`] groups. Those that [need attention](GroupStatus::needs_attention) come first. The
     /// others follow by their last use of the source, so no omitted group has used it later than the last of these.
     pub listed: Vec<GroupStatus>,
-    /// The first error. Other groups may have been synced.
+    /// The first error, or the reason why the list of groups has been incomplete for 5 seconds. Other groups may have been synced.
     pub error: Option<String>,
     /// The first reason why a group config was not copied.
     pub config_error: Option<String>,
