@@ -8,9 +8,10 @@ use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
 /// Phrases of broker messages for which the usual advice for the error code would be wrong.
-const SELF_EXPLANATORY: [&str; 9] = [
+const SELF_EXPLANATORY: [&str; 10] = [
     "violates policy",
     "barnabas.policy.",
+    "barnabas.read.only",
     "serves no applications",
     "belongs to mirror",
     "cutover of mirror",
@@ -186,6 +187,14 @@ mod tests {
         };
         assert_eq!(advise("The topic has returned to the source of mirror kafka"), None);
         assert!(advise("Too many partitions").is_some());
+    }
+
+    #[test]
+    fn a_read_only_topic_has_no_offline_replicas() {
+        let message = Some("The topic has barnabas.read.only=true".to_owned());
+        let code = ErrorCode::NotEnoughReplicas;
+        assert_eq!(advice(&ClusterError::Rejected { code, message }), None);
+        assert!(advice(&ClusterError::Rejected { code, message: None }).is_some());
     }
 
     #[test]
