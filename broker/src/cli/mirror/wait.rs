@@ -49,10 +49,16 @@ impl WaitArgs {
                 text::progress(&Summary::of(&status))
             )));
         }
-        for problem in Summary::of(&status).problems {
-            print_stderr(&format!("problem: {}", terminal::escape(&problem)));
+        let (summary, name) = (Summary::of(&status), &self.target.name);
+        for problem in &summary.problems {
+            print_stderr(&format!("problem: {}", terminal::escape(problem)));
         }
-        print_done(&format!("Mirror {} has caught up.", self.target.name));
+        print_done(&match summary.progress.lag {
+            Some(lag @ 1..) => {
+                format!("Mirror {name} has a lag of {lag}, which is within --max-lag.")
+            }
+            _ => format!("Mirror {name} has caught up."),
+        });
         Ok(())
     }
 
