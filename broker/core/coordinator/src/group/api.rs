@@ -295,8 +295,8 @@ impl GroupCoordinator {
         groups
     }
 
-    /// Lists the groups in all partitions that this broker leads. The response has an error unless these include
-    /// the `required` partitions.
+    /// Lists the groups of all loaded partitions. The response has `COORDINATOR_LOAD_IN_PROGRESS` if a partition is loading
+    /// or is unloaded during the listing, or if a `required` partition is not loaded.
     pub async fn list_groups(&self, required: &[i32]) -> list_groups::Response {
         let error = |error: ErrorCode| list_groups::Response {
             error_code: error.into(),

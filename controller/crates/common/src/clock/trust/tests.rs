@@ -113,9 +113,9 @@ fn new_broker_waits_only_as_long_as_the_others() {
     assert_eq!(check(&mut trust, 1, WEEK, &[also_new; 2]), [WEEK; 2]);
 }
 
-/// Otherwise it would confirm their own jump to them.
+/// A new broker that adopted the time of the other brokers would confirm their clock jump.
 #[test]
-fn outvoted_new_broker_does_not_trust_a_time_that_the_others_doubt() {
+fn outvoted_new_broker_does_not_confirm_a_clock_jump() {
     for error in [9 * WEEK, -WEEK] {
         let mut trust = new(error);
         assert_eq!(check(&mut trust, 0, error, &[peer(WEEK, 0); 2])[0], -TRUE);
