@@ -122,6 +122,39 @@ fn wrong_clocks_in_a_cluster_delete_nothing() {
 }
 
 #[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn new_brokers_do_not_confirm_a_jump_while_an_old_one_is_offline() {
+    let mut cluster = start_with_error(0);
+    let (bootstrap, first) = (&cluster.bootstrap(), &cluster.bootstrap_of(1));
+    let mut client = Client::connect(first);
+    create_topic_on(&mut client, "kept", &[1]);
+    create_topic_on(&mut client, "sized", &[1]);
+    configs::set(&mut client, (TOPIC, "sized"), &[("retention.bytes", "0")]);
+    PartitionClient::new(bootstrap, "kept").write_many(10, Record::new);
+    cluster.stop(1);
+    cluster.stop_together(&[2, 3]);
+
+    set_all_clocks(&cluster, JUMP);
+    for id in [2, 3] {
+        fs::remove_file(cluster.data_of(id).join("barnabas-clock")).unwrap();
+        cluster.launch(id);
+    }
+    for id in [2, 3] {
+        cluster.wait_until_serving(id);
+    }
+    for id in [2, 3] {
+        let _ = cluster.broker(id).process().wait_for_line("the broker is new");
+    }
+    cluster.start_all();
+    let _ = cluster.broker(1).process().wait_for_line("The system clock is suspect");
+    wait_for_retention(bootstrap, &cluster.data_of(1));
+    assert_eq!(read_all(bootstrap, "kept").len(), 10);
+
+    configs::set_for_all_brokers(&mut Client::connect(first), "barnabas.clock.confirm.ms", "1");
+    wait_until_empty(bootstrap, "kept");
+}
+
+#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn nothing_expires_until_a_jump_is_confirmed() {
     let (clock, bucket) = (Clock::new(), tempfile::tempdir().unwrap());

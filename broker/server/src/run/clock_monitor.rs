@@ -80,7 +80,8 @@ pub(super) async fn run(node: Arc<NodeContext>, fs: Arc<dyn Fs>) {
         let needs_survey = is_outdated || last_inputs.as_ref() != Some(&inputs);
         if needs_survey {
             survey(&node, &inputs.0, &mut known).await;
-            let peers: Vec<_> = inputs.0.iter().map(|peer| known.get(peer).copied()).collect();
+            let mut peers: Vec<_> = inputs.0.iter().map(|peer| known.get(peer).copied()).collect();
+            peers.resize(peers.len().max(peers_with_data(&node)), None);
             clock.with_trust(|trust| trust.update(&peers, confirm_ms));
             last_inputs = Some(inputs);
             let problem = clock.problem();
@@ -109,6 +110,14 @@ fn peers(node: &NodeContext) -> Vec<Address> {
     let others = image.brokers.iter().filter(|other| other.id != node.node_id && other.is_active());
     let endpoints = others.filter_map(|other| other.endpoint(&listener));
     endpoints.map(|endpoint| Address::new(endpoint.host.clone(), endpoint.port)).collect()
+}
+
+/// Returns the number of other brokers that may have records, including those that are offline and may doubt the time. It is
+/// 0 without topics, so that the brokers of a new cluster do not wait for each other.
+fn peers_with_data(node: &NodeContext) -> usize {
+    let image = node.image();
+    let others = image.brokers.iter().filter(|other| other.id != node.node_id);
+    if image.topics.is_empty() { 0 } else { others.count() }
 }
 
 /// Forgets the brokers that have left, and returns the `peers` whose clocks are not `known`. If every broker asked all others

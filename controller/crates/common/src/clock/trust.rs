@@ -138,8 +138,8 @@ impl Trust {
         period_ms.saturating_sub(self.now.boot_ms - it.since_ms)
     }
 
-    /// Applies a survey of the other online brokers, and ends the periods that have passed. An entry of `peers` is `None`
-    /// if the broker did not respond.
+    /// Applies a survey of the other brokers, and ends the periods that have passed. An entry of `peers` is `None` if the
+    /// broker is offline or did not respond.
     pub fn update(&mut self, peers: &[Option<PeerClock>], confirm_ms: i64) {
         self.confirm_ms = confirm_ms;
         self.awaits_survey = false;
@@ -160,8 +160,10 @@ impl Trust {
         // prolongs nothing.
         let is_waiting =
             |it: &PeerClock| it.earliest.is_some_and(|offset| !agree(offset, it.system));
-        let is_undecided =
-            if responses.is_empty() { !peers.is_empty() } else { responses.iter().any(is_waiting) };
+        // Other new brokers know nothing about a jump, so they cannot speak for a broker that has not responded.
+        let lacks_evidence =
+            responses.len() < peers.len() && responses.iter().all(|it| it.earliest.is_none());
+        let is_undecided = lacks_evidence || responses.iter().any(is_waiting);
         self.is_new &=
             is_undecided && !is_vouched_for && self.now.system_ms - self.jumped_to_ms < confirm_ms;
         if let Some(offset) = self.outvoted_by {

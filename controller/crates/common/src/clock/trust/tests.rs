@@ -113,6 +113,16 @@ fn new_broker_waits_only_as_long_as_the_others() {
     assert_eq!(check(&mut trust, 1, WEEK, &[also_new; 2]), [WEEK; 2]);
 }
 
+#[test]
+fn new_brokers_do_not_confirm_each_other_while_another_broker_is_silent() {
+    let also_new = Some(PeerClock { system: TRUE + WEEK, earliest: None });
+    let mut trust = new(WEEK);
+    assert_eq!(check(&mut trust, 0, WEEK, &[also_new, None])[0], -TRUE);
+    assert_eq!(check(&mut trust, HOUR, WEEK, &[also_new, None]), [WEEK; 2]);
+    let peers = [also_new, also_new, None, peer(WEEK, WEEK)];
+    assert_eq!(check(&mut new(WEEK), 0, WEEK, &peers), [WEEK; 2]);
+}
+
 /// A new broker that adopted the time of the other brokers would confirm their clock jump.
 #[test]
 fn outvoted_new_broker_does_not_confirm_a_clock_jump() {
