@@ -64,8 +64,10 @@ const STRAY_COMMIT_PERIOD: Duration = Duration::from_secs(300);
 pub(crate) struct OffsetSync {
     status: OffsetsStatus,
     known: Known,
-    /// The end of the first round.
+    /// The end of the first round that has read all groups.
     observed_since: Option<Instant>,
+    /// The topics of the last round that has read all groups.
+    observed_topics: BTreeSet<String>,
     /// By group name.
     history: BTreeMap<String, History>,
     commit_log: CommitLog,
@@ -112,8 +114,8 @@ impl OffsetSync {
     /// Runs one round for all topics that are mirrored or promoted, or the final one for the topics in `final_for`.
     ///
     /// # Errors
-    /// The first reason why an offset was not synced. A final round also fails for an incomplete listing, a pending
-    /// transactional commit, or a group that is behind or has diverged.
+    /// A failure that can affect any group, such as an unreachable source. A final round also fails for an incomplete
+    /// listing, a pending transactional commit, or a group that cannot be read, is behind or has diverged.
     pub(crate) async fn sync(
         &mut self,
         context: &Context,
@@ -139,7 +141,8 @@ impl OffsetSync {
             return round.blockers().into_iter().next().map_or(Ok(()), Err);
         }
         self.status.error = round.first_error();
-        if self.status.error.is_none() && round.gap.is_none() {
+        let is_complete = self.status.error.is_none() && round.gap.is_none();
+        if is_complete {
             self.status.synced_at_ms = Some(now_ms);
         }
         let invisible = round.reports.iter();
@@ -151,11 +154,14 @@ impl OffsetSync {
         if self.status.error.is_some() {
             keep_local_use(&self.status.listed, &mut reports);
         }
-        self.record(reports, &in_log, Instant::now());
-        // A gap is not returned as an error, because the caller would conclude that the source may have been retired.
-        let result = self.status.error.clone().map_or(Ok(()), Err);
-        self.report_gap(round.gap, Instant::now());
-        result
+        let now = Instant::now();
+        self.record(reports, &in_log, now);
+        if is_complete {
+            self.observed_since.get_or_insert(now);
+            self.observed_topics = round.topics;
+        }
+        self.report_gap(round.gap, now);
+        round.error.map_or(Ok(()), Err)
     }
 
     /// Stores a gap in the status once it has lasted for [`GRACE_PERIOD`], so that an election is not reported as an error.
@@ -217,7 +223,11 @@ impl OffsetSync {
         for (name, mut report) in reports {
             if report.status.state != GroupState::Unknown {
                 let position = report.status.source_position;
-                let new = History { position, ..History::default() };
+                // A group that had no offset for an observed topic has just made its first commit.
+                let is_first =
+                    report.status.topics.iter().any(|it| self.observed_topics.contains(it));
+                let new =
+                    History { position, changed: is_first.then_some(now), ..History::default() };
                 let history = self.history.entry(name.clone()).or_insert(new);
                 history.update(&report, in_log.contains(&name), now);
             }
@@ -231,7 +241,7 @@ impl OffsetSync {
             listed.iter().filter(|group| is_counted(group)).count()
         };
         let status = &mut self.status;
-        status.observed_ms = age(*self.observed_since.get_or_insert(now));
+        status.observed_ms = self.observed_since.map_or(0, age);
         status.groups = listed.len();
         status.behind = count(|it| it.state == GroupState::Behind);
         status.moved = count(|it| it.state == GroupState::Moved);

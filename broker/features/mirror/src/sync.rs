@@ -418,6 +418,11 @@ impl MirrorSync {
     pub(crate) fn collect(&self, out: &mut Exposition) {
         let broken_fences = self.broken_fences().len();
         let (image, status) = (self.context.node.image(), self.status.lock());
+        let mut offsets = status.offsets.clone();
+        if offsets.error.is_some() && may_retire_source(&image, &self.name) {
+            // Stopping the source broker by broker must not raise an alert.
+            (offsets.error, offsets.synced_at_ms) = (None, None);
+        }
         let label = ("mirror", &*self.name);
         for state in [
             "mirroring",
@@ -438,8 +443,7 @@ impl MirrorSync {
         }
         let acl_error = status.acls.as_ref().and_then(|acls| acls.error.as_ref());
         let unfence_error = status.unfence_error.as_ref();
-        let errors =
-            [status.error.as_ref(), status.offsets.error.as_ref(), acl_error, unfence_error];
+        let errors = [status.error.as_ref(), offsets.error.as_ref(), acl_error, unfence_error];
         let errors = errors.iter().flatten().count() + status.topic_errors.len() + broken_fences;
         let help = "Errors in the last sync of topics, committed offsets, ACLs and source fences.";
         out.gauge("barnabas_mirror_sync_errors", help, &[label], errors as f64);
@@ -447,6 +451,6 @@ impl MirrorSync {
         let late = status.written_after_cutover.values().fold(0.0, |sum, it| sum + *it as f64);
         let help = "Offsets that the source has beyond the cutover points of stopped topics.";
         out.gauge("barnabas_mirror_offsets_after_cutover", help, &[label], late);
-        offsets::collect(&self.name, &status.offsets, self.context.node.clock.wall_ms(), out);
+        offsets::collect(&self.name, &offsets, self.context.node.clock.wall_ms(), out);
     }
 }

@@ -210,7 +210,7 @@ fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
 }
 
 #[test]
-#[ignore = "needs twenty seconds; run ./test full"]
+#[ignore = "needs half a minute; run ./test full"]
 fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
     let offsets =
         [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
@@ -249,6 +249,12 @@ fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
     mirror.run("wait");
     mirror.run("promote --fence");
     assert_eq!(offset("billing"), Some(4));
+
+    source.stop(source.leader("__consumer_offsets", 1, -1));
+    mirror.wait_for("the group is named", |status| {
+        status["sync"]["offsets"]["error"].as_str().is_some_and(|it| it.contains("billing"))
+    });
+    assert_contains(mirror.try_run("readiness --idle 1s").failed(), "group billing");
 }
 
 #[test]

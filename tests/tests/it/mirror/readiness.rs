@@ -80,6 +80,15 @@ fn readiness_follows_a_producer_and_a_group_to_the_destination() {
 }
 
 #[test]
+fn the_first_commit_of_a_new_group_counts_as_activity() {
+    let pair = Pair::mirroring(&["orders"]);
+    pair.mirror.run("wait");
+    pair.source.commit("nightly-report", 4);
+    let report = wait_for(&pair, "", |it| it["groups"][0]["group"] == "nightly-report");
+    assert_eq!(report["groups"][0]["location"], "source");
+}
+
+#[test]
 fn wait_includes_a_new_topic_and_fails_if_the_mirror_copies_nothing() {
     let pair = Pair::mirroring(&["orders"]);
     pair.source.run("topic create refunds");

@@ -125,6 +125,8 @@ impl Report {
 pub(super) struct Round<'a> {
     scope: Scope<'a>,
     targets: BTreeMap<String, Target>,
+    /// The names of all topics that the mirror syncs offsets for, even if no group reads them.
+    pub(super) topics: BTreeSet<String>,
     /// By group name.
     pub(super) reports: BTreeMap<String, Report>,
     /// A failure that can affect any group.
@@ -143,7 +145,8 @@ impl<'a> Round<'a> {
         known: &mut Known,
     ) -> Self {
         let targets = Target::all(&context.node.image(), &mirror.name);
-        let mut round = Self { scope, targets, reports: BTreeMap::new(), error: None, gap: None };
+        let (topics, reports) = (targets.keys().cloned().collect(), BTreeMap::new());
+        let mut round = Self { scope, targets, topics, reports, error: None, gap: None };
         if let Err(error) = round.try_run(context, mirror, source, known).await {
             round.error = Some(error);
         }
