@@ -156,14 +156,13 @@ impl Trust {
         earlier.retain(|it| !is_vouched_for && self.remaining_ms(it) > 0);
         self.earlier = earlier;
         self.later.take_if(|it| self.now.boot_ms - it.since_ms >= SET_BACK_MS.min(confirm_ms));
-        // A new broker waits with the others, even if they outvote it. They do not wait for it, so replacing brokers
-        // prolongs nothing.
-        let is_waiting =
-            |it: &PeerClock| it.earliest.is_some_and(|offset| !agree(offset, it.system));
+        // A new broker waits while another one trusts a different time, even if it is outvoted. The others do not wait for
+        // it, so replacing brokers prolongs nothing.
+        let is_disputed = responses.iter().any(|it| it.earliest.is_some() && !vouches(&it));
         // Other new brokers know nothing about a jump, so they cannot speak for a broker that has not responded.
         let lacks_evidence =
             responses.len() < peers.len() && responses.iter().all(|it| it.earliest.is_none());
-        let is_undecided = lacks_evidence || responses.iter().any(is_waiting);
+        let is_undecided = is_disputed || lacks_evidence;
         self.is_new &=
             is_undecided && !is_vouched_for && self.now.system_ms - self.jumped_to_ms < confirm_ms;
         if let Some(offset) = self.outvoted_by {

@@ -123,6 +123,17 @@ fn new_brokers_do_not_confirm_each_other_while_another_broker_is_silent() {
     assert_eq!(check(&mut new(WEEK), 0, WEEK, &peers), [WEEK; 2]);
 }
 
+#[test]
+fn a_majority_of_new_brokers_waits_while_an_old_one_has_another_time() {
+    let also_new = Some(PeerClock { system: TRUE + WEEK, earliest: None });
+    for peers in [&[also_new, GOOD][..], &[also_new, GOOD, None]] {
+        let mut trust = new(WEEK);
+        assert_eq!(check(&mut trust, 0, WEEK, peers)[0], -TRUE);
+        assert_eq!(check(&mut trust, HOUR, WEEK, peers), [WEEK; 2]);
+    }
+    assert_eq!(check(&mut new(0), 0, 0, &[GOOD, GOOD, peer(WEEK, WEEK)]), [0; 2]);
+}
+
 /// A new broker that adopted the time of the other brokers would confirm their clock jump.
 #[test]
 fn outvoted_new_broker_does_not_confirm_a_clock_jump() {
