@@ -339,12 +339,23 @@ fn full_disk_during_index_write_delays_only_recovery_point() {
     assert_eq!(log.recovery_point(), Offset(6));
 }
 
-#[test]
-fn threads_share_one_sync_between_many_appends() {
+/// Appends 200 batches on four threads, and returns the number of fsyncs that acknowledged them. With `is_disk_slow`, the
+/// first fsync lasts until all batches are appended.
+fn append_concurrently(is_disk_slow: bool) -> usize {
     const APPENDS: i64 = 200;
     let disk = TestDisk::new();
     let log = disk.create();
+    // The first flush also fsyncs the metadata of the partition.
+    append_all(&log, &batch(1, 0));
+    log.flush().unwrap();
+    log.context().sync_queue.run_pending();
+    let before = disk.faulty.count(Op::SyncData);
+
+    let gate = Arc::new(Mutex::new(()));
+    let waiting = Arc::clone(&gate);
+    disk.faulty.on_each_sync(move || drop(waiting.lock()));
     let threads = SyncThreads::start(&log.context().sync_queue, 2).unwrap();
+    let closed = is_disk_slow.then(|| gate.lock());
     let (sender, receiver) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..4 {
@@ -360,10 +371,22 @@ fn threads_share_one_sync_between_many_appends() {
             });
         }
     });
+    drop(closed);
     for _ in 0..APPENDS {
         assert!(receiver.recv().unwrap());
     }
     drop(threads);
-    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(APPENDS), Offset(APPENDS)));
-    assert!(disk.faulty.count(Op::SyncData) <= APPENDS as usize);
+    assert_eq!([log.durable_end(), log.high_watermark()], [Offset(1 + APPENDS); 2]);
+    disk.faulty.count(Op::SyncData) - before
+}
+
+#[test]
+fn concurrent_appends_are_acknowledged_only_after_their_sync() {
+    assert_ne!(append_concurrently(false), 0);
+}
+
+#[test]
+fn threads_share_one_sync_between_many_appends() {
+    let syncs = append_concurrently(true);
+    assert!((1..=2).contains(&syncs), "{syncs} fsyncs");
 }
