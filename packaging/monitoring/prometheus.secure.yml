@@ -1,4 +1,4 @@
-# The Prometheus configuration of docker-compose.secure.yml.
+# The Prometheus configuration of packaging/docker-compose.secure.yml.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,4 +1,4 @@
-//! Runs the nodes of `docker-compose.secure.yml` with its environment and host names, but without a container engine.
+//! Runs the nodes of `packaging/docker-compose.secure.yml` with its environment and host names, but without a container engine.
 //! `ecosystem/container.rs` uses a real engine.
 
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ fn barnabas(directory: &Path, args: &str) -> ToolOutput {
 #[ignore = "needs root; run ./test full"]
 fn secure_compose_cluster_requires_the_admin_password() {
     let network = Network::enter(3);
-    let file = fs::read_to_string(workspace().join("docker-compose.secure.yml")).unwrap();
+    let file = fs::read_to_string(workspace().join("packaging/docker-compose.secure.yml")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let hosts: String = (1..=3).map(|id| format!("{} barnabas-{id}\n", host(id))).collect();

@@ -1,6 +1,6 @@
 # Adds a Kafka broker to the cluster of docker-compose.yml, so that you can rehearse a migration. To start both:
 #
-#     docker compose -f docker-compose.yml -f docker-compose.mirror.yml up
+#     docker compose -f docker-compose.yml -f packaging/docker-compose.mirror.yml up
 #
 # To mirror your own cluster instead, set MIRROR_CONFIG_DIR to a directory with its client properties.
 # See docs/start/migration.md.

@@ -1,6 +1,6 @@
 # Adds tiered storage to the cluster of docker-compose.yml. To start it:
 #
-#     docker compose -f docker-compose.yml -f docker-compose.tiered.yml up
+#     docker compose -f docker-compose.yml -f packaging/docker-compose.tiered.yml up
 #
 # By default, the bucket is a directory on a volume that all three nodes share. To use an S3 bucket instead, set
 # TIER_URL=s3://BUCKET/PREFIX and the AWS_* variables below in your shell. See docs/operate/tiered-storage.md.

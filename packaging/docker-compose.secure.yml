@@ -1,12 +1,12 @@
 # The three-node cluster of docker-compose.yml with TLS, SASL authentication and ACLs. Every user except
 # the super user admin needs an ACL for each operation. To start it:
 #
-#     ADMIN_PASSWORD=... docker compose -f docker-compose.secure.yml up
+#     ADMIN_PASSWORD=... docker compose -f packaging/docker-compose.secure.yml up
 #
 # The HOST listener is for clients on this host (localhost:9092, 9093 and 9094), and DOCKER is for other
 # containers in this file. Both authenticate clients with SCRAM. The BROKERS and CONTROLLER listeners are
 # only for the nodes, which authenticate each other with certificates (mutual TLS).
-# Clients need the CA certificate: docker compose -f docker-compose.secure.yml cp barnabas-1:/secrets/ca.pem .
+# Clients need the CA certificate: docker compose -f packaging/docker-compose.secure.yml cp barnabas-1:/secrets/ca.pem .
 #
 # The web console is at https://localhost:9644, and your browser warns about it unless it trusts that CA. The other two
 # nodes serve it on ports 9645 and 9646, also inside their containers, because the session cookie is named after the port.
@@ -52,7 +52,7 @@ x-environment: &environment
 services:
   # Creates a certificate authority (CA) on the first run, and a new node certificate on every run.
   certificates:
-    build: .
+    build: ..
     image: barnabas:latest
     command: certificate /var/lib/barnabas/node.pem localhost barnabas-1 barnabas-2 barnabas-3
     volumes: ["secrets:/var/lib/barnabas"]
@@ -89,8 +89,8 @@ services:
     networks: [monitoring]
     ports: ["127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"]
     volumes:
-      - ./packaging/monitoring/prometheus.secure.yml:/etc/prometheus/prometheus.yml:ro
-      - ./packaging/monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - ./monitoring/prometheus.secure.yml:/etc/prometheus/prometheus.yml:ro
+      - ./monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
       - prometheus-secrets:/secrets:ro
       - prometheus-data:/prometheus
 
