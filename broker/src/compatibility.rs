@@ -50,7 +50,7 @@ fn apis(page: &mut String) {
         let versions = |first: i16, last: i16| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }
         };
-        let here = broker_server::api::find(*api).map_or("not served".to_owned(), |served| {
+        let here = broker_data_plane::api::find(*api).map_or("not served".to_owned(), |served| {
             versions(*served.versions.start(), *served.versions.end())
         });
         let theirs = versions(*kafka.start(), *kafka.end());

@@ -22,8 +22,8 @@ use protocol_codec::{StrBytes, Uuid};
 use storage::catch_panic;
 use tokio::time::timeout;
 
-use crate::share::context::ShareContext;
-use crate::share::persister;
+use broker_data_plane::share::context::ShareContext;
+use broker_data_plane::share::persister;
 
 /// How long members wait for a share coordinator before they get an assignment without its partitions.
 const INITIALIZE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,12 +1,6 @@
-//! Request handlers: one file per API, named after its messages. `json_api.rs` registers the private APIs of features.
-//!
-//! A handler is `pub async fn handle(broker: &Broker, context: &RequestContext, request: api::Request) ->
-//! api::Response`. The codec omits the fields that a version lacks, so handlers check the version only where its
-//! semantics differ.
+//! The handlers of the control plane, which are those of the admin APIs: one file per API, named after its messages.
+//! `json_api.rs` registers the private APIs of features. [`broker_data_plane::handlers`] has all other handlers.
 
-pub(crate) mod absent;
-pub(crate) mod add_offsets_to_txn;
-pub(crate) mod add_partitions_to_txn;
 pub(crate) mod add_raft_voter;
 pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
@@ -14,11 +8,7 @@ pub(crate) mod alter_partition_reassignments;
 pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
-pub(crate) mod api_versions;
-pub(crate) mod authorized_operations;
-pub(crate) mod by_topic;
 pub(crate) mod consumer_group_describe;
-pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod create_acls;
 pub(crate) mod create_delegation_token;
 pub(crate) mod create_partitions;
@@ -28,7 +18,6 @@ pub(crate) mod delete_acls;
 pub(crate) mod delete_groups;
 pub(crate) mod delete_records;
 pub(crate) mod delete_share_group_offsets;
-pub(crate) mod delete_share_group_state;
 pub(crate) mod delete_topics;
 pub(crate) mod describe_acls;
 pub(crate) mod describe_client_quotas;
@@ -47,60 +36,28 @@ pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
-pub(crate) mod end_txn;
 pub(crate) mod expire_delegation_token;
-pub(crate) mod fetch;
-pub(crate) mod find_coordinator;
 pub(crate) mod get_telemetry_subscriptions;
 mod group_describe;
-mod group_heartbeat;
-pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
-pub(crate) mod init_producer_id;
-pub(crate) mod initialize_share_group_state;
-pub(crate) mod join_group;
 mod json_api;
-pub(crate) mod leave_group;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
-pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
-pub(crate) mod metadata;
-pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
-pub(crate) mod offset_fetch;
-pub(crate) mod offset_for_leader_epoch;
-pub(crate) mod produce;
-mod producer_state;
 pub(crate) mod push_telemetry;
-pub(crate) mod quorum_command;
-pub(crate) mod quorum_fetch;
-pub(crate) mod quorum_hello;
-pub(crate) mod quorum_messages;
-mod read_only;
-pub(crate) mod read_share_group_state;
-pub(crate) mod read_share_group_state_summary;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod renew_delegation_token;
-pub(crate) mod sasl_authenticate;
-pub(crate) mod sasl_handshake;
-pub(crate) mod share_acknowledge;
-pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
-pub(crate) mod share_group_heartbeat;
 mod share_offsets;
-pub(crate) mod share_partition;
-mod share_state;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod submit;
-pub(crate) mod sync_group;
-pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
-pub(crate) mod write_share_group_state;
-pub(crate) mod write_txn_markers;
 
 pub(crate) use json_api::{balancer, console, mirror, registry, schedule, tier};
+
+broker_data_plane::api_table!(broker_data_plane::dispatch_table, control);

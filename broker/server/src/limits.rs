@@ -7,7 +7,7 @@ use node_common::fair_cache::CacheUsage;
 use node_common::prometheus::exposition::Exposition;
 use node_common::rlimit;
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 const SESSION_CACHE_BYTES: &str = "barnabas.session.cache.max.bytes";
 

@@ -28,8 +28,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::Decoder;
 
-use crate::net::accept::Acceptor;
-use crate::net::listener::Listener;
+use broker_data_plane::net::accept::Acceptor;
+use broker_data_plane::net::listener::Listener;
 
 /// The maximum size of a handshake frame.
 const FRAME_BYTES_MAX: usize = 64 << 10;

@@ -33,8 +33,8 @@ use node_common::logging::LogLevels;
 use node_common::systemd;
 
 use self::host::RealHost;
-use crate::broker::Broker;
-use crate::broker::RequestGuards;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::broker::RequestGuards;
 
 pub use dev::DevOptions;
 pub use host::Host;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, Endpoint, LoadedConfig, Sources};
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use broker_server::run::{self, DevOptions};
 use clap::Args;
 use controller::command::NewTopic;

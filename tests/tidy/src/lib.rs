@@ -158,8 +158,8 @@ fn the_data_path_does_not_mention_schedule_topics() {
     for prefix in [
         "storage/",
         "broker/core/replication/",
-        "broker/server/src/handlers/produce",
-        "broker/server/src/handlers/fetch",
+        "broker/data-plane/src/handlers/produce",
+        "broker/data-plane/src/handlers/fetch",
     ] {
         let files: Vec<_> = sources().iter().filter(|(path, _)| path.starts_with(prefix)).collect();
         assert!(!files.is_empty(), "{prefix} does not exist: update this test");
@@ -197,22 +197,24 @@ fn codec_and_storage_deny_panics() {
 /// of having a file in `handlers`.
 #[test]
 fn every_served_api_has_its_three_files() {
-    let dispatch = read("broker/server/src/api.rs");
+    let dispatch = read("broker/data-plane/src/api.rs");
     let table = dispatch.split("=> { $generate! {").nth(1).unwrap().split("\n}").next().unwrap();
-    let modules: Vec<&str> = table
+    let modules: Vec<(&str, &str)> = table
         .lines()
         .filter(|row| row.contains("..="))
-        .filter_map(|row| row.split_whitespace().nth(2))
+        .filter_map(|row| row.split_whitespace().nth(2)?.split_once("::"))
         .collect();
     assert!(modules.len() >= 32, "only {} rows were read", modules.len());
-    let locations = [
-        ("protocol-codec/schema/api", "txt"),
-        ("broker/server/src/handlers", "rs"),
-        ("tests/tests/it/api", "rs"),
-    ];
     let json_apis = read("broker/server/src/handlers/json_api.rs");
     let mut missing = Vec::new();
-    for module in modules {
+    for (plane, module) in modules {
+        let handlers = if plane == "data" {
+            "broker/data-plane/src/handlers"
+        } else {
+            "broker/server/src/handlers"
+        };
+        let locations =
+            [("protocol-codec/schema/api", "txt"), (handlers, "rs"), ("tests/tests/it/api", "rs")];
         let is_registered = json_apis.contains(&format!("\n    {module} => "));
         for (dir, extension) in locations {
             let path = format!("{dir}/{module}.{extension}");

@@ -5,7 +5,7 @@
 //! - [`api`]: entry points for the request handlers
 //! - [`producer_ids`]: the producer IDs that this broker can assign
 //!
-//! `broker_server::transaction` sends the transaction markers and verifies transactional writes (KIP-890).
+//! `broker_data_plane::transaction` sends the transaction markers and verifies transactional writes (KIP-890).
 //!
 //! Kafka returns `CONCURRENT_TRANSACTIONS` while the previous transaction is completing, and the client backs off. Here
 //! the request waits instead, for at most [`machine::MARKER_WAIT_MS`].

@@ -5,7 +5,7 @@
 //!
 //! A broker that reaches the controller reports its unreachable peers with each heartbeat, and the controller moves
 //! leaders and shrinks ISRs (`controller::broken_links`). A broker that does not reach the controller has to decide
-//! by itself; see `broker_server::isolation`.
+//! by itself; see `broker_data_plane::isolation`.
 
 pub(crate) mod detector;
 
@@ -87,13 +87,13 @@ impl Connectivity {
         let _status = status.wait_for(|status| status.unreachable.contains(&broker_id)).await;
     }
 
-    /// Returns whether this broker has lost both the controller and other brokers; see `broker_server::isolation`.
+    /// Returns whether this broker has lost both the controller and other brokers; see `broker_data_plane::isolation`.
     #[inline]
     pub fn is_isolated(&self) -> bool {
         self.is_isolated.load(Ordering::Acquire)
     }
 
-    /// Keeps `broker_server::isolation` from suspending or resuming partitions while a metadata change assigns their roles.
+    /// Keeps `broker_data_plane::isolation` from suspending or resuming partitions while a metadata change assigns their roles.
     pub fn lock_roles(&self) -> MutexGuard<'_, ()> {
         self.roles.lock()
     }

@@ -9,7 +9,7 @@
 //! | `addresses.rs` | per-IP limits and hostname resolution |
 //! | `cpu_time.rs` | the CPU time of a connection |
 //!
-//! `broker_server::dispatch` reports every request to the [`Quota`]. If that returns a throttle time, the
+//! `broker_data_plane::dispatch` reports every request to the [`Quota`]. If that returns a throttle time, the
 //! response carries it as `throttle_time_ms` and the connection is muted for that long (KIP-219). The configured quotas
 //! are in the metadata ([`controller::image::client_quotas`]).
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]

@@ -1,7 +1,7 @@
 //! The `Authorizer` trait and Kafka's ACL operations and resource types.
 //!
 //! The dispatcher authorizes requests that depend on one resource, such as the cluster or a group. Otherwise the
-//! handler authorizes each resource, with Kafka's operations and error codes. The table in `broker_server::api` shows
+//! handler authorizes each resource, with Kafka's operations and error codes. The table in `broker_data_plane::api` shows
 //! which applies. Without `authorizer.class.name`, everything is allowed.
 
 use std::fmt::Debug;

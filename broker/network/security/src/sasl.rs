@@ -7,7 +7,7 @@
 //! | `plain.rs`, `scram.rs` | the client and server sides of PLAIN and SCRAM |
 //! | `revocations.rs` | closes the sessions of removed credentials |
 //!
-//! [`crate::authenticator`] checks the credentials and builds the responses. `broker_server::dispatch` rejects requests
+//! [`crate::authenticator`] checks the credentials and builds the responses. `broker_data_plane::dispatch` rejects requests
 //! from unauthenticated connections.
 
 pub(crate) mod exchange;

@@ -1,6 +1,6 @@
 //! The memory budget for decoding requests, processing them and building their responses.
 //!
-//! A request acquires its estimated cost (`Cost` in `broker_server::dispatch`) before the work starts, first from its
+//! A request acquires its estimated cost (`Cost` in `broker_data_plane::dispatch`) before the work starts, first from its
 //! principal's share and then from the total. A share is half of the total, and both queues are first in, first out, so
 //! a principal with many connections delays mostly itself. Anonymous clients have one share per IP address.
 //!

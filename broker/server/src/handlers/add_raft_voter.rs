@@ -6,8 +6,8 @@ use controller::membership::VoterChange;
 use protocol_codec::messages::add_raft_voter::{Request, Response};
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{change_voters, code_and_message};
+use broker_data_plane::broker::Broker;
 
 /// Responds once the node is a voter, regardless of `ack_when_committed`. The request's endpoints are ignored, because
 /// the controller has registered its own.

@@ -14,8 +14,8 @@ use protocol_codec::messages::alter_client_quotas::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

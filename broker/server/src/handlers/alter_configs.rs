@@ -17,8 +17,8 @@ use protocol_codec::messages::alter_configs::{
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit};
+use broker_data_plane::broker::Broker;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";

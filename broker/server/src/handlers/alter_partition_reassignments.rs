@@ -13,8 +13,8 @@ use protocol_codec::messages::alter_partition_reassignments::{
 };
 use protocol_codec::{BrokerId, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

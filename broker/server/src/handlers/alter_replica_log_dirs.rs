@@ -12,7 +12,7 @@ use protocol_codec::messages::alter_replica_log_dirs::{
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::{MoveLogError, TopicPartition};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

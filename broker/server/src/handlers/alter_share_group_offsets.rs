@@ -17,9 +17,9 @@ use protocol_codec::messages::alter_share_group_offsets::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::share_offsets::group_message;
-use super::share_partition::check_group_access;
-use crate::broker::Broker;
-use crate::share::persister;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::share_partition::check_group_access;
+use broker_data_plane::share::persister;
 
 pub(crate) async fn handle(
     broker: &Broker,

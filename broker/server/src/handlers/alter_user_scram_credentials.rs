@@ -15,8 +15,8 @@ use protocol_codec::messages::alter_user_scram_credentials::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit};
+use broker_data_plane::broker::Broker;
 
 const INTER_NODE_USER_MESSAGE: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
      the nodes with another user before deleting it";

@@ -8,8 +8,8 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::consumer_group_describe::{DescribedGroup, Request, Response};
 
 use super::group_describe::{UNAUTHORIZED_TOPICS, describe, hide_topics, unsupported};
-use super::group_heartbeat::is_enabled;
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::group_heartbeat::is_enabled;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -10,8 +10,8 @@ use controller::command::CreateAcls;
 use protocol_codec::messages::create_acls::{AclCreation, AclCreationResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

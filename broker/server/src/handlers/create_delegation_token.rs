@@ -15,9 +15,9 @@ use node_common::principal::Principal;
 use protocol_codec::messages::create_delegation_token::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::delegation_tokens::{allows_token_requests, error_timestamp};
 use crate::handlers::submit::submit;
+use broker_data_plane::broker::Broker;
 
 /// The first version whose response includes the token requester.
 const VERSION_WITH_REQUESTER: i16 = 3;

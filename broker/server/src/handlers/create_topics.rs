@@ -16,8 +16,8 @@ use protocol_codec::messages::create_topics::{
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::submit_charged;
+use broker_data_plane::broker::Broker;
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 6;

@@ -12,7 +12,7 @@ use node_common::principal::Principal;
 use protocol_codec::ErrorCode;
 
 use super::submit::submit;
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// Returns whether this connection may send delegation token requests. The client must be authenticated, and not with a
 /// token: otherwise a stolen token could be extended forever.

@@ -11,9 +11,9 @@ use protocol_codec::messages::delete_acls::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::create_acls::check_alter_acls;
 use crate::handlers::submit::{code_and_message, submit};
+use broker_data_plane::broker::Broker;
 
 type AclFilterResult = Result<Vec<AclBinding>, ApiError>;
 

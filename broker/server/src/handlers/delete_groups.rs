@@ -7,8 +7,8 @@ use broker_security::{Operation, Resource};
 use protocol_codec::messages::delete_groups::{DeletableGroupResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
-use crate::share::deletion;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::share::deletion;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -18,9 +18,9 @@ use protocol_codec::messages::delete_records::{
 use protocol_codec::{ErrorCode, Offset, Uuid};
 use tokio::time::Instant;
 
-use crate::broker::Broker;
-use crate::handlers::absent::absent_by_name;
-use crate::handlers::by_topic::ByTopic;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::absent::absent_by_name;
+use broker_data_plane::handlers::by_topic::ByTopic;
 
 /// The offset that means "delete up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;

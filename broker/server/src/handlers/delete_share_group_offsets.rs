@@ -10,9 +10,9 @@ use protocol_codec::messages::delete_share_group_offsets::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::share_offsets::group_message;
-use super::share_partition::check_group_access;
-use crate::broker::Broker;
-use crate::share::deletion;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::share_partition::check_group_access;
+use broker_data_plane::share::deletion;
 
 pub(crate) async fn handle(
     broker: &Broker,

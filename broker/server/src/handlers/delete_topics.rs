@@ -10,8 +10,8 @@ use controller::state::{UNKNOWN_ID, UNKNOWN_NAME};
 use protocol_codec::messages::delete_topics::{DeletableTopicResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit_charged};
+use broker_data_plane::broker::Broker;
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 5;

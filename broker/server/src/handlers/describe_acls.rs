@@ -10,7 +10,7 @@ use protocol_codec::messages::describe_acls::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

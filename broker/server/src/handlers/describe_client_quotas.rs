@@ -12,8 +12,8 @@ use protocol_codec::messages::describe_client_quotas::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied};
+use broker_data_plane::broker::Broker;
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;

@@ -12,8 +12,8 @@ use protocol_codec::codes::endpoint;
 use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
-use crate::broker::Broker;
-use crate::handlers::authorized_operations;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::authorized_operations;
 
 pub(crate) async fn handle(
     broker: &Broker,

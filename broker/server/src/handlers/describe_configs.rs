@@ -15,9 +15,9 @@ use protocol_codec::messages::describe_configs::{
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::alter_configs::acl_resource;
 use crate::handlers::submit::denied;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

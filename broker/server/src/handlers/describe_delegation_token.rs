@@ -13,8 +13,8 @@ use protocol_codec::messages::describe_delegation_token::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::delegation_tokens::allows_token_requests;
+use broker_data_plane::broker::Broker;
 
 /// The first version whose response includes the token requester.
 const VERSION_WITH_REQUESTER: i16 = 3;

@@ -4,7 +4,7 @@ use broker_security::context::RequestContext;
 use protocol_codec::messages::describe_groups::{Request, Response};
 
 use super::group_describe::describe;
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -4,7 +4,7 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::describe_lag::{Request, Response};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -11,7 +11,7 @@ use protocol_codec::messages::describe_lag_causes::{
     CausePartition, LagCause, NextStep, Request, Response,
 };
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The number of entries for one cause in a named group. The last entry also lists the remaining partitions.
 const ENTRIES_PER_CAUSE_MAX: usize = 3;

@@ -12,8 +12,8 @@ use protocol_codec::messages::describe_load::{
     LimitUsage, LoadSample, PartitionLoad, Request, Response,
 };
 
-use crate::broker::Broker;
 use crate::limits::{self, Limit};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

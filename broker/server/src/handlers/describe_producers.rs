@@ -17,9 +17,9 @@ use protocol_codec::messages::describe_producers::{
 use protocol_codec::{ErrorCode, Offset};
 use storage::log::producer_state::ProducerStateEntry;
 
-use crate::broker::Broker;
-use crate::handlers::absent::absent_by_name;
 use crate::handlers::submit::{code_and_message, denied};
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::absent::absent_by_name;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -11,7 +11,7 @@ use protocol_codec::messages::describe_quorum::{
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The only topic and partition that the quorum replicates.
 const TOPIC: &str = "__cluster_metadata";

@@ -14,10 +14,10 @@ use protocol_codec::messages::describe_share_group_offsets::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::share_partition::check_group_access;
-use crate::broker::Broker;
-use crate::share::end_offsets::high_watermark;
-use crate::share::persister;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::share_partition::check_group_access;
+use broker_data_plane::share::end_offsets::high_watermark;
+use broker_data_plane::share::persister;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -11,9 +11,9 @@ use protocol_codec::messages::describe_topic_partitions::{
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
-use crate::broker::Broker;
-use crate::handlers::authorized_operations;
-use crate::isolation;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::authorized_operations;
+use broker_data_plane::isolation;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -7,7 +7,7 @@ use broker_security::{Operation, Resource};
 use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_transactions::{Request, Response, TransactionState};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

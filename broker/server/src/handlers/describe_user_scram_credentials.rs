@@ -11,7 +11,7 @@ use protocol_codec::messages::describe_user_scram_credentials::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

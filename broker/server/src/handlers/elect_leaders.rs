@@ -13,8 +13,8 @@ use protocol_codec::messages::elect_leaders::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit};
+use broker_data_plane::broker::Broker;
 
 /// The first version whose response has a top-level error code.
 const ERROR_CODE_SINCE: i16 = 1;

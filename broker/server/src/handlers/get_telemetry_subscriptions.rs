@@ -5,7 +5,7 @@ use broker_telemetry::{TelemetryClient, subscription};
 use protocol_codec::messages::get_telemetry_subscriptions::{Request, Response};
 use protocol_codec::records::Compression;
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The accepted compression types, in order of preference.
 const ACCEPTED: [Compression; 4] =

@@ -7,8 +7,8 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::{ApiKey, ErrorCode, StrBytes};
 
-use super::authorized_operations;
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::authorized_operations;
 
 /// Kafka's error message for a consumer or share group with a topic that the client may not describe.
 pub(super) const UNAUTHORIZED_TOPICS: &str =

@@ -14,10 +14,10 @@ use protocol_codec::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig, Request, Response,
 };
 
-use crate::broker::Broker;
 use crate::handlers::alter_configs::{alter, resource_of};
 use crate::handlers::describe_configs::BROKER_LOGGER;
 use crate::handlers::submit::{code_and_message, denied};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

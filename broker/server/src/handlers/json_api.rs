@@ -16,9 +16,9 @@ use controller::ApiError;
 use protocol_codec::messages;
 
 use self::console_api::ConsoleApi;
-use crate::broker::Broker;
 use crate::handlers::submit::denied;
-use crate::share::persister;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::share::persister;
 
 /// Defines the handler module of each API from an expression for its [`JsonApi`].
 macro_rules! json_apis {

@@ -6,8 +6,8 @@ use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::list_config_resources::{ConfigResource, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
 use crate::handlers::describe_configs::BROKER_LOGGER;
+use broker_data_plane::broker::Broker;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 const BROKER: i8 = ConfigResourceType::Broker as i8;

@@ -8,7 +8,7 @@ use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::list_groups::{Request, Response};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

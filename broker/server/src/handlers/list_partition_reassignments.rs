@@ -9,7 +9,7 @@ use protocol_codec::messages::list_partition_reassignments::{
 };
 use protocol_codec::{BrokerId, StrBytes};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -9,7 +9,7 @@ use node_common::pattern::Pattern;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::list_transactions::{Request, Response};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// A valid Kafka transaction state that never occurs here.
 const DEAD: &str = "Dead";

@@ -11,8 +11,8 @@ use protocol_codec::messages::offset_delete::{
 };
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use crate::broker::Broker;
-use crate::handlers::by_topic::ByTopic;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::by_topic::ByTopic;
 
 type TopicResponses = ByTopic<OffsetDeleteResponseTopic>;
 

@@ -4,7 +4,7 @@ use broker_security::context::RequestContext;
 use broker_telemetry::{TelemetryClient, subscription};
 use protocol_codec::messages::push_telemetry::{Request, Response};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -6,8 +6,8 @@ use controller::membership::VoterChange;
 use protocol_codec::messages::remove_raft_voter::{Request, Response};
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{change_voters, code_and_message};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

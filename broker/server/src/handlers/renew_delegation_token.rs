@@ -5,8 +5,8 @@ use controller::ApiError;
 use controller::command::TokenChange;
 use protocol_codec::messages::renew_delegation_token::{Request, Response};
 
-use crate::broker::Broker;
 use crate::handlers::delegation_tokens::{change, error_timestamp};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -7,7 +7,7 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::share_group_describe::{DescribedGroup, Request, Response};
 
 use super::group_describe::{UNAUTHORIZED_TOPICS, describe, hide_topics};
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -8,8 +8,8 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_describe::{DescribedGroup, Request, Response};
 
 use super::group_describe::{describe, hide_topics, unsupported};
-use super::group_heartbeat::is_enabled;
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::group_heartbeat::is_enabled;
 
 /// Kafka's error message for a group with a topic that the client may not describe.
 const UNAUTHORIZED_TOPICS: &str =

@@ -14,9 +14,9 @@ use protocol_codec::messages::create_topics::{self, CreatableTopic, CreatableTop
 use protocol_codec::messages::streams_group_heartbeat::{Request, Response, Topology};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::group_heartbeat::{authorize_group, authorize_topics, client};
-use crate::broker::Broker;
 use crate::handlers::create_topics as creation;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::handlers::group_heartbeat::{authorize_group, authorize_topics, client};
 
 /// The first version with the 64-bit field for the acceptable recovery lag.
 const VERSION_LONG_LAG: i16 = 1;

@@ -1,17 +1,16 @@
 //! Submits commands from handlers to the controller, and maps failures to Kafka errors.
 
-use std::sync::Arc;
-
 use broker_replication::error_mapping::ToErrorCode;
 use broker_security::changes::Logged;
 use broker_security::context::RequestContext;
 use broker_security::{Resource, changes};
 use controller::ApiError;
-use controller::command::{Charged, MutatingClient, Throttled};
+use controller::command::{Charged, Throttled};
 use controller::membership::VoterChange;
 use protocol_codec::{ErrorCode, StrBytes};
 
-use crate::broker::Broker;
+use broker_data_plane::auto_topics::mutating_client;
+use broker_data_plane::broker::Broker;
 
 /// Submits a client's command, waits for its outcome and logs the change with the client's principal.
 ///
@@ -46,15 +45,6 @@ pub(super) async fn submit_charged<C: Logged>(
         }
         Err(error) => (Err(error), 0),
     }
-}
-
-/// Returns the client's identity for the controller mutation quota.
-pub(super) fn mutating_client(
-    context: &RequestContext,
-    understands_rejection: bool,
-) -> MutatingClient {
-    let user = context.connection.principal().name.clone();
-    MutatingClient { user, client_id: Arc::from(&*context.client_id()), understands_rejection }
 }
 
 /// Changes the voters of the metadata quorum.

@@ -5,8 +5,8 @@ use controller::command::UnregisterController;
 use protocol_codec::BrokerId;
 use protocol_codec::messages::unregister_controller::{Request, Response};
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit};
+use broker_data_plane::broker::Broker;
 
 pub(crate) async fn handle(
     broker: &Broker,

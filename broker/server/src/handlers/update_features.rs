@@ -10,8 +10,8 @@ use protocol_codec::messages::update_features::{
     FeatureUpdateKey, Request, Response, UpdatableFeatureResult,
 };
 
-use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit};
+use broker_data_plane::broker::Broker;
 
 /// The last version whose response has per-feature results.
 const RESULTS_UNTIL: i16 = 1;

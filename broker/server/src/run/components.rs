@@ -7,7 +7,6 @@ use std::sync::Arc;
 use broker_balancer::BalancerComponent;
 use broker_component::{Component, TopicExtension};
 use broker_registry::validation::Validation;
-use broker_replication::inter_broker::LocalProducer;
 use broker_restore::{Backups, restore_schedules};
 use broker_schedule::{DelayedDelivery, ScheduleComponent, ScheduleExtension};
 use controller::BoxFuture;
@@ -15,8 +14,8 @@ use controller::BoxFuture;
 use self::coordinators::Coordinators;
 use super::lag_monitor;
 use super::startup::background;
-use crate::broker::Broker;
-use crate::handlers::produce::handle_internal;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::tasks::local_producer;
 
 /// Creates the topic extensions in the order of their produce checks.
 pub(super) fn topic_extensions(validation: &Validation) -> Vec<Box<dyn TopicExtension>> {
@@ -62,15 +61,6 @@ fn delayed_delivery(broker: &Arc<Broker>) -> DelayedDelivery {
         producer_ids: Arc::new(move || own.producer_ids().next()),
         restore: broker.tier().cloned().map(restore_schedules),
     }
-}
-
-/// Returns a function that passes the broker's own Produce requests to its handler.
-fn local_producer(broker: &Arc<Broker>) -> LocalProducer {
-    let broker = broker.clone();
-    Arc::new(move |version, request| {
-        let broker = broker.clone();
-        Box::pin(async move { handle_internal(&broker, version, request).await })
-    })
 }
 
 /// A component that only spawns tasks, which end with the node.

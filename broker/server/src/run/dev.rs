@@ -7,9 +7,9 @@ use controller::image::configs::DELIVER_TO;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::StartError;
-use crate::auto_topics::{create_command, new_topic};
-use crate::broker::Broker;
-use crate::fault_rules::FaultRules;
+use broker_data_plane::auto_topics::{create_command, new_topic};
+use broker_data_plane::broker::Broker;
+use broker_data_plane::fault_rules::FaultRules;
 
 /// Receives the broker, the URLs of its web console and those of its schema registry.
 type ReadyCallback = Box<dyn FnOnce(&Broker, &[String], &[String]) -> io::Result<()>>;

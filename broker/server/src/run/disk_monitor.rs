@@ -13,7 +13,7 @@ use storage::fs::watch::DiskReport;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// Starts the monitor, which runs until the broker is dropped. It notifies `heartbeat` when a directory hangs.
 pub(super) fn start(broker: &Arc<Broker>, heartbeat: Arc<Notify>) -> io::Result<()> {

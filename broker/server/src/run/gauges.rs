@@ -25,7 +25,7 @@ use node_common::prometheus::exposition::Exposition;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The gauges of one broker. It does not keep the broker alive.
 #[derive(Debug)]
@@ -316,7 +316,7 @@ pub(super) fn transactions(broker: &Broker, out: &mut Exposition) {
         // The transaction may have ended since the last fetch.
         let is_unchanged = |log: &Arc<Log>| log.last_stable_offset() == held.last_stable_offset;
         if replica.is_some_and(|replica| replica.log().is_some_and(is_unchanged)) {
-            crate::transaction::blocked_readers::readers::blocked_readers(out, &held);
+            broker_data_plane::transaction::blocked_readers::readers::blocked_readers(out, &held);
         }
     }
 }

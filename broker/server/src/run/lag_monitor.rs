@@ -27,8 +27,8 @@ use protocol_codec::messages::describe_lag::{
 use protocol_codec::{BrokerId, StrBytes};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::broker::Broker;
-use crate::share::persister;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::share::persister;
 
 /// The next round is delayed by one interval per this number of partitions, which bounds the CPU usage.
 const PARTITIONS_PER_INTERVAL: usize = 5_000;

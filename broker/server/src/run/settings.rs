@@ -3,10 +3,10 @@
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use crate::net::NetSettings;
-use crate::net::open_connections::ConnectionLimits;
 use broker_config::{BrokerConfig, Durability};
 use broker_coordinator::runtime::budget::PRODUCER_BYTES;
+use broker_data_plane::net::NetSettings;
+use broker_data_plane::net::open_connections::ConnectionLimits;
 use broker_transport::budget::MemoryBudget;
 use node_common::memory::memory_limit;
 use node_common::rlimit;
@@ -125,8 +125,8 @@ mod tests {
     use storage::{CommitLimit, DataDirs, LogManager, Placement, RequiredAcks, TopicPartition};
 
     use super::*;
-    use crate::net::listener::prepare;
     use broker_config::Sources;
+    use broker_data_plane::net::listener::prepare;
 
     fn config(overrides: &[&str]) -> BrokerConfig {
         let overrides = overrides.iter().map(|o| (*o).to_owned()).collect();

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::settings;
 use super::startup::{Node, StartError};
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// How long delayed requests get to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -63,12 +63,12 @@ use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
 use super::{Host, HttpServer};
 use super::{clock_monitor, components, disk_monitor, settings};
-use crate::auto_topics::AutoTopicCreator;
-use crate::broker::{Broker, BrokerParts, RequestGuards};
-use crate::connection::acceptor::spawn_acceptors;
-use crate::isolation;
-use crate::net::listener::BindError;
 use crate::quorum_bootstrap::respond_during;
+use broker_data_plane::auto_topics::AutoTopicCreator;
+use broker_data_plane::broker::{Broker, BrokerParts, RequestGuards};
+use broker_data_plane::connection::acceptor::spawn_acceptors;
+use broker_data_plane::isolation;
+use broker_data_plane::net::listener::BindError;
 
 /// The reason that a node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -289,6 +289,7 @@ pub(super) async fn start(
         to_peers,
         quotas,
         guards,
+        control_plane: crate::handlers::handler,
     };
     let broker = Arc::new(Broker::new(parts, host.fs()));
     background::watch_certificates(&broker);

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use super::shutdown;
 use super::startup::{self, Node};
 use super::{HttpServer, NO_HTTP, RealHost};
-use crate::broker::{Broker, RequestGuards};
-use crate::net::NetContext;
+use broker_data_plane::broker::{Broker, RequestGuards};
+use broker_data_plane::net::NetContext;
 
 /// A node on a free port of 127.0.0.1, with its data in a temporary directory.
 #[derive(Debug)]

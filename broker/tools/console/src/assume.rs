@@ -11,7 +11,7 @@ use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
 use broker_client::json_api::JsonResponse as _;
 use broker_client::json_api::console::{ConsoleAction, ConsoleRequest, Identity};
 use broker_client::{ClientConfig, Handshake, HandshakeError, LocalBroker, decode, encode};
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use bytes::Bytes;
 use controller::BoxFuture;
 use node_common::address::Address;
@@ -70,7 +70,7 @@ impl LocalBroker for UserConnector {
         if *address != self.own {
             return None;
         }
-        Some(Box::pin(broker_server::connect_as(
+        Some(Box::pin(broker_data_plane::connect_as(
             self.broker.clone(),
             self.identity.clone(),
             self.address,

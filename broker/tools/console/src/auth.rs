@@ -10,8 +10,8 @@ use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
 use broker_client::{ClientConfig, Security};
 use broker_config::tls::{ClientAuth, TlsConfig};
 use broker_config::{BrokerConfig, Endpoint, SecurityProtocol};
+use broker_data_plane::broker::Broker;
 use broker_security::tls::{ClientTls, TlsError};
-use broker_server::broker::Broker;
 use node_common::address::Address;
 use node_common::blocking;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use axum::extract::{FromRef, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use broker_data_plane::broker::Broker;
 use broker_http::{ConnectionAddrs, Peer};
-use broker_server::broker::Broker;
 use controller::acl::HostPattern;
 
 const FORWARDED_FOR: &str = "x-forwarded-for";

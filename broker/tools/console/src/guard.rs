@@ -10,8 +10,8 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use broker_data_plane::broker::Broker;
 use broker_http::guard::{is_browser, rejection};
-use broker_server::broker::Broker;
 
 use super::error::ApiError;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_config::listeners::HTTPS;
 use broker_config::{Endpoint, HttpConfig};
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use broker_server::run::StartError;
 
 use crate::{HttpState, sampler, serve};

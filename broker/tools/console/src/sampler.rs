@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use node_common::clock::Clock;
 use node_common::load_history::{RESOURCES_MAX, SAMPLE_INTERVAL_MS};
 use node_common::prometheus::histogram::HistogramSnapshot;

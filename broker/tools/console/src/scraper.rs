@@ -8,11 +8,11 @@ use std::sync::Arc;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use broker_config::BrokerConfig;
+use broker_data_plane::broker::Broker;
 use broker_http::{Connection, InProgress, access};
 use broker_security::authenticator::http::HttpLoginError;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::{Operation, Resource};
-use broker_server::broker::Broker;
 use node_common::principal::Principal;
 use protocol_codec::ApiKey;
 

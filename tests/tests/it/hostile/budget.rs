@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker_server::api::{APIS, Serves};
+use broker_data_plane::api::{APIS, Serves};
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 use protocol_codec::messages::incremental_alter_configs::{
     self, AlterConfigsResource, AlterableConfig,

@@ -2,7 +2,7 @@
 //! must deny whatever Apache Kafka denies, and must reveal no more.
 //!
 //! Callers are identified by IP address, so the ACLs are for `User:ANONYMOUS` at a host and no authentication is
-//! needed. The relevant permissions come from [`broker_server::api::APIS`], so new APIs are covered automatically.
+//! needed. The relevant permissions come from [`broker_data_plane::api::APIS`], so new APIs are covered automatically.
 
 mod caller;
 mod facts;

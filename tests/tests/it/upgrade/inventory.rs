@@ -181,7 +181,13 @@ pub(super) fn assert_complete(found: &Versions) {
 fn every_file_name_in_the_code_is_in_the_inventory() {
     let patterns = FILES.iter().map(|row| &row.0).chain(NOT_READ).chain(&NOT_IN_FIXTURE);
     let mut count = 0;
-    for sources in ["storage/src", "controller/src", "broker/server/src", "broker/features"] {
+    for sources in [
+        "storage/src",
+        "controller/src",
+        "broker/data-plane/src",
+        "broker/server/src",
+        "broker/features",
+    ] {
         for (path, bytes) in contents(&workspace().join(sources)) {
             let text = String::from_utf8_lossy(&bytes);
             let values = text.lines().filter_map(|line| line.split_once("FILE: &str = \""));

@@ -41,7 +41,7 @@ const DYNAMIC_EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("num.replica.fetchers",
      "tests/tests/it/effects/replication.rs", "followers_open_as_many_connections_as_configured"),
     ("follower.replication.throttled.rate leader.replication.throttled.rate",
-     "broker/server/src/replication_tests.rs", "out_of_sync_replicas_are_throttled"),
+     "broker/server/src/tests/replication.rs", "out_of_sync_replicas_are_throttled"),
     ("barnabas.reassignment.max.bytes.per.second",
      "tests/tests/it/cluster/rate_limit.rs", "limit_survives_failover_and_excludes_new_records"),
     ("barnabas.balance barnabas.balance.disk.percent barnabas.balance.excluded.topics \

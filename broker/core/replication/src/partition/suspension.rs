@@ -1,4 +1,4 @@
-//! Suspends a replica on an isolated broker; `broker_server::isolation` decides when.
+//! Suspends a replica on an isolated broker; `broker_data_plane::isolation` decides when.
 //!
 //! A suspended leader keeps its [`crate::leader::LeaderState`], because a proposed ISR change may still
 //! take effect. It commits nothing and serves only its followers.

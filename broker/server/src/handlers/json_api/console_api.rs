@@ -16,7 +16,7 @@ use protocol_codec::messages::console::Request;
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use tokio::time::timeout;
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The longest wait for a broker to confirm its proof.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,11 +8,11 @@ use node_common::prometheus::exposition::Exposition;
 use node_common::task::spawn;
 use storage::catch_panic;
 
-use super::local_producer;
-use crate::broker::Broker;
 use crate::group_tasks;
 use crate::run::gauges;
-use crate::share::{self, ShareManager};
+use broker_data_plane::broker::Broker;
+use broker_data_plane::share;
+use broker_data_plane::tasks::start_coordinators;
 
 pub(super) struct Coordinators(pub(super) Arc<Broker>);
 
@@ -20,17 +20,13 @@ impl Component for Coordinators {
     fn on_start(self: Arc<Self>) -> BoxFuture<()> {
         Box::pin(async move {
             let broker = &self.0;
-            spawn(broker.groups().clone().run());
-            spawn(broker.transactions().clone().run());
-            spawn(crate::transaction::markers::run(broker.transaction_context().clone()));
+            start_coordinators(broker);
             let shares = broker.share_context();
             spawn(group_tasks::run(
                 shares.clone(),
                 broker.authorizer().clone(),
                 broker.net().cpu.clone(),
             ));
-            spawn(broker.shares().coordinator().clone().run());
-            spawn(ShareManager::run(shares.clone(), local_producer(broker)));
             spawn(share::compaction::enable(shares.clone()));
         })
     }

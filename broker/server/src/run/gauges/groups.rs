@@ -15,7 +15,7 @@ use broker_metrics::kafka;
 use node_common::prometheus::exposition::Exposition;
 use protocol_codec::{Offset, StrBytes, Uuid};
 
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// A group's offsets in one topic.
 #[derive(Debug)]

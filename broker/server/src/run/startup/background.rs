@@ -33,9 +33,9 @@ use tokio::sync::{Notify, watch};
 
 use super::super::settings;
 use super::{Host, StartError};
-use crate::broker::Broker;
-use crate::coordinator_log::ReplicaLog;
-use crate::share::ShareManager;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::coordinator_log::ReplicaLog;
+use broker_data_plane::share::ShareManager;
 
 pub(super) fn replica_manager(
     config: &LiveConfig,

@@ -23,8 +23,8 @@ use storage::LockedDirs;
 
 use super::quorum::{QuorumRole, StartupQuorum, endpoint, store_error};
 use super::{Host, StartError};
-use crate::net::listener::Listener;
 use crate::quorum_bootstrap::respond_during;
+use broker_data_plane::net::listener::Listener;
 
 /// The inputs of the search for a node's cluster.
 pub(super) struct ClusterSearch<'a> {

@@ -15,8 +15,8 @@ use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 use super::StartError;
-use crate::auto_topics::create_command;
-use crate::broker::Broker;
+use broker_data_plane::auto_topics::create_command;
+use broker_data_plane::broker::Broker;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 

@@ -13,12 +13,12 @@ use storage::RecoveryReport;
 use tokio::task::JoinHandle;
 
 use super::super::settings;
-use crate::broker::Broker;
-use crate::connection::acceptor::spawn_acceptors;
-use crate::net::NetContext;
-use crate::net::listener::{BoundListener, IpStack, Listener};
-use crate::net::open_connections::OpenConnections;
 use crate::run::StartError;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::connection::acceptor::spawn_acceptors;
+use broker_data_plane::net::NetContext;
+use broker_data_plane::net::listener::{BoundListener, IpStack, Listener};
+use broker_data_plane::net::open_connections::OpenConnections;
 
 /// The bound listeners of a node that is not serving yet.
 #[derive(Debug)]

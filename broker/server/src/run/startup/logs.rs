@@ -17,7 +17,7 @@ use storage::{
 use super::super::{Host, settings};
 use super::quorum::StartupQuorum;
 use super::{StartError, second_cluster};
-use crate::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

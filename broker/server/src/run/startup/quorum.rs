@@ -23,9 +23,9 @@ use protocol_codec::BrokerId;
 use storage::DataDirs;
 
 use super::{Host, StartError};
-use crate::broker::Broker;
-use crate::net::listener::Listener;
 use crate::quorum_bootstrap::respond_during;
+use broker_data_plane::broker::Broker;
+use broker_data_plane::net::listener::Listener;
 
 /// A node's knowledge of its quorum before its controller starts.
 #[derive(Debug)]

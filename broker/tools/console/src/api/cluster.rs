@@ -8,8 +8,8 @@ use axum::extract::State;
 use broker_admin::placement::{self, Reassignment};
 use broker_admin::quorum::{self, Quorum};
 use broker_admin::replicas::{self, LaggingReplica};
+use broker_data_plane::broker::Broker;
 use broker_security::Operation;
-use broker_server::broker::Broker;
 use protocol_codec::BrokerId;
 use serde::Serialize;
 

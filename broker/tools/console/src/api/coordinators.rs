@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_client::cluster::BrokerErrors;
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 
 /// The time that a coordinator or partition leader has to respond before a view is shown without its data.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

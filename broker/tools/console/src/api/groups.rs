@@ -12,8 +12,8 @@ use broker_admin::groups::{self, GroupDescription, GroupLag, GroupListing, LagCa
 use broker_admin::offsets::{self, OffsetSpec, Position};
 use broker_client::cluster::Cluster;
 use broker_config::table::Scope;
+use broker_data_plane::broker::Broker;
 use broker_security::{Operation, ResourceType};
-use broker_server::broker::Broker;
 use node_common::clock::Clock;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::sort::OrderBy as _;

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;

@@ -9,7 +9,7 @@ use broker_admin::placement;
 use broker_admin::placement::Reassignment;
 use broker_admin::{quorum, replicas};
 use broker_client::cluster::Cluster;
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use node_common::sort::OrderBy as _;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::metadata;

@@ -4,7 +4,7 @@ use broker_admin::doctor::{Level, check_limits, delivery_problems};
 use broker_admin::mirror::{self, Summary};
 use broker_admin::{groups, schedule};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_server::broker::Broker;
+use broker_data_plane::broker::Broker;
 use node_common::sort::OrderBy as _;
 use protocol_codec::messages::metadata;
 use serde::Serialize;

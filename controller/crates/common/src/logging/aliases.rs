@@ -4,7 +4,8 @@
 //! module. The name `broker` needs no alias, because a filter matches every target that starts with it.
 
 /// The crates with several top-level modules that a `broker::` name can refer to.
-const CRATES: [&str; 3] = ["node_common", "broker_coordinator", "broker_server"];
+const CRATES: [&str; 4] =
+    ["node_common", "broker_coordinator", "broker_data_plane", "broker_server"];
 
 /// Returns the comma-separated filter `directives`, followed in place by the aliases of each `broker::` name.
 pub(super) fn expand(directives: &str) -> String {
@@ -15,7 +16,8 @@ pub(super) fn expand(directives: &str) -> String {
         expanded.push(format!("broker_{rest}"));
         expanded.extend(CRATES.map(|name| format!("{name}::{rest}")));
         if let Some(level) = rest.strip_prefix("net=") {
-            expanded.push(format!("broker_server::connection={level},broker_transport={level}"));
+            expanded
+                .push(format!("broker_data_plane::connection={level},broker_transport={level}"));
         }
         if let Some(level) = rest.strip_prefix("http=") {
             expanded.push(format!("broker_console={level}"));

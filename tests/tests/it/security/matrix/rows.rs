@@ -1,8 +1,8 @@
 //! The served APIs that Kafka also has, with the permissions that each one checks.
 
+use broker_data_plane::api::check::Action;
+use broker_data_plane::api::{APIS, Api};
 use broker_security::{Operation, ResourceType};
-use broker_server::api::check::Action;
-use broker_server::api::{APIS, Api};
 use protocol_codec::ApiKey;
 use std::ops::RangeInclusive;
 

@@ -2,8 +2,8 @@
 
 use super::caller::OwnResources;
 use super::rows::ApiRow;
+use broker_data_plane::api::check::Action;
 use broker_security::{CLUSTER_NAME, ResourceType};
-use broker_server::api::check::Action;
 use protocol_codec::messages::{
     create_acls, create_topics, describe_groups, describe_transactions, init_producer_id,
 };

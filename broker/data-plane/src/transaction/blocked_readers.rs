@@ -1,0 +1,90 @@
+//! Reports consumers that an open transaction blocks. They see only empty responses, so the broker logs which
+//! transaction they wait for and when it times out.
+//!
+//! - [`groups`]: groups that cannot fetch stable offsets
+//! - [`readers`]: `read_committed` consumers that wait at the last stable offset
+
+pub(crate) mod groups;
+pub mod readers;
+
+use broker_client::Client;
+use broker_coordinator::transaction::TransactionCoordinator;
+use broker_coordinator::transaction::view::TransactionFilter;
+use broker_replication::inter_broker::client_for;
+use protocol_codec::messages::{describe_transactions, list_transactions};
+
+use crate::transaction::context::TransactionContext;
+
+/// The groups and partitions that open transactions are blocking.
+#[derive(Debug, Default)]
+pub struct BlockedReaders {
+    groups: groups::BlockedGroups,
+    readers: readers::BlockedPartitions,
+}
+
+impl BlockedReaders {
+    /// Returns the partitions with blocked `read_committed` consumers.
+    pub fn readers(&self) -> &readers::BlockedPartitions {
+        &self.readers
+    }
+}
+
+/// The transaction coordinators of all brokers. A producer ID alone does not identify its coordinator.
+struct Coordinators {
+    local: TransactionCoordinator,
+    remote: Vec<Client>,
+}
+
+fn coordinators(context: &TransactionContext) -> Coordinators {
+    let image = context.node.image();
+    let remote =
+        image.brokers.unfenced().filter_map(|peer| client_for(&context.node, peer.id)).collect();
+    Coordinators { local: context.transactions.clone(), remote }
+}
+
+/// Finds and describes a producer's transaction.
+async fn transaction_of(
+    coordinators: &Coordinators,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
+    let mut found = find_locally(&coordinators.local, producer_id).await;
+    for client in &coordinators.remote {
+        if found.is_some() {
+            break;
+        }
+        found = find_remotely(client, producer_id).await;
+    }
+    found
+}
+
+async fn find_locally(
+    coordinator: &TransactionCoordinator,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
+    let filter =
+        TransactionFilter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
+    let listed = coordinator.list(&[], filter).await.ok()?.pop()?;
+    coordinator.describe(vec![listed.transactional_id]).await.pop()
+}
+
+async fn find_remotely(
+    client: &Client,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
+    let list = list_transactions::Request {
+        producer_id_filters: vec![producer_id],
+        duration_filter: -1,
+        ..Default::default()
+    };
+    let listed = client.call(0, &list).await.ok()?.transaction_states.pop()?;
+    let transactional_ids = vec![listed.transactional_id];
+    let describe = describe_transactions::Request { transactional_ids };
+    client.call(0, &describe).await.ok()?.transaction_states.pop()
+}
+
+/// Returns the seconds until the coordinator aborts a transaction.
+fn seconds_left(open: &describe_transactions::TransactionState, now_ms: i64, grace_ms: i64) -> i64 {
+    let timeout_ms = i64::from(open.transaction_timeout_ms).saturating_add(grace_ms);
+    let left_ms = open.transaction_start_time_ms.saturating_add(timeout_ms) - now_ms;
+    left_ms.max(0) / 1000
+}

@@ -1,9 +1,0 @@
-//! The broker side of transactions: writing markers, verifying transactional writes (KIP-890) and reporting blocked
-//! readers. The state machine is in [`broker_coordinator::transaction`].
-
-pub(crate) mod blocked_readers;
-pub(crate) mod context;
-pub(crate) mod markers;
-pub(crate) mod verification;
-#[cfg(test)]
-mod wire;
