@@ -2,29 +2,26 @@
 //!
 //! Without `--group` or `--share-group`, it sends no group requests, so Read permission on the topic is sufficient.
 
-pub(super) mod delivery;
 pub(super) mod fetch_loop;
 pub(super) mod filter;
-mod format;
 mod group_member;
-pub(super) mod kafka_format;
 pub(super) mod position;
 pub(super) mod printer;
-pub(super) mod selector;
 mod share_member;
 pub(super) mod stop;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use broker_admin::consumer::offsets::find;
-use broker_admin::consumer::share::Acknowledgement;
-use broker_admin::consumer::{Consumer, FetchRange, Subscription};
-use broker_admin::offsets::Position;
-use broker_admin::{browse, topics};
+use broker_admin::topics;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use broker_records::browse;
+use broker_records::consumer::offsets::find;
+use broker_records::consumer::share::Acknowledgement;
+use broker_records::consumer::{Consumer, FetchRange, Subscription};
+use broker_records::offsets::Position;
 use clap::{Args, ValueEnum};
 use node_common::pattern::Pattern;
 use protocol_codec::ErrorCode;
@@ -32,16 +29,16 @@ use regex::bytes::Regex;
 use storage::TopicPartition;
 use tokio::time::{sleep, timeout};
 
-use self::delivery::{DRAIN_TIMEOUT, StdoutWriter};
 use self::fetch_loop::{FetchLoop, OutageReport, Until};
 use self::filter::{DecodeArgs, FilterArgs};
-use self::format::RecordFormat;
-use self::printer::Printer;
 use self::stop::StopSignal;
 use super::failure::Failure;
 use super::output::print_stderr;
 use super::session::ClusterArgs;
 use super::zone::{ZoneArgs, now_ms};
+use broker_records::print::Printer;
+use broker_records::print::delivery::{DRAIN_TIMEOUT, StdoutWriter};
+use broker_records::print::format::RecordFormat;
 
 const EXAMPLES: &str = "Examples:\n  barnabas consume letters\n      Print all existing records, one value per \
      line.\n  barnabas consume letters --from end\n      Print new records as they arrive.\n  \
@@ -175,13 +172,15 @@ pub(super) struct TopicReader<'a> {
 impl ConsumeArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let range = self.range(now_ms()).map_err(Failure::usage)?;
-        let mut printer = Printer::new(self, range.until)?;
+        let mut printer = self.printer(range.until)?;
         let subscription = match &self.regex {
             Some(pattern) => Subscription::Pattern(pattern.clone()),
             None => Subscription::Names(self.topics.clone()),
         };
         self.cluster.run_threaded(async |cluster| {
-            printer.select_registry(self, &cluster);
+            if printer.needs_registry(self.raw) {
+                self.decode.use_registry(&mut printer.selector, &cluster);
+            }
             // A group member must handle signals so that it can leave the group.
             let (stop, delivery) = match self.group.as_ref().or(self.share_group.as_ref()) {
                 Some(_) => (StopSignal::new(true)?, StdoutWriter::non_blocking()),
@@ -210,7 +209,7 @@ impl ConsumeArgs {
                 // All requested records were printed, so a failure of this check does not fail the command.
                 let _ignored = reader.report_open_transactions(&cluster).await;
             }
-            printer.finish()
+            Ok(printer.finish()?)
         })
     }
 

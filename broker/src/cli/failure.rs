@@ -4,9 +4,11 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
-use broker_admin::consumer::ConsumeError;
-use broker_admin::producer::ProduceError;
 use broker_client::cluster::ClusterError;
+use broker_records::consumer::ConsumeError;
+use broker_records::lines::LineError;
+use broker_records::print::PrintError;
+use broker_records::producer::ProduceError;
 
 use super::advice;
 use super::output::print_stderr;
@@ -96,6 +98,24 @@ impl From<ProduceError> for Failure {
                 Self::from(error).about(&format!("partition {partition}"))
             }
             ProduceError::Build(error) => Self::new(error.to_string()),
+        }
+    }
+}
+
+impl From<PrintError> for Failure {
+    fn from(error: PrintError) -> Self {
+        match error {
+            PrintError::Records(message) => Self::new(message),
+            PrintError::Output(error) => error.into(),
+        }
+    }
+}
+
+impl From<LineError> for Failure {
+    fn from(error: LineError) -> Self {
+        match error {
+            LineError::Input(message) => Self::new(message),
+            LineError::Produce(error) => error.into(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Parses position arguments: `start`, `end`, an offset, a time, or a relative number of records.
 
-use broker_admin::offsets::Position;
+use broker_records::offsets::Position;
 
 use super::failure::Failure;
 use super::zone::ZoneArgs;

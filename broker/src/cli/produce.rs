@@ -1,27 +1,22 @@
 //! `barnabas produce`: writes its input to a topic. It succeeds only if every record was acknowledged.
 
 pub(super) mod batches;
-pub(super) mod input;
-pub(super) mod pace;
-mod parse;
-mod schemas;
 mod target;
 
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
-use broker_admin::producer::{Acks, ProducerConfig, ProducerRecord};
 use broker_admin::schedule;
 use broker_client::cluster::Cluster;
+use broker_records::lines::input::Input;
+use broker_records::lines::{InputFormat, LineParser, LineSender, SendOptions};
+use broker_records::producer::pace::Pace;
+use broker_records::producer::{Acks, ProducerConfig};
 use broker_schedule::format::{DELAY_MS, DELIVER_AT};
 use clap::Args;
 use protocol_codec::records::Header;
 
 use self::batches::BatchArgs;
-use self::input::{Input, InputBlock};
-use self::pace::Pace;
-use self::parse::LineParser;
-use self::schemas::{RecordPart, SchemaEncoder};
 use self::target::TargetTopic;
 use super::failure::{Failure, FailureKind};
 use super::output::print_stderr;
@@ -61,7 +56,7 @@ pub(super) struct ProduceArgs {
     #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "whole")]
     key_separator: Option<String>,
     /// A header for all records. May be repeated.
-    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = parse::header)]
+    #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
     /// Send empty keys and values as null, so that the line KEY: produces a tombstone for KEY.
     #[arg(short = 'Z', long)]
@@ -98,7 +93,7 @@ pub(super) struct ProduceArgs {
 
 impl ProduceArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let parser = LineParser::new(self).map_err(Failure::usage)?;
+        let parser = self.parser().map_err(Failure::usage)?;
         let time = self.time_header().map_err(Failure::usage)?;
         let time = time.as_ref().map(|(key, value)| Header { key, value: Some(value.as_bytes()) });
         self.cluster.run_threaded(async |cluster| {
@@ -108,6 +103,25 @@ impl ProduceArgs {
             }
             let config = self.batches.config(self.cluster.timeout());
             self.produce(&cluster, config, &parser, time).await
+        })
+    }
+
+    fn parser(&self) -> Result<LineParser, String> {
+        let format = match &self.key_separator {
+            Some(separator) if separator.is_empty() => {
+                return Err("--key-separator must not be empty".to_owned());
+            }
+            Some(separator) => InputFormat::Keyed { separator: separator.clone() },
+            None if self.from_json => InputFormat::Json,
+            None => InputFormat::Value { key: self.key.clone() },
+        };
+        Ok(LineParser {
+            format,
+            is_whole: self.whole,
+            headers: self.header.clone(),
+            empty_as_null: self.empty_as_null,
+            same_partitions: self.same_partitions,
+            has_schemas: self.schema || self.registry.is_some(),
         })
     }
 
@@ -177,49 +191,61 @@ impl ProduceArgs {
         parser: &LineParser,
         time: Option<Header<'_>>,
     ) -> Result<(), Failure> {
-        let mut pace = self.rate.map(Pace::new);
-        let mut schemas =
-            SchemaEncoder::new(schema::source(cluster, self.registry.as_deref()), &self.topic);
-        let mut line = 0;
+        let options = SendOptions {
+            partition: self.partition,
+            time,
+            pace: self.rate.map(Pace::new),
+            warn_of_tombstone: target.has_several_partitions.then_some(print_stderr),
+        };
+        let registry = schema::source(cluster, self.registry.as_deref());
+        let mut sender = LineSender::new(parser, registry, &self.topic, options);
         loop {
             let block = tokio::select! {
                 block = input.next() => block,
                 error = target.failure() => return Err(error.into()),
             };
-            let Some(block) = block else { return Ok(()) };
-            let InputBlock { file, is_first, bytes } = block?;
-            line = if is_first { 0 } else { line };
-            let now = now_ms();
-            for record in parser.records(&bytes, self.whole) {
-                line += 1;
-                let invalid = |reason| {
-                    let file = file.as_ref().map(|file| format!("{}, ", file.display()));
-                    Failure::new(format!("{}line {line}: {reason}", file.unwrap_or_default()))
-                };
-                let mut parsed = record.map_err(invalid)?;
-                let (key, value) = (parsed.key.take(), parsed.value.take());
-                let mut headers = parsed.headers();
-                let key = schemas.write(RecordPart::Key, key, &headers).map_err(invalid)?;
-                let value = schemas.write(RecordPart::Value, value, &headers).map_err(invalid)?;
-                if let Some(pace) = &mut pace {
-                    pace.wait().await;
-                }
-                if let Some(time) = time {
-                    // A record that is copied from a schedule topic has its earlier time.
-                    let names = [DELAY_MS, DELIVER_AT].map(str::as_bytes);
-                    headers.retain(|header| !names.contains(&header.key));
-                    headers.push(time);
-                }
-                let record = ProducerRecord {
-                    partition: self.partition.or(parsed.partition),
-                    timestamp_ms: parsed.timestamp_ms.unwrap_or(now),
-                    key: key.as_deref(),
-                    value: value.as_deref(),
-                    headers: &headers,
-                };
-                target.check_tombstone(&record);
-                target.producer().await?.send(&record).await?;
+            let Some(block) = block.transpose()? else { return Ok(()) };
+            if !target.exists() {
+                // Invalid input must not create the topic.
+                sender.check_first(&block)?;
             }
+            sender.send(&block, target.producer().await?).await?;
         }
+    }
+}
+
+/// Parses `NAME=VALUE` or the curl-style `NAME: VALUE`. The first `=` or `:` is the separator.
+fn header(text: &str) -> Result<(String, String), String> {
+    let curl_style =
+        |(name, value): (&str, &str)| (name.trim_end().to_owned(), value.trim().to_owned());
+    let plain = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+    let header = match text.find(['=', ':']) {
+        Some(index) if text.get(index..).is_some_and(|rest| rest.starts_with(':')) => {
+            text.split_once(':').map(curl_style)
+        }
+        _ => text.split_once('=').map(plain),
+    };
+    header.filter(|(name, _)| !name.is_empty()).ok_or_else(|| {
+        format!("invalid header {text}; expected NAME=VALUE (use --from-json for a header without a value)")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_both_header_styles() {
+        let read = |text| header(text).map(|(name, value)| format!("{name}|{value}"));
+        for (text, expected) in [
+            ("from=me", "from|me"),
+            ("from: me: you", "from|me: you"),
+            ("at=10:00", "at|10:00"),
+            ("a= b ", "a| b "),
+            ("empty=", "empty|"),
+        ] {
+            assert_eq!(read(text).as_deref(), Ok(expected));
+        }
+        assert!(read("from").unwrap_err().contains("NAME=VALUE") && read("=x").is_err());
     }
 }

@@ -1,8 +1,8 @@
 //! `barnabas schedule`: inspects schedule topics and cancels their pending records.
 
-use broker_admin::producer::{Acks, ProducerConfig};
 use broker_admin::schedule::{self, Key, Pending, PendingRecord, TopicStatus};
 use broker_client::cluster::Cluster;
+use broker_records::producer::{Acks, ProducerConfig};
 use clap::{Args, Subcommand};
 use protocol_codec::records::Compression;
 use serde::Serialize;

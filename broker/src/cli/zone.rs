@@ -1,5 +1,6 @@
 //! Parses and formats times with millisecond precision in a selectable time zone.
 
+use broker_records::print::format::format_time;
 use clap::Args;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -27,11 +28,7 @@ impl ZoneArgs {
 
     /// Formats milliseconds since the Unix epoch as a time with its UTC offset.
     pub(super) fn show(&self, ms: i64) -> String {
-        let Ok(time) = Timestamp::from_millisecond(ms) else { return ms.to_string() };
-        if self.zone == TimeZone::UTC {
-            return format!("{time:.3}");
-        }
-        time.to_zoned(self.zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
+        format_time(&self.zone, ms)
     }
 
     /// Parses a time into milliseconds since the Unix epoch.

@@ -39,7 +39,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker/features/mirror", "component coordinator"),
     ("broker/data-plane", "mirror quorum quota registry restore telemetry"),
     ("broker/server", "balancer data-plane import"),
-    ("broker/tools/admin", "client schedule schema"),
+    ("broker/tools/records", "client schedule schema"),
+    ("broker/tools/admin", "records"),
     ("broker/tools/console", "admin http server"),
     ("broker", "console"),
     ("tests", "bucket storage"),
@@ -64,7 +65,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "optional features plug into extension points",
     ),
     ("broker", "simulation-hooks", "only a patched copy of the sources has the hooks"),
-    ("server", "admin", "an edit to the admin client must not rebuild the server"),
+    ("server", "admin records", "an edit to the tools must not rebuild the server"),
 ];
 
 /// Returns the directories of all crates.

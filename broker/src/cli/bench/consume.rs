@@ -1,11 +1,11 @@
 //! `barnabas bench consume`: measures consume throughput.
 
-use broker_admin::consumer::offsets::find;
-use broker_admin::consumer::{Consumer, FetchRange};
-use broker_admin::offsets::Position;
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use broker_records::consumer::offsets::find;
+use broker_records::consumer::{Consumer, FetchRange};
+use broker_records::offsets::Position;
 use clap::Args;
 use tokio::time::Instant;
 

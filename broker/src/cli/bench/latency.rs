@@ -1,12 +1,12 @@
 //! `barnabas bench latency`: measures end-to-end latency from producer to consumer.
 
-use broker_admin::consumer::offsets::find;
-use broker_admin::consumer::{Consumer, FetchRange};
-use broker_admin::offsets::Position;
-use broker_admin::producer::{Latencies, Producer, ProducerRecord};
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use broker_records::consumer::offsets::find;
+use broker_records::consumer::{Consumer, FetchRange};
+use broker_records::offsets::Position;
+use broker_records::producer::{Latencies, Producer, ProducerRecord};
 use clap::Args;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -16,8 +16,8 @@ use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
+use broker_records::producer::pace::Pace;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench latency\n      Send 2,000 records at 500 per second with \
      acks=all.\n  barnabas bench latency letters --acks 1 -o json\n      Use an existing topic. \

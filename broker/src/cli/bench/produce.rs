@@ -1,7 +1,7 @@
 //! `barnabas bench produce`: measures produce throughput and latency.
 
-use broker_admin::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use broker_client::cluster::Cluster;
+use broker_records::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Args;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
@@ -11,8 +11,8 @@ use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
+use broker_records::producer::pace::Pace;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench produce\n      Write 500,000 records of 1,000 bytes to one \
      partition.\n  barnabas bench produce -n 50000 --rate 5000 --size 200 --acks 1\n      Measure \

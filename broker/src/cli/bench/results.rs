@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_admin::producer::Latencies;
+use broker_records::producer::Latencies;
 use serde::Serialize;
 
 use crate::cli::session::Printable;

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use broker_admin::consumer::Consumer;
-use broker_admin::offsets::Position;
 use broker_client::cluster::ClusterError;
+use broker_records::consumer::Consumer;
+use broker_records::offsets::Position;
 
-use super::delivery::StdoutWriter;
-use super::printer::Printer;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::zone::now_ms;
+use broker_records::print::Printer;
+use broker_records::print::delivery::StdoutWriter;
 
 /// Where reading ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,13 @@
 //! The options that decode and select records like the formats, the search and the filters of the web console.
 
-use broker_admin::filter::{FieldCondition, HeaderCondition, RecordFilter, TextSearch};
-use broker_admin::formats::{DataFormat, RecordFormats};
+use broker_client::cluster::Cluster;
+use broker_records::filter::{FieldCondition, HeaderCondition, RecordFilter, TextSearch};
+use broker_records::formats::{DataFormat, RecordFormats};
+use broker_records::print::selector::Selector;
 use clap::Args;
 
+use crate::cli::output::print_stderr;
+use crate::cli::schema;
 use crate::cli::zone::ZoneArgs;
 
 #[derive(Debug, Args)]
@@ -46,24 +50,33 @@ pub(in crate::cli) struct DecodeArgs {
     schema: bool,
     /// Like --schema, but with the registry at this URL, such as http://user:password@host.
     #[arg(long, value_name = "URL")]
-    pub(super) registry: Option<String>,
+    registry: Option<String>,
 }
 
 impl FilterArgs {
-    pub(super) fn to_filter(&self, zone: &ZoneArgs) -> RecordFilter {
-        RecordFilter {
+    pub(in crate::cli) fn selector(&self, decode: &DecodeArgs, zone: &ZoneArgs) -> Selector {
+        let filter = RecordFilter {
             search: self.search.clone(),
             key: self.key.clone(),
             headers: self.header.clone(),
             fields: self.fields.clone(),
             undecodable: self.undecodable,
             zone: Some(zone.time_zone()),
-        }
+        };
+        Selector::new(filter, decode.formats(), print_stderr)
     }
 }
 
 impl DecodeArgs {
-    pub(super) fn formats(&self) -> RecordFormats {
+    /// Lets `selector` decode records with the schemas of the chosen registry.
+    pub(in crate::cli) fn use_registry(&self, selector: &mut Selector, cluster: &Cluster) {
+        selector.use_registry(
+            schema::source(cluster, self.registry.as_deref()),
+            self.requests_schemas(),
+        );
+    }
+
+    fn formats(&self) -> RecordFormats {
         RecordFormats {
             key: self.key_format,
             value: self.value_format,

@@ -8,23 +8,23 @@ use std::io::{self, IsTerminal as _};
 use std::pin::pin;
 use std::time::Duration;
 
-use broker_admin::consumer::group::Member;
-use broker_admin::consumer::{Consumer, Subscription};
-use broker_admin::offsets::Position;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::topic::Topic;
+use broker_records::consumer::group::Member;
+use broker_records::consumer::{Consumer, Subscription};
+use broker_records::offsets::Position;
 use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 use tokio::time::{sleep, timeout};
 
-use super::delivery::{DRAIN_TIMEOUT, StdoutWriter};
 use super::fetch_loop::{FetchLoop, Until};
-use super::printer::Printer;
 use super::stop::StopSignal;
 use super::{ReadRange, resolve_topics};
 use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::output::print_stderr;
 use crate::cli::zone::now_ms;
+use broker_records::print::Printer;
+use broker_records::print::delivery::{DRAIN_TIMEOUT, StdoutWriter};
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -1,6 +1,6 @@
 //! Parses the `--from` and `--until` positions.
 
-use broker_admin::offsets::Position;
+use broker_records::offsets::Position;
 
 use crate::cli::position;
 use crate::cli::zone::ZoneArgs;

@@ -6,18 +6,18 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
-use broker_admin::consumer::Subscription;
-use broker_admin::consumer::share::{Acknowledgement, Acquired, ShareConsumer};
 use broker_client::cluster::Cluster;
+use broker_records::consumer::Subscription;
+use broker_records::consumer::share::{Acknowledgement, Acquired, ShareConsumer};
 use tokio::time::timeout;
 
-use super::delivery::{DRAIN_TIMEOUT, StdoutWriter};
 use super::fetch_loop::OutageReport;
-use super::printer::Printer;
 use super::resolve_topics;
 use super::stop::StopSignal;
 use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::output::print_stderr;
+use broker_records::print::Printer;
+use broker_records::print::delivery::{DRAIN_TIMEOUT, StdoutWriter};
 
 /// The number of records that one fetch acquires. It equals the default of Kafka's `max.poll.records`.
 const RECORDS_MAX: i32 = 500;

@@ -6,14 +6,11 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use broker_records::print::IdleTimer;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
 
 pub(in crate::cli) struct StopSignal(Pin<Box<dyn Future<Output = ()>>>);
 
@@ -48,41 +45,6 @@ impl StopSignal {
     /// Waits for the stop condition.
     pub(in crate::cli) async fn reached(&mut self) {
         (&mut self.0).await;
-    }
-}
-
-/// Tracks how long no record has arrived. Clones share the timer.
-#[derive(Clone, Debug)]
-pub(in crate::cli) struct IdleTimer {
-    /// `None` while a record is being written, so that a slow reader does not count as idle time.
-    since: Arc<Mutex<Option<Instant>>>,
-    limit: Duration,
-}
-
-impl IdleTimer {
-    pub(in crate::cli) fn new(limit: Duration) -> Self {
-        Self { since: Arc::new(Mutex::new(Some(Instant::now()))), limit }
-    }
-
-    pub(super) fn pause(&self) {
-        *self.since.lock() = None;
-    }
-
-    /// Restarts the timer once all received records are written.
-    pub(super) fn resume(&self) {
-        self.since.lock().get_or_insert_with(Instant::now);
-    }
-
-    async fn expired(self) {
-        loop {
-            let since = *self.since.lock();
-            let idle = since.map_or(Duration::ZERO, |since| since.elapsed());
-            let left = self.limit.saturating_sub(idle);
-            if left.is_zero() {
-                return;
-            }
-            sleep(left).await;
-        }
     }
 }
 

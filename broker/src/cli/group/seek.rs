@@ -1,9 +1,9 @@
 //! `barnabas group seek`: resets the offsets of an inactive group.
 
 use broker_admin::groups::{self, GroupKind};
-use broker_admin::offsets;
-use broker_admin::offsets::{OffsetSpec, Offsets};
 use broker_client::cluster::Cluster;
+use broker_records::offsets;
+use broker_records::offsets::{OffsetSpec, Offsets};
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;

@@ -1,10 +1,10 @@
 //! `barnabas group skip`: moves a stopped group past the record on which it is stuck.
 
-use broker_admin::browse::{self, Record, RecordField};
-use broker_admin::formats::RecordFormats;
 use broker_admin::groups::Skip;
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
+use broker_records::browse::{self, Record, RecordField};
+use broker_records::formats::RecordFormats;
 use broker_schema::source::Source;
 use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded};
 use clap::Args;
@@ -13,7 +13,6 @@ use serde::Serialize;
 
 use super::require_inactive;
 use crate::cli::confirm::ConfirmArgs;
-use crate::cli::consume::selector;
 use crate::cli::failure::Failure;
 use crate::cli::output::escaped;
 use crate::cli::partition_selector::{self, PartitionSelector};
@@ -21,6 +20,7 @@ use crate::cli::schema;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::style::{counted, print_done};
 use crate::cli::zone::ZoneArgs;
+use broker_records::print::selector;
 
 /// Longer keys, values and headers are truncated.
 const SHOWN_BYTES_MAX: usize = 1024;

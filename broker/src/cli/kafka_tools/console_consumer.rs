@@ -6,22 +6,23 @@ use std::time::Duration;
 
 use broker_admin::configs;
 use broker_admin::configs::ConfigTarget;
-use broker_admin::consumer::Subscription;
-use broker_admin::offsets::Position;
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use broker_records::consumer::Subscription;
+use broker_records::offsets::Position;
 use clap::{Parser, ValueEnum};
 
 use super::ToolOptions;
 use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
-use crate::cli::consume::delivery::StdoutWriter;
 use crate::cli::consume::fetch_loop::Until;
-use crate::cli::consume::kafka_format::{Deserializer, KafkaFormat};
-use crate::cli::consume::printer::Printer;
-use crate::cli::consume::stop::{IdleTimer, StopSignal};
+use crate::cli::consume::printer::kafka_printer;
+use crate::cli::consume::stop::StopSignal;
 use crate::cli::consume::{ReadRange, TopicReader};
 use crate::cli::failure::Failure;
+use broker_records::print::IdleTimer;
+use broker_records::print::delivery::StdoutWriter;
+use broker_records::print::kafka_format::{Deserializer, KafkaFormat};
 
 /// Consume records from a topic (compatible with kafka-console-consumer.sh).
 #[derive(Debug, Parser)]
@@ -91,7 +92,8 @@ impl ToolOptions for ConsoleConsumer {
         let limit = self.timeout_ms.and_then(|ms| u64::try_from(ms).ok());
         let idle_timer = limit.map(|ms| IdleTimer::new(Duration::from_millis(ms)));
         let count = self.max_messages.and_then(|count| u64::try_from(count).ok());
-        let mut printer = Printer::as_kafka(format, count, idle_timer.clone());
+        let mut printer = kafka_printer(format, count);
+        printer.idle_timer.clone_from(&idle_timer);
         let range = self.range(&properties)?;
         if count == Some(0) {
             return print_count(0);

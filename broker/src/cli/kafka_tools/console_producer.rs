@@ -4,8 +4,8 @@
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
-use broker_admin::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use broker_client::cluster::Cluster;
+use broker_records::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Parser;
 use protocol_codec::records::Compression;
 
@@ -13,8 +13,8 @@ use super::lines::LineFormat;
 use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
 use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
-use crate::cli::produce::input::Input;
 use crate::cli::zone::now_ms;
+use broker_records::lines::input::Input;
 
 /// Produce lines from stdin to a topic (compatible with kafka-console-producer.sh).
 #[derive(Debug, Parser)]
@@ -121,8 +121,7 @@ async fn send_all(producer: &mut Producer, format: &LineFormat) -> Result<(), Fa
             error = producer.failure() => return Err(error.into()),
         };
         let Some(block) = block else { return Ok(()) };
-        let bytes = block?.bytes;
-        for text in bytes.strip_suffix(b"\n").unwrap_or(&bytes).split(|byte| *byte == b'\n') {
+        for text in block?.lines() {
             line_number += 1;
             let invalid = |reason| Failure::new(format!("line {line_number}: {reason}"));
             let line = format.read(text).map_err(invalid)?;

@@ -1,7 +1,7 @@
 //! Emulates `kafka-get-offsets`.
 
-use broker_admin::offsets::{OffsetSpec, find};
 use broker_admin::topics;
+use broker_records::offsets::{OffsetSpec, find};
 use clap::Parser;
 use node_common::pattern::Pattern;
 use storage::TopicPartition;

@@ -1,8 +1,8 @@
 //! Emulates `kafka-consumer-groups --reset-offsets`.
 
-use broker_admin::offsets::{OffsetSpec, Offsets, find};
 use broker_admin::{groups, topics};
 use broker_client::cluster::{Cluster, ClusterError};
+use broker_records::offsets::{OffsetSpec, Offsets, find};
 use clap::Args;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_admin::producer::{Acks, ProducerConfig};
+use broker_records::producer::{Acks, ProducerConfig};
 use clap::{Args, ValueEnum};
 use protocol_codec::records::Compression;
 

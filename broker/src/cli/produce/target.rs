@@ -3,10 +3,10 @@
 
 use std::future::pending;
 
-use broker_admin::producer::{ProduceError, Producer, ProducerConfig, ProducerRecord};
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use broker_client::topic::Topic;
+use broker_records::producer::{ProduceError, Producer, ProducerConfig};
 use protocol_codec::ErrorCode;
 
 use crate::cli::failure::Failure;
@@ -22,8 +22,8 @@ pub(super) struct TargetTopic<'a> {
     config: ProducerConfig,
     /// `None` if the topic does not exist yet.
     producer: Option<Producer>,
-    /// Whether the topic has several partitions, and no warning about a tombstone has been printed.
-    warns_of_tombstone: bool,
+    /// Whether the topic existed with several partitions.
+    pub(super) has_several_partitions: bool,
 }
 
 impl<'a> TargetTopic<'a> {
@@ -34,24 +34,18 @@ impl<'a> TargetTopic<'a> {
         config: ProducerConfig,
     ) -> Result<Self, Failure> {
         let found = cluster.retry(|| Topic::find(cluster, topic)).await;
-        let warns_of_tombstone = found.as_ref().is_ok_and(|topic| topic.leaders.len() > 1);
+        let has_several_partitions = found.as_ref().is_ok_and(|topic| topic.leaders.len() > 1);
         let producer = match found {
             Ok(topic) => Some(Producer::for_topic(cluster, topic, config).await?),
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
             Err(error) => return Err(error.into()),
         };
-        Ok(Self { cluster, topic, config, producer, warns_of_tombstone })
+        Ok(Self { cluster, topic, config, producer, has_several_partitions })
     }
 
-    /// Warns once of a tombstone that may not reach the partition of its key.
-    pub(super) fn check_tombstone(&mut self, record: &ProducerRecord<'_>) {
-        let is_hashed = record.key.is_some() && record.partition.is_none();
-        if is_hashed && record.value.is_none() && std::mem::take(&mut self.warns_of_tombstone) {
-            print_stderr(
-                "a tombstone deletes its key only in one partition, which is chosen as by the Java client; if \
-                 another client such as librdkafka wrote the key, pass --partition or --same-partitions",
-            );
-        }
+    /// Returns whether the topic exists.
+    pub(super) fn exists(&self) -> bool {
+        self.producer.is_some()
     }
 
     /// Returns the producer, creating the topic if necessary. Call it only when there is a record to send.

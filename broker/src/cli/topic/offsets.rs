@@ -1,8 +1,8 @@
 //! `barnabas topic offsets`: shows start offsets, end offsets and the offsets for a time.
 
-use broker_admin::offsets;
-use broker_admin::offsets::OffsetSpec;
 use broker_admin::topics;
+use broker_records::offsets;
+use broker_records::offsets::OffsetSpec;
 use clap::Args;
 use serde::Serialize;
 

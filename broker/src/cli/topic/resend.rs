@@ -3,20 +3,19 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_admin::consumer::offsets::find;
-use broker_admin::consumer::{Consumer, FetchRange};
-use broker_admin::offsets::Position;
 use broker_admin::resend::{self, Outcome, Plan, Selection, SelectionError};
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use broker_records::consumer::offsets::find;
+use broker_records::consumer::{Consumer, FetchRange};
+use broker_records::offsets::Position;
 use clap::Args;
 use node_common::shell;
 
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::consume::filter::{DecodeArgs, FilterArgs};
 use crate::cli::consume::position;
-use crate::cli::consume::selector::Selector;
 use crate::cli::consume::stop::StopSignal;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
@@ -111,14 +110,14 @@ impl ResendArgs {
         let ranges =
             ranges.map(|((id, from), until)| (id, FetchRange { from, until: Some(until) }));
         let mut consumer = Consumer::new(cluster, topic, ranges, isolation, self.cluster.timeout());
-        let mut selector = Selector::new(&self.filter, &self.decode, &self.zone);
+        let mut selector = self.filter.selector(&self.decode, &self.zone);
         if selector.has_filter() {
-            selector.use_registry(&self.decode, cluster);
+            self.decode.use_registry(&mut selector, cluster);
         }
         let mut selection = Selection::default();
         while let Some(response) = consumer.next().await? {
             for (name, fetched) in response {
-                selector.start_topic(&name, None)?;
+                selector.start_topic(&name, None).map_err(Failure::new)?;
                 let (mut records, partition) = (fetched.records(), fetched.partition);
                 while let Some(record) = records.next_record().map_err(|error| {
                     let before = fetched.next_offset;
@@ -133,7 +132,7 @@ impl ResendArgs {
                 }
             }
         }
-        selector.finish(true)?;
+        selector.finish(true).map_err(Failure::new)?;
         Ok(selection)
     }
 

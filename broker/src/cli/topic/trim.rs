@@ -1,8 +1,8 @@
 //! `barnabas topic trim`: deletes records from the start of partitions (DeleteRecords).
 
-use broker_admin::offsets::{self, Position};
-use broker_admin::offsets::{OffsetSpec, Offsets};
 use broker_admin::topics;
+use broker_records::offsets::{self, Position};
+use broker_records::offsets::{OffsetSpec, Offsets};
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;

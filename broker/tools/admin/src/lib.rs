@@ -3,35 +3,27 @@
 //! Each function is one operation on a [`Cluster`](broker_client::cluster::Cluster), which may be any Kafka-compatible
 //! cluster. The JSON form of the results is a stable interface: fields may be added, but not changed or removed.
 //!
-//! [`producer`] and [`consumer`] write and read records for the same tools. The server does not depend on this crate.
+//! [`broker_records`] writes and reads records for the same tools. The server does not depend on this crate.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod acls;
 pub mod balancer;
 pub mod brokers;
-pub mod browse;
 pub mod client_metrics;
 pub mod clients;
 pub mod configs;
-pub mod consumer;
 pub mod dead_letters;
 pub mod disks;
 pub mod doctor;
 pub mod features;
-pub mod filter;
-pub mod formats;
-mod grouping;
 pub mod groups;
 pub mod load;
 pub mod log_dirs;
 pub mod mirror;
 mod names;
-pub mod offsets;
 pub mod placement;
-pub mod producer;
 pub mod quorum;
 pub mod quotas;
-pub mod records;
 pub mod replicas;
 pub mod resend;
 pub mod schedule;

@@ -9,7 +9,7 @@ use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata;
 use serde::Serialize;
 
-use super::grouping::by_topic;
+use broker_records::grouping::by_topic;
 
 /// An out-of-sync replica on an unfenced broker, which should be catching up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -23,9 +23,9 @@ use serde::Serialize;
 
 use self::origin::Origin;
 pub use self::selection::{Selection, SelectionError};
-use crate::browse::{ExactReader, ExactRecord};
-use crate::producer::partitioner::{Partitioner, random_seed};
-use crate::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
+use broker_records::browse::{ExactReader, ExactRecord};
+use broker_records::producer::partitioner::{Partitioner, random_seed};
+use broker_records::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
 
 /// An original whose timestamp exceeds that of its dead letter by more than this clock skew is taken for another record.
 const CLOCK_SKEW_MS: i64 = 60_000;

@@ -14,12 +14,12 @@ use node_common::shell;
 use protocol_codec::{ErrorCode, Offset, TopicPartition};
 use serde::de::DeserializeOwned;
 
-use super::browse::read_record;
-use crate::producer::{ProduceError, Producer, ProducerConfig, ProducerRecord};
 pub use broker_client::json_api::schedule::{
     Backlog, BrokerPending, BrokerTopic, KEY_BYTES_MAX, Key, PENDING_RECORDS_MAX, PartitionStatus,
     Pending, PendingRecord, ScheduleRequest, TopicStatus,
 };
+use broker_records::browse::read_record;
+use broker_records::producer::{ProduceError, Producer, ProducerConfig, ProducerRecord};
 
 /// The partitions of a broker that takes longer to respond are reported as unavailable.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);

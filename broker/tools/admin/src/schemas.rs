@@ -10,8 +10,8 @@ use broker_client::json_api;
 use broker_client::json_api::registry::{
     DISABLED, RegistryRequest, RestRequest, RestResponse, WriteAccess,
 };
+use broker_schema::FetchError;
 use broker_schema::source::{Source, escape};
-use broker_schema::{FetchError, SchemaRef};
 use protocol_codec::ErrorCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -171,20 +171,6 @@ pub async fn subjects(
     includes_deleted: bool,
 ) -> Result<Vec<String>, ClusterError> {
     get(cluster, &format!("subjects?subjectPrefix=:*:&deleted={includes_deleted}")).await
-}
-
-/// Returns whether the subjects `TOPIC-key` and `TOPIC-value` exist, or `None` if there is no registry. It blocks.
-///
-/// # Errors
-/// A request fails.
-pub fn has_subjects(source: &dyn Source, topic: &str) -> Result<Option<[bool; 2]>, FetchError> {
-    let exists = |part: &str| {
-        SchemaRef::latest(source, &format!("{topic}-{part}")).map(|latest| latest.is_some())
-    };
-    match exists("key") {
-        Err(_) if source.is_disabled() => Ok(None),
-        key => Ok(Some([key?, exists("value")?])),
-    }
 }
 
 /// Returns a version of a subject, or the latest one.

@@ -21,10 +21,10 @@ pub use self::summary::{
     TopicHealth, TopicSummary, TopicUsage, partition_states, summaries, summaries_without, usage,
 };
 use super::configs::{self, ConfigTarget};
-use super::grouping::{by_leader, by_topic};
 use super::load::TrafficRate;
-use super::offsets::{self, OffsetSpec};
 use super::tier::{REMOTE_STORAGE_ENABLE, is_true, status};
+use broker_records::grouping::{by_leader, by_topic};
+use broker_records::offsets::{self, OffsetSpec};
 
 /// A topic in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use broker_admin::browse::{FieldDecoder, RecordField};
-use broker_admin::consumer::ConsumerRecord;
-use broker_admin::schemas::{ClusterSource, has_subjects};
+use broker_admin::schemas::ClusterSource;
 use broker_data_plane::broker::Broker;
+use broker_records::browse::{FieldDecoder, RecordField};
+use broker_records::consumer::ConsumerRecord;
+use broker_records::formats::has_subjects;
 use broker_schema::source::{HttpSource, Source};
 use broker_schema::wire::{self, SchemaId};
 use broker_schema::{Codec, Decoded, FetchError, Registration, SchemaRef};

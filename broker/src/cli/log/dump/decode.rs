@@ -1,7 +1,7 @@
 //! Decodes the keys and values of internal topics for display.
 
-use broker_admin::formats::CoordinatorTopic;
 use broker_config::settings::redacted;
+use broker_records::formats::CoordinatorTopic;
 use bytes::Bytes;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::json::JsonWriter;

@@ -16,7 +16,7 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use super::lag::{CONCURRENT_GROUPS, EndOffsets, describe_with_offsets, group_lag, joined};
 use super::share::GroupOffsets;
 use super::{GroupDescription, GroupLag, GroupListing, LeaderLags, listing};
-use crate::offsets::Offsets;
+use broker_records::offsets::Offsets;
 
 /// The response of one group's coordinator.
 type GroupState = Result<(GroupDescription, GroupOffsets), ClusterError>;

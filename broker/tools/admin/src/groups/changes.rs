@@ -21,8 +21,8 @@ use tokio::time::timeout;
 
 use super::{GroupDescription, GroupKind, committed, share, with_group_context};
 use crate::configs::{self, ConfigTarget, ConfigValueSource};
-use crate::grouping::by_topic;
-use crate::offsets::Offsets;
+use broker_records::grouping::by_topic;
+use broker_records::offsets::Offsets;
 
 /// Limits the wait for the source of a mirror, which may be gone after a cutover.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(3);

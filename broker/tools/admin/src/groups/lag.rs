@@ -17,7 +17,7 @@ use super::{
     DEAD, GroupDescription, GroupKind, LagCause, LeaderLags, MemberDescription, describe,
     with_group_context,
 };
-use crate::offsets::{self, OffsetSpec, Offsets};
+use broker_records::offsets::{self, OffsetSpec, Offsets};
 
 /// The maximum number of groups queried concurrently.
 pub(super) const CONCURRENT_GROUPS: usize = 100;

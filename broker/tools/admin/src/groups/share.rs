@@ -12,8 +12,8 @@ use protocol_codec::messages::{
 };
 
 use super::{GroupDescription, GroupKind, MemberDescription, host, with_group_context};
-use crate::grouping::by_topic;
-use crate::offsets::Offsets;
+use broker_records::grouping::by_topic;
+use broker_records::offsets::Offsets;
 
 /// A group's position in each partition.
 #[derive(Debug, Default)]

@@ -8,8 +8,8 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 
 use super::{GroupDescription, GroupKind, commit, committed};
-use crate::browse::ExactReader;
-use crate::offsets::{self, OffsetSpec, Offsets, Position};
+use broker_records::browse::ExactReader;
+use broker_records::offsets::{self, OffsetSpec, Offsets, Position};
 
 /// The number of records between the committed offset and the skipped record that are read to count them.
 const EARLIER_RECORDS_MAX: u64 = 100_000;

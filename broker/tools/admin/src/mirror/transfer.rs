@@ -24,9 +24,9 @@ use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 pub use self::positions::GroupMove;
 pub use self::repair::{PartitionRepair, RepairPlan};
 pub use self::returning::{PartitionReturn, ReturnPlan};
-use crate::consumer::ConsumeError;
-use crate::offsets::{self, OffsetSpec, Offsets};
-use crate::producer::{Acks, ProduceError, ProducerConfig};
+use broker_records::consumer::ConsumeError;
+use broker_records::offsets::{self, OffsetSpec, Offsets};
+use broker_records::producer::{Acks, ProduceError, ProducerConfig};
 
 /// The steps per request, which keeps it below the size limit of the Mirror API.
 const STEPS_PER_REQUEST: usize = 500;

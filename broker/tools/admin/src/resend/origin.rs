@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol_codec::TopicPartition;
 
-use crate::browse::ExactRecord;
+use broker_records::browse::ExactRecord;
 
 /// The headers with which one kind of application marks a dead letter.
 struct Convention {

@@ -14,7 +14,7 @@ use protocol_codec::messages::{create_partitions, create_topics, delete_topics};
 use serde::Serialize;
 
 use crate::TIMEOUT_MS;
-use crate::offsets::{self, OffsetSpec};
+use broker_records::offsets::{self, OffsetSpec};
 
 /// A topic to create. `None` selects the cluster's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

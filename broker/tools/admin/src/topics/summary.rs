@@ -17,8 +17,8 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::{PartitionDescription, TopicListing, existing, listing, rates};
-use crate::grouping::by_topic;
 use crate::{configs, placement, replicas};
+use broker_records::grouping::by_topic;
 
 /// How long [`usage`] waits for each broker.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -13,15 +13,17 @@ use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use broker_admin::browse;
-use broker_admin::browse::{Cursor, FieldDecoder, OpenTransaction, PageQuery, Record, RecordField};
-use broker_admin::filter::{ConditionReport, FilterError, RecordFilter};
-use broker_admin::formats::{CoordinatorTopic, DataFormat, RecordFormats};
-use broker_admin::offsets;
-use broker_admin::offsets::OffsetSpec;
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
+use broker_records::browse;
+use broker_records::browse::{
+    Cursor, FieldDecoder, OpenTransaction, PageQuery, Record, RecordField,
+};
+use broker_records::filter::{ConditionReport, FilterError, RecordFilter};
+use broker_records::formats::{CoordinatorTopic, DataFormat, RecordFormats};
+use broker_records::offsets;
+use broker_records::offsets::OffsetSpec;
 use broker_schema::SchemaRef;
 use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_admin::groups::{self, GroupDescription, GroupKind};
-use broker_admin::offsets::Offsets;
+use broker_records::offsets::Offsets;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::{share_acknowledge, share_fetch, share_group_heartbeat};
 

@@ -15,10 +15,10 @@ use protocol_codec::{ApiKey, ErrorCode, StrBytes, TopicPartition};
 use serde::Serialize;
 
 use super::{READ, Transfer, TransferError, allows};
-use crate::grouping::by_topic;
 use crate::groups::{self, GroupDescription, GroupKind};
 use crate::mirror;
-use crate::offsets::Offsets;
+use broker_records::grouping::by_topic;
+use broker_records::offsets::Offsets;
 
 /// The last versions that take one group, and that identify topics by name.
 const OFFSET_FETCH_VERSION: i16 = 7;

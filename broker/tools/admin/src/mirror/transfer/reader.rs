@@ -11,8 +11,8 @@ use protocol_codec::TopicPartition;
 use protocol_codec::records::header::increment_sequence;
 use protocol_codec::records::{BatchBuilder, BuildError, Compression, Header, TimestampType};
 
-use crate::consumer::{ConsumeError, Consumer, FetchRange, Fetched, UnreadableRecords};
-use crate::producer::{ProduceError, Producer, ProducerRecord};
+use broker_records::consumer::{ConsumeError, Consumer, FetchRange, Fetched, UnreadableRecords};
+use broker_records::producer::{ProduceError, Producer, ProducerRecord};
 
 /// A record with the producer of its batch.
 pub(super) struct Record {

@@ -17,8 +17,8 @@ use serde::Serialize;
 
 use super::reader::{Reader, Record};
 use super::{SourceTopic, Transfer, TransferError, find_all, only, step};
-use crate::offsets::OffsetSpec;
-use crate::producer::Producer;
+use broker_records::offsets::OffsetSpec;
+use broker_records::producer::Producer;
 
 const SOURCE_OFFSET_HEADER: &[u8] = b"barnabas-source-offset";
 

@@ -21,9 +21,9 @@ use super::limits::Limits;
 use super::positions::{GroupMove, Positions};
 use super::reader::{Reader, Record};
 use super::{SourceTopic, Transfer, TransferError, find_all, not_yet, only, step};
-use crate::offsets::OffsetSpec;
-use crate::producer::{ProduceError, Producer};
 use crate::{mirror, topics};
+use broker_records::offsets::OffsetSpec;
+use broker_records::producer::{ProduceError, Producer};
 
 /// The work that remains for a return.
 #[derive(Debug, Default, Serialize)]

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::{Path, Query};
-use broker_admin::offsets::{self, OffsetSpec, Offsets, Position};
 use broker_admin::topics;
+use broker_records::offsets::{self, OffsetSpec, Offsets, Position};
 use node_common::clock::Clock;
 use node_common::sort::CollectBTree as _;
 use protocol_codec::{ErrorCode, TopicPartition};

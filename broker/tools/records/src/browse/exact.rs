@@ -18,17 +18,17 @@ const HEADERS_MAX: usize = 65_536;
 
 /// A record with all its data.
 #[derive(Clone, Debug)]
-pub(crate) struct ExactRecord {
-    pub(crate) offset: i64,
-    pub(crate) timestamp_ms: i64,
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) value: Option<Vec<u8>>,
-    pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+pub struct ExactRecord {
+    pub offset: i64,
+    pub timestamp_ms: i64,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 /// Keeps the result of its last fetch, so reading in ascending order is cheap.
 #[derive(Debug)]
-pub(crate) struct ExactReader {
+pub struct ExactReader {
     cluster: Cluster,
     isolation: Isolation,
     window: Option<Window>,
@@ -44,12 +44,12 @@ struct Window {
 }
 
 impl ExactReader {
-    pub(crate) fn new(cluster: &Cluster, isolation: Isolation) -> Self {
+    pub fn new(cluster: &Cluster, isolation: Isolation) -> Self {
         Self { cluster: cluster.clone(), isolation, window: None }
     }
 
     /// Returns the record at `offset`, or `None` if it is deleted, a marker, not visible or not written yet.
-    pub(crate) async fn get(
+    pub async fn get(
         &mut self,
         partition: &TopicPartition,
         offset: i64,
@@ -61,7 +61,7 @@ impl ExactReader {
     }
 
     /// Returns the first visible record from offset `from` up to the exclusive offset `to`.
-    pub(crate) async fn first(
+    pub async fn first(
         &mut self,
         partition: &TopicPartition,
         mut from: i64,

@@ -59,7 +59,7 @@ pub fn find<'a>(
 }
 
 /// Makes one attempt. The offset is -1 if all records are older than the given time.
-pub(super) async fn find_once(
+pub async fn find_once(
     cluster: &Cluster,
     partitions: &[TopicPartition],
     spec: OffsetSpec,
@@ -147,7 +147,7 @@ fn past_end_message(offset: i64, ends: &Offsets) -> Option<String> {
 }
 
 /// Returns the error for a partition without a leader.
-pub(super) fn no_leader_error(partition: &TopicPartition) -> ClusterError {
+pub fn no_leader_error(partition: &TopicPartition) -> ClusterError {
     let message = Some(format!("{partition}: the partition has no leader"));
     ClusterError::Rejected { code: ErrorCode::LeaderNotAvailable, message }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use crate::cli::failure::Failure;
+use super::LineError;
 
 /// The capacity of a pipe.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -21,20 +21,28 @@ const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Whole lines, or a whole file.
 #[derive(Debug)]
-pub(in crate::cli) struct InputBlock {
+pub struct InputBlock {
     /// `None` for stdin.
-    pub(in crate::cli) file: Option<Arc<Path>>,
+    pub file: Option<Arc<Path>>,
     /// Whether this is the first block of its file.
-    pub(in crate::cli) is_first: bool,
-    pub(in crate::cli) bytes: Vec<u8>,
+    pub is_first: bool,
+    pub bytes: Vec<u8>,
 }
 
+impl InputBlock {
+    /// Returns the lines, without their newlines.
+    pub fn lines(&self) -> Vec<&[u8]> {
+        self.bytes.strip_suffix(b"\n").unwrap_or(&self.bytes).split(|byte| *byte == b'\n').collect()
+    }
+}
+
+/// The blocks of the input, in order.
 #[derive(Debug)]
-pub(in crate::cli) struct Input(mpsc::Receiver<Result<InputBlock, Failure>>);
+pub struct Input(mpsc::Receiver<Result<InputBlock, LineError>>);
 
 impl Input {
     /// Starts reading. The thread is never joined, because a read from stdin cannot be interrupted.
-    pub(in crate::cli) fn open(files: Vec<PathBuf>, whole: bool) -> Self {
+    pub fn open(files: Vec<PathBuf>, whole: bool) -> Self {
         let (blocks, waiting) = mpsc::channel(BLOCKS_WAITING_MAX);
         std::thread::spawn(move || {
             if files.is_empty() {
@@ -62,7 +70,7 @@ impl Input {
     }
 
     /// Returns the next block, or `None` at the end of the input.
-    pub(in crate::cli) async fn next(&mut self) -> Option<Result<InputBlock, Failure>> {
+    pub async fn next(&mut self) -> Option<Result<InputBlock, LineError>> {
         self.0.recv().await
     }
 }
@@ -72,7 +80,7 @@ fn read(
     file: Option<Arc<Path>>,
     input: impl Read,
     whole: bool,
-    blocks: &mpsc::Sender<Result<InputBlock, Failure>>,
+    blocks: &mpsc::Sender<Result<InputBlock, LineError>>,
 ) -> bool {
     let mut is_first = true;
     let send = |bytes: Vec<u8>| {
@@ -136,7 +144,7 @@ fn check_size(record: &[u8]) -> io::Result<()> {
     ))
 }
 
-fn unreadable(file: Option<&Path>, error: &io::Error) -> Failure {
+fn unreadable(file: Option<&Path>, error: &io::Error) -> LineError {
     match file {
         Some(file) => {
             let hint = match error.kind() {
@@ -145,9 +153,9 @@ fn unreadable(file: Option<&Path>, error: &io::Error) -> Failure {
                 }
                 _ => "",
             };
-            Failure::new(format!("cannot read {}: {error}{hint}", file.display()))
+            LineError::Input(format!("cannot read {}: {error}{hint}", file.display()))
         }
-        None => Failure::new(format!("cannot read stdin: {error}")),
+        None => LineError::Input(format!("cannot read stdin: {error}")),
     }
 }
 

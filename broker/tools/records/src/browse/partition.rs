@@ -19,8 +19,8 @@ use super::{PageQuery, Record, RecordField};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::formats::{Formatted, RecordFormats};
 use crate::grouping::by_leader;
+use crate::json::schema_encoded;
 use crate::offsets::no_leader_error;
-use crate::records::schema_encoded;
 
 /// The size of one fetch. A larger batch is returned alone and in full.
 const FETCH_BYTES_MIN: i32 = 16 << 10;

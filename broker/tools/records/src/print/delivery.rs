@@ -11,8 +11,8 @@ use std::future::pending;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
+use protocol_codec::TopicPartition;
 use rustix::io::ioctl_fionread;
-use storage::TopicPartition;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::time::{sleep, timeout};
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use self::queue::OutputQueue;
 
 /// How long to wait for a slow reader before a rebalance or exit.
-pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `head` reads more than it prints, and exits within this time.
 const READER_EXIT_TIMEOUT: Duration = Duration::from_millis(200);
@@ -28,7 +28,9 @@ const READER_EXIT_TIMEOUT: Duration = Duration::from_millis(200);
 /// The interval for polling whether the pipe is empty. There is no event for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-pub(in crate::cli) struct StdoutWriter {
+/// The standard output of a consumer.
+#[derive(Debug)]
+pub struct StdoutWriter {
     /// Stdout, if it is a pipe and writes must not block.
     pipe: Option<pipe::Sender>,
     queue: RefCell<OutputQueue>,
@@ -36,13 +38,13 @@ pub(in crate::cli) struct StdoutWriter {
 
 impl StdoutWriter {
     /// Creates a writer that blocks on a full pipe. The default signal handlers still end the process.
-    pub(in crate::cli) fn blocking() -> Self {
+    pub fn blocking() -> Self {
         Self { pipe: None, queue: RefCell::default() }
     }
 
     /// Creates a writer for commands that handle signals. It still blocks unless stdout is a pipe, and always on
     /// macOS. Needs a runtime.
-    pub(in crate::cli) fn non_blocking() -> Self {
+    pub fn non_blocking() -> Self {
         // Reopen the pipe, because other processes may share the descriptor and expect it to block.
         let path = storage::platform::proc_path("self/fd/1");
         let pipe = path.and_then(|path| pipe::OpenOptions::new().open_sender(path).ok());
@@ -65,7 +67,7 @@ impl StdoutWriter {
     }
 
     /// Writes all queued records.
-    pub(super) async fn write(&self) -> io::Result<()> {
+    pub async fn write(&self) -> io::Result<()> {
         match &self.pipe {
             Some(pipe) => self.write_to(pipe).await?,
             None => {
@@ -92,7 +94,7 @@ impl StdoutWriter {
     }
 
     /// Resets the position of each partition.
-    pub(super) fn reset(&self, positions: BTreeMap<TopicPartition, i64>) {
+    pub fn reset(&self, positions: BTreeMap<TopicPartition, i64>) {
         self.queue.borrow_mut().reset(positions);
     }
 
@@ -102,24 +104,24 @@ impl StdoutWriter {
     }
 
     /// Returns the positions after all queued records that were not discarded.
-    pub(super) fn printed(&self) -> BTreeMap<TopicPartition, i64> {
+    pub fn printed(&self) -> BTreeMap<TopicPartition, i64> {
         self.queue.borrow_mut().printed()
     }
 
     /// Returns the positions after the records that the reader has consumed.
-    pub(super) fn consumed(&self) -> BTreeMap<TopicPartition, i64> {
+    pub fn consumed(&self) -> BTreeMap<TopicPartition, i64> {
         self.queue.borrow_mut().consumed(self.unread())
     }
 
     /// Waits until the pipe is empty.
-    pub(super) async fn wait_until_drained(&self) {
+    pub async fn wait_until_drained(&self) {
         while self.unread() > 0 {
             sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Completes the pending output and gives the reader a last chance to consume it.
-    pub(super) async fn finish(&self) {
+    pub async fn finish(&self) {
         let last = async {
             self.write().await?;
             self.wait_until_drained().await;
@@ -133,7 +135,7 @@ impl StdoutWriter {
     }
 
     /// Returns whether the reader closes the pipe shortly after all output was written.
-    pub(super) async fn is_reader_gone(&self) -> bool {
+    pub async fn is_reader_gone(&self) -> bool {
         self.pipe.is_some() && timeout(READER_EXIT_TIMEOUT, self.closed()).await.is_ok()
     }
 

@@ -7,7 +7,7 @@ use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 
 /// Groups partitions by leader ID. Offline and unknown partitions are omitted.
-pub(super) fn by_leader<'a>(
+pub fn by_leader<'a>(
     cluster: &'a Cluster,
     partitions: &'a [TopicPartition],
 ) -> ClusterFuture<'a, BTreeMap<i32, Vec<TopicPartition>>> {
@@ -31,7 +31,7 @@ pub(super) fn by_leader<'a>(
 }
 
 /// Groups partition indexes by topic, as most requests expect them.
-pub(super) fn by_topic<'a>(
+pub fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();

@@ -6,6 +6,8 @@ mod message_pack;
 use std::borrow::Cow;
 use std::str::FromStr;
 
+use broker_schema::FetchError;
+use broker_schema::source::Source;
 use broker_schema::{Decoded, MAGIC, SchemaRef};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -13,7 +15,7 @@ use serde::de::value::{Error as NameError, StrDeserializer};
 
 pub use self::coordinator::CoordinatorTopic;
 use crate::consumer::ConsumerRecord;
-use crate::records::{FieldView, schema_encoded};
+use crate::json::{FieldView, schema_encoded};
 
 /// The largest data that is converted. The text can be several times as large.
 const INPUT_BYTES_MAX: usize = 4 << 20;
@@ -136,7 +138,7 @@ impl RecordFormats {
     /// Returns the formats that a consumer of the topic presumably expects. Data needs a schema if the topic has a subject
     /// for it, and any other value needs a schema or must be JSON. Formats that the user has chosen are kept.
     ///
-    /// `subjects` is the result of [`crate::schemas::has_subjects`], or `None` without a registry.
+    /// `subjects` is the result of [`has_subjects`], or `None` without a registry.
     #[must_use]
     pub fn strict(self, subjects: Option<[bool; 2]>) -> Self {
         let choose = |chosen, default| if chosen == DataFormat::Auto { default } else { chosen };
@@ -224,6 +226,20 @@ fn json(bytes: &[u8]) -> Option<String> {
     };
     let text = std::str::from_utf8(payload).ok()?;
     serde_json::from_str::<IgnoredAny>(text).is_ok().then(|| text.to_owned())
+}
+
+/// Returns whether the subjects `TOPIC-key` and `TOPIC-value` exist, or `None` if there is no registry. It blocks.
+///
+/// # Errors
+/// A request fails.
+pub fn has_subjects(source: &dyn Source, topic: &str) -> Result<Option<[bool; 2]>, FetchError> {
+    let exists = |part: &str| {
+        SchemaRef::latest(source, &format!("{topic}-{part}")).map(|latest| latest.is_some())
+    };
+    match exists("key") {
+        Err(_) if source.is_disabled() => Ok(None),
+        key => Ok(Some([key?, exists("value")?])),
+    }
 }
 
 #[cfg(test)]

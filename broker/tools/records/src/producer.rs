@@ -6,7 +6,8 @@
 //! `consumer/tests.rs`.
 
 mod latencies;
-pub(crate) mod partitioner;
+pub mod pace;
+pub mod partitioner;
 mod queue;
 mod sender;
 mod split;
@@ -143,7 +144,7 @@ impl Producer {
     }
 
     /// Creates a producer with a given ID and epoch, whose first record in each partition has `first_sequence`.
-    pub(crate) fn resume(
+    pub fn resume(
         cluster: &Cluster,
         topic: Topic,
         config: ProducerConfig,
@@ -204,6 +205,20 @@ impl Producer {
     /// # Errors
     /// The record or its partition is invalid, or an earlier record failed.
     pub async fn send(&mut self, record: &ProducerRecord<'_>) -> Result<(), ProduceError> {
+        let Some((queue, charged)) = self.try_send(record)? else { return Ok(()) };
+        match self.buffer_memory.clone().acquire_many_owned(charged).await {
+            Ok(permits) => permits.forget(),
+            // A failed sender has closed the semaphore.
+            Err(_) => return Err(self.failure().await),
+        }
+        Ok(queue.append(record, charged, self.latencies.is_some().then(Instant::now))?)
+    }
+
+    /// Queues a record if the buffer has space. Otherwise, returns its queue and the bytes that it needs.
+    fn try_send(
+        &mut self,
+        record: &ProducerRecord<'_>,
+    ) -> Result<Option<(Arc<Queue>, u32)>, ProduceError> {
         let size = queue::size(record);
         let partition = match record.partition {
             Some(partition) => partition,
@@ -212,17 +227,11 @@ impl Producer {
         let queue = self.queue(partition)?;
         // A record larger than the whole buffer waits until the buffer is empty.
         let charged = u32::try_from(size.min(UNACKNOWLEDGED_BYTES_MAX)).unwrap_or(u32::MAX);
-        let is_acquired =
-            self.buffer_memory.try_acquire_many(charged).map(SemaphorePermit::forget).is_ok();
-        if !is_acquired {
-            match self.buffer_memory.clone().acquire_many_owned(charged).await {
-                Ok(permits) => permits.forget(),
-                // A failed sender has closed the semaphore.
-                Err(_) => return Err(self.failure().await),
-            }
+        if self.buffer_memory.try_acquire_many(charged).map(SemaphorePermit::forget).is_err() {
+            return Ok(Some((queue, charged)));
         }
         queue.append(record, charged, self.latencies.is_some().then(Instant::now))?;
-        Ok(())
+        Ok(None)
     }
 
     /// Waits until a partition fails and returns the error. It lets an idle caller notice failures.
@@ -267,7 +276,7 @@ impl Producer {
     }
 
     /// Returns the number of acknowledged records of a partition. They are the first ones that were sent to it.
-    pub(crate) fn acknowledged_in(&self, partition: i32) -> u64 {
+    pub fn acknowledged_in(&self, partition: i32) -> u64 {
         self.acknowledged.get(&partition).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 

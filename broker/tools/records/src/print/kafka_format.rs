@@ -2,27 +2,27 @@
 
 use std::io::Write as _;
 
-use broker_admin::consumer::ConsumerRecord;
+use crate::consumer::ConsumerRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct KafkaFormat {
+pub struct KafkaFormat {
     /// The label before the timestamp, or `None` to omit the timestamp.
-    pub(in crate::cli) timestamp: Option<&'static str>,
-    pub(in crate::cli) has_partition: bool,
-    pub(in crate::cli) has_offset: bool,
-    pub(in crate::cli) has_headers: bool,
-    pub(in crate::cli) key: Option<Deserializer>,
-    pub(in crate::cli) value: Option<Deserializer>,
-    pub(in crate::cli) separator: Vec<u8>,
-    pub(in crate::cli) end: Vec<u8>,
-    pub(in crate::cli) headers_separator: Vec<u8>,
+    pub timestamp: Option<&'static str>,
+    pub has_partition: bool,
+    pub has_offset: bool,
+    pub has_headers: bool,
+    pub key: Option<Deserializer>,
+    pub value: Option<Deserializer>,
+    pub separator: Vec<u8>,
+    pub end: Vec<u8>,
+    pub headers_separator: Vec<u8>,
     /// The text printed for null.
-    pub(in crate::cli) null: Vec<u8>,
+    pub null: Vec<u8>,
 }
 
 /// How a key or value is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Deserializer {
+pub enum Deserializer {
     Text,
     /// A big-endian integer of 2, 4 or 8 bytes.
     Integer,
@@ -30,7 +30,7 @@ pub(in crate::cli) enum Deserializer {
 
 impl Deserializer {
     /// Looks up a deserializer by its Java class name.
-    pub(in crate::cli) fn from_name(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         let class = name.strip_prefix("org.apache.kafka.common.serialization.")?;
         Some(match class {
             "StringDeserializer" | "ByteArrayDeserializer" | "BytesDeserializer" => Self::Text,

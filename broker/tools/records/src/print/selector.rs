@@ -1,21 +1,15 @@
-//! Decodes records and applies the filters. Problems that may make the selection incomplete are reported on stderr.
+//! Decodes records and applies the filters. It warns of problems that may make the selection incomplete.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use broker_admin::consumer::ConsumerRecord;
-use broker_admin::filter::{Evidence, RecordFilter};
-use broker_admin::formats::{CoordinatorTopic, DecodedPart, RecordFormats};
-use broker_admin::schemas;
-use broker_client::cluster::Cluster;
+use crate::consumer::ConsumerRecord;
+use crate::filter::{Evidence, RecordFilter};
+use crate::formats::{CoordinatorTopic, DecodedPart, RecordFormats, has_subjects};
 use broker_schema::source::Source;
 use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded, Registration, SchemaRef, wire};
 
-use super::filter::{DecodeArgs, FilterArgs};
-use crate::cli::failure::Failure;
-use crate::cli::output::print_stderr;
-use crate::cli::schema;
-use crate::cli::zone::ZoneArgs;
+use crate::Warn;
 
 /// Unless decoding is requested, lookups stop after this many failures. Binary data would otherwise cost one per record.
 const FAILED_LOOKUPS_MAX: usize = 10;
@@ -25,15 +19,15 @@ const DESCRIPTIONS_MAX: usize = 10_000;
 
 const PART_NAMES: [&str; 2] = ["key", "value"];
 
-/// The default selector decodes nothing and selects every record.
-#[derive(Default)]
-pub(in crate::cli) struct Selector {
+/// Decodes records and selects those that match a filter.
+#[derive(Debug)]
+pub struct Selector {
     filter: RecordFilter,
     /// The formats that the user has chosen.
     pub(super) chosen: RecordFormats,
     /// The topic that is being read, and its formats.
     current: Option<(Arc<str>, RecordFormats)>,
-    /// The result of [`schemas::has_subjects`] for each topic.
+    /// The result of [`has_subjects`] for each topic.
     subjects: HashMap<Arc<str>, Option<[bool; 2]>>,
     registry: Option<Registry>,
     /// Whether a key, or a value, has failed to decode. Later failures are reported only for a new, requested schema.
@@ -42,8 +36,10 @@ pub(in crate::cli) struct Selector {
     unreported: u64,
     /// The indexes of the conditions whose problem has been printed.
     reported: BTreeSet<usize>,
+    pub(super) warn: Warn,
 }
 
+#[derive(Debug)]
 struct Registry {
     source: Box<dyn Source>,
     codec: Codec,
@@ -60,7 +56,7 @@ impl Registry {
     }
 
     /// Decodes a key (`part` 0) or a value (`part` 1). If `is_exhaustive`, no lookup is omitted.
-    fn decode(&mut self, part: usize, data: &[u8], is_exhaustive: bool) -> Decoded {
+    fn decode(&mut self, part: usize, data: &[u8], is_exhaustive: bool, warn: Warn) -> Decoded {
         let Some((id, _)) = wire::find(None, data).filter(|_| self.applies()) else {
             return Decoded::Plain;
         };
@@ -73,7 +69,7 @@ impl Registry {
         if is_limited && matches!(decoded, Decoded::Unreadable { .. }) {
             self.failed_lookups[part] += 1;
             if self.failed_lookups[part] == FAILED_LOOKUPS_MAX {
-                print_stderr(&format!(
+                warn(&format!(
                     "stopped looking up the schemas of {}s after {FAILED_LOOKUPS_MAX} failures; pass \
                      --schema to look up all of them, or --raw for binary data",
                     PART_NAMES[part]
@@ -85,39 +81,53 @@ impl Registry {
 }
 
 impl Selector {
-    pub(in crate::cli) fn new(filter: &FilterArgs, decode: &DecodeArgs, zone: &ZoneArgs) -> Self {
-        Self { filter: filter.to_filter(zone), chosen: decode.formats(), ..Self::default() }
+    /// Creates a selector that decodes keys, values and headers with the formats `chosen`.
+    pub fn new(filter: RecordFilter, chosen: RecordFormats, warn: Warn) -> Self {
+        Self {
+            filter,
+            chosen,
+            current: None,
+            subjects: HashMap::new(),
+            registry: None,
+            has_warned: [false; 2],
+            unreported: 0,
+            reported: BTreeSet::new(),
+            warn,
+        }
     }
 
     /// Returns whether any filter is set.
-    pub(in crate::cli) fn has_filter(&self) -> bool {
+    pub fn has_filter(&self) -> bool {
         !self.filter.is_empty()
     }
 
-    /// Enables decoding with schemas.
-    pub(in crate::cli) fn use_registry(&mut self, decode: &DecodeArgs, cluster: &Cluster) {
+    /// Enables decoding with the schemas of `source`. `is_requested` is false if that is only the default.
+    pub fn use_registry(&mut self, source: Box<dyn Source>, is_requested: bool) {
         self.registry = Some(Registry {
-            source: schema::source(cluster, decode.registry.as_deref()),
+            source,
             codec: Codec::new(COMMAND_VALUE_BYTES_MAX),
-            is_requested: decode.requests_schemas(),
+            is_requested,
             failed_lookups: [0; 2],
             descriptions: HashMap::new(),
         });
     }
 
     /// Sets the topic of the following records. `coordinator` decodes them if it is an internal topic.
-    pub(in crate::cli) fn start_topic(
+    ///
+    /// # Errors
+    /// The lookup of the topic's subjects has failed.
+    pub fn start_topic(
         &mut self,
         topic: &Arc<str>,
         coordinator: Option<CoordinatorTopic>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), String> {
         let mut formats = RecordFormats { coordinator, ..self.chosen };
         if self.filter.undecodable {
             if let Some(registry) = &self.registry
                 && !self.subjects.contains_key(topic)
             {
-                let found = schemas::has_subjects(&*registry.source, topic);
-                let found = found.map_err(|error| Failure::new(error.to_string()))?;
+                let found = has_subjects(&*registry.source, topic);
+                let found = found.map_err(|error| error.to_string())?;
                 self.subjects.insert(topic.clone(), found);
             }
             formats = formats.strict(self.subjects.get(topic).copied().flatten());
@@ -127,16 +137,13 @@ impl Selector {
     }
 
     /// Returns the decoded key and value, or `None` if the filters reject the record.
-    pub(in crate::cli) fn select(
-        &mut self,
-        record: &ConsumerRecord<'_>,
-    ) -> Option<[DecodedPart; 2]> {
+    pub fn select(&mut self, record: &ConsumerRecord<'_>) -> Option<[DecodedPart; 2]> {
         let (topic, formats) = self.current.as_ref()?;
         let undecodable = self.filter.undecodable;
         let mut is_new_schema = [false; 2];
         let parts = formats.decode(record, &mut |part, data| {
             let Some(registry) = &mut self.registry else { return Decoded::Plain };
-            let decoded = registry.decode(part, data, undecodable);
+            let decoded = registry.decode(part, data, undecodable, self.warn);
             is_new_schema[part] = registry.is_requested
                 && matches!(decoded, Decoded::Unreadable { is_first: true, .. });
             decoded
@@ -148,7 +155,7 @@ impl Selector {
         let is_selected = self.filter.matches(record, &parts, formats, &implicit);
         let warn = |name: &str, error: &str| {
             let location = record.location();
-            print_stderr(&format!("cannot decode the {name} in {topic}, {location}: {error}"));
+            (self.warn)(&format!("cannot decode the {name} in {topic}, {location}: {error}"));
         };
         let failure = formats.decoding_error(&parts);
         if !undecodable {
@@ -184,15 +191,18 @@ impl Selector {
             if let Some(problem) = report.problem
                 && self.reported.insert(index)
             {
-                print_stderr(&problem);
+                (self.warn)(&problem);
             }
         }
     }
 
-    /// Prints the remaining warnings. If `is_strict`, a comparison of different types is an error instead.
-    pub(in crate::cli) fn finish(&mut self, is_strict: bool) -> Result<(), Failure> {
+    /// Reports the remaining warnings.
+    ///
+    /// # Errors
+    /// A filter compares different types, and `is_strict` is set.
+    pub fn finish(&mut self, is_strict: bool) -> Result<(), String> {
         if self.unreported > 0 {
-            print_stderr(&format!(
+            (self.warn)(&format!(
                 "{} more of the records cannot be decoded; pass --undecodable to list them",
                 self.unreported
             ));
@@ -201,7 +211,7 @@ impl Selector {
             is_strict && matches!(report.evidence, Evidence::Mismatch | Evidence::Unordered)
         });
         if let Some(problem) = mismatch.and_then(|report| report.problem) {
-            return Err(Failure::new(problem));
+            return Err(problem);
         }
         self.report_conditions();
         Ok(())
@@ -209,7 +219,7 @@ impl Selector {
 }
 
 /// Describes a schema for display. If the lookup fails, the description is its error.
-pub(in crate::cli) fn describe(source: &dyn Source, schema: &SchemaRef, topic: &str) -> String {
+pub fn describe(source: &dyn Source, schema: &SchemaRef, topic: &str) -> String {
     Registration::fetch(source, schema, topic)
         .map_or_else(|error| format!("unknown ({error})"), |found| found.to_string())
 }

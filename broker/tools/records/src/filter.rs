@@ -16,7 +16,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use self::field::PATH_STEPS_MAX;
 pub use self::field::{ConditionReport, Evidence, FieldCondition};
 use super::formats::{DataFormat, DecodedPart, RecordFormats};
-use super::records::FieldView;
+use super::json::FieldView;
 use crate::consumer::ConsumerRecord;
 
 /// The longest condition in bytes.

@@ -2,37 +2,44 @@
 
 use std::borrow::Cow;
 
-use broker_admin::records::{JsonBytes, JsonHeader, JsonRecord};
+use crate::json::{JsonBytes, JsonHeader, JsonRecord};
 use broker_schema::SchemaRef;
 use protocol_codec::records::Header;
 use serde::{Deserialize, Deserializer};
 use serde_json::error::Category;
 use serde_json::value::RawValue;
 
-use super::ProduceArgs;
-
-/// Parses lines according to the command's options.
-#[derive(Debug)]
-pub(super) struct LineParser {
-    format: InputFormat,
-    /// Added to every record.
-    headers: Vec<(String, String)>,
-    empty_as_null: bool,
-    same_partitions: bool,
-    /// Keys and values are encoded with schemas.
-    has_schemas: bool,
+/// Parses lines into records.
+#[derive(Debug, Default)]
+pub struct LineParser {
+    pub format: InputFormat,
+    /// Whether each block of the input is one record.
+    pub is_whole: bool,
+    /// The headers that are added to every record.
+    pub headers: Vec<(String, String)>,
+    /// Whether an empty key or value is sent as null.
+    pub empty_as_null: bool,
+    /// Whether a record keeps the partition that its JSON names.
+    pub same_partitions: bool,
+    /// Whether keys and values are encoded with schemas.
+    pub has_schemas: bool,
 }
 
+/// The format of a line.
 #[derive(Debug)]
-enum InputFormat {
+pub enum InputFormat {
     /// The whole line is the value.
-    Value {
-        key: Option<String>,
-    },
-    Keyed {
-        separator: String,
-    },
+    Value { key: Option<String> },
+    /// The first `separator`, which must not be empty, ends the key.
+    Keyed { separator: String },
+    /// The format of [`crate::json`].
     Json,
+}
+
+impl Default for InputFormat {
+    fn default() -> Self {
+        Self::Value { key: None }
+    }
 }
 
 /// A parsed record, before schema encoding.
@@ -92,30 +99,12 @@ enum Headers<'a> {
 }
 
 impl LineParser {
-    pub(super) fn new(args: &ProduceArgs) -> Result<Self, String> {
-        let format = match &args.key_separator {
-            Some(separator) if separator.is_empty() => {
-                return Err("--key-separator must not be empty".to_owned());
-            }
-            Some(separator) => InputFormat::Keyed { separator: separator.clone() },
-            None if args.from_json => InputFormat::Json,
-            None => InputFormat::Value { key: args.key.clone() },
-        };
-        Ok(Self {
-            format,
-            headers: args.header.clone(),
-            empty_as_null: args.empty_as_null,
-            same_partitions: args.same_partitions,
-            has_schemas: args.schema || args.registry.is_some(),
-        })
-    }
-
     /// Parses one record per line of the block, or the whole block as one record.
     pub(super) fn records<'a>(
         &'a self,
         block: &'a [u8],
-        whole: bool,
     ) -> impl Iterator<Item = Result<ParsedRecord<'a>, String>> {
+        let whole = self.is_whole;
         let lines = if whole { block } else { block.strip_suffix(b"\n").unwrap_or(block) };
         lines.split(move |byte| !whole && *byte == b'\n').map(move |line| self.record(line))
     }
@@ -232,44 +221,25 @@ impl ParsedRecord<'_> {
     }
 }
 
-/// Parses `NAME=VALUE` or the curl-style `NAME: VALUE`. The first `=` or `:` is the separator.
-pub(super) fn header(text: &str) -> Result<(String, String), String> {
-    let curl_style =
-        |(name, value): (&str, &str)| (name.trim_end().to_owned(), value.trim().to_owned());
-    let plain = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-    let header = match text.find(['=', ':']) {
-        Some(index) if text.get(index..).is_some_and(|rest| rest.starts_with(':')) => {
-            text.split_once(':').map(curl_style)
-        }
-        _ => text.split_once('=').map(plain),
-    };
-    header.filter(|(name, _)| !name.is_empty()).ok_or_else(|| {
-        format!("invalid header {text}; expected NAME=VALUE (use --from-json for a header without a value)")
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
 
-    #[derive(clap::Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: ProduceArgs,
+    fn with(format: InputFormat) -> LineParser {
+        LineParser { format, ..LineParser::default() }
     }
 
-    fn parsed(arguments: &[&str], block: &str) -> Vec<String> {
-        let arguments = [&["produce", "topic"], arguments].concat();
-        let args = Line::try_parse_from(arguments).unwrap().args;
-        let parser = LineParser::new(&args).unwrap();
+    fn keyed(separator: &str) -> LineParser {
+        with(InputFormat::Keyed { separator: separator.to_owned() })
+    }
+
+    fn parsed(parser: &LineParser, block: &str) -> Vec<String> {
         let text = |field: &Option<Field<'_>>| match field {
             None => "-".to_owned(),
             Some(Field::Bytes(bytes)) => String::from_utf8_lossy(bytes).into(),
             Some(other) => format!("{other:?}"),
         };
-        let records = parser.records(block.as_bytes(), args.whole);
+        let records = parser.records(block.as_bytes());
         records
             .map(|record| match record {
                 Ok(record) => {
@@ -287,27 +257,19 @@ mod tests {
 
     #[test]
     fn parses_one_record_per_line() {
-        assert_eq!(parsed(&[], "a\n\nb\n"), ["-=a 0", "-= 0", "-=b 0"]);
-        assert_eq!(parsed(&["-k", "k", "-H", "h=v", "-H", "i: w"], "a"), ["k=a 2"]);
-        assert_eq!(parsed(&["--whole"], "a\nb\n"), ["-=a\nb\n 0"]);
-        let separated = parsed(&["-K", "::"], "k::v::w\n::v\nk:v");
+        assert_eq!(parsed(&LineParser::default(), "a\n\nb\n"), ["-=a 0", "-= 0", "-=b 0"]);
+        let headers = [("h", "v"), ("i", "w")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        let constant =
+            LineParser { headers, ..with(InputFormat::Value { key: Some("k".to_owned()) }) };
+        assert_eq!(parsed(&constant, "a"), ["k=a 2"]);
+        let whole = LineParser { is_whole: true, ..LineParser::default() };
+        assert_eq!(parsed(&whole, "a\nb\n"), ["-=a\nb\n 0"]);
+        let separated = parsed(&keyed("::"), "k::v::w\n::v\nk:v");
         assert_eq!(separated, ["k=v::w 0", "=v 0", "missing key separator ::"]);
-        assert_eq!(parsed(&["-K", ":", "-Z"], "k:\n:v"), ["k=- 0", "-=v 0"]);
-    }
-
-    #[test]
-    fn parses_both_header_styles() {
-        let read = |text| header(text).map(|(name, value)| format!("{name}|{value}"));
-        for (text, expected) in [
-            ("from=me", "from|me"),
-            ("from: me: you", "from|me: you"),
-            ("at=10:00", "at|10:00"),
-            ("a= b ", "a| b "),
-            ("empty=", "empty|"),
-        ] {
-            assert_eq!(read(text).as_deref(), Ok(expected));
-        }
-        assert!(read("from").unwrap_err().contains("NAME=VALUE") && read("=x").is_err());
+        let nullable = LineParser { empty_as_null: true, ..keyed(":") };
+        assert_eq!(parsed(&nullable, "k:\n:v"), ["k=- 0", "-=v 0"]);
     }
 
     #[test]
@@ -318,9 +280,10 @@ mod tests {
             (r#"{"value":"v","headers":{"a":"b"}}"#, r#""headers":[{"key":"h""#),
             ("{", "jq -c"),
         ] {
-            let output = parsed(&["--from-json"], line).concat();
+            let output = parsed(&with(InputFormat::Json), line).concat();
             assert!(output.contains(expected), "{line}: {output}");
-            let output = parsed(&["--from-json", "--registry", "http://h"], line).concat();
+            let with_schemas = LineParser { has_schemas: true, ..with(InputFormat::Json) };
+            let output = parsed(&with_schemas, line).concat();
             assert!(output.contains(expected), "{line}: {output}");
         }
     }
@@ -328,6 +291,6 @@ mod tests {
     #[test]
     fn parses_key_value_and_headers_from_json() {
         let line = r#"{"key":"k","value":null,"headers":[{"key":"h","value":null}]}"#;
-        assert_eq!(parsed(&["--from-json"], line), ["k=- 1"]);
+        assert_eq!(parsed(&with(InputFormat::Json), line), ["k=- 1"]);
     }
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
+use broker_client::topic::Topic;
 use broker_schema::wire::{self, KEY_HEADER, VALUE_HEADER};
 use broker_schema::{Decoded, SchemaRef};
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::exact::{ExactReader, ExactRecord};
+pub use self::exact::{ExactReader, ExactRecord};
 use self::merge::Order;
 use self::partition::{OffsetRange, PartitionScan, ScanLimits, scan_backward, scan_forward};
 pub use self::partition::{read_record, read_record_as};
@@ -31,7 +32,6 @@ use super::filter::RecordFilter;
 use super::formats::{FormatError, RecordFormats};
 use super::grouping::by_leader;
 use super::offsets::{self, OffsetSpec, Offsets, no_leader_error};
-use super::topics;
 
 /// The number of partitions that a search scans for one page. The others take their turn on later pages. A page without a
 /// filter reads all partitions, within the budget of this many.
@@ -115,7 +115,7 @@ impl Record {
         })
     }
 
-    /// Returns the key and the value in the form of [`crate::records::schema_encoded`]. Null, truncated and formatted
+    /// Returns the key and the value in the form of [`crate::json::schema_encoded`]. Null, truncated and formatted
     /// data is empty.
     pub fn decodable(&self) -> [Bytes; 2] {
         [(KEY_HEADER, &self.key), (VALUE_HEADER, &self.value)].map(|(name, field)| {
@@ -444,8 +444,8 @@ async fn leaderless_partitions(
     if missing.is_empty() {
         return Ok(Vec::new());
     }
-    let existing = topics::partitions(cluster, &[topic]).await?;
-    if let Some(unknown) = missing.iter().find(|entry| !existing.contains(entry)) {
+    let existing = Topic::find(cluster, topic).await?.leaders;
+    if let Some(unknown) = missing.iter().find(|entry| !existing.contains_key(&entry.partition)) {
         return Err(ClusterError::Rejected {
             code: ErrorCode::UnknownTopicOrPartition,
             message: Some(format!("partition {unknown} does not exist")),

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use broker_admin::records::without_header_id;
+use crate::json::without_header_id;
 use broker_schema::source::Source;
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, SchemaRef};

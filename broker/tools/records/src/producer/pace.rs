@@ -10,19 +10,19 @@ const BACKLOG_MAX: Duration = Duration::from_millis(100);
 
 /// Spaces records evenly.
 #[derive(Debug)]
-pub(in crate::cli) struct Pace {
+pub struct Pace {
     limiter: RateLimiter,
     started: Instant,
 }
 
 impl Pace {
-    pub(in crate::cli) fn new(per_second: u32) -> Self {
+    pub fn new(per_second: u32) -> Self {
         let limiter = RateLimiter::new(per_second.max(1).into(), BACKLOG_MAX);
         Self { limiter, started: Instant::now() }
     }
 
     /// Waits until the next record may be sent.
-    pub(in crate::cli) async fn wait(&mut self) {
+    pub async fn wait(&mut self) {
         let now_ms = self.started.elapsed().as_millis() as i64;
         let delay = self.limiter.delay(now_ms);
         self.limiter.record(1, now_ms);

@@ -2,17 +2,19 @@
 
 use std::io::{self, Write as _};
 
-use broker_admin::consumer::ConsumerRecord;
-use broker_admin::formats::DataFormat;
-use broker_admin::records;
-use broker_admin::records::FieldView;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use crate::consumer::ConsumerRecord;
+use crate::formats::DataFormat;
+use crate::json;
+use crate::json::FieldView;
 
 use super::kafka_format::KafkaFormat;
-use crate::cli::zone::ZoneArgs;
 
 /// The output format for records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum RecordFormat {
+pub enum RecordFormat {
     Json,
     Pattern(Vec<FormatItem>),
     /// The format of `kafka-console-consumer`.
@@ -21,7 +23,7 @@ pub(super) enum RecordFormat {
 
 /// A literal or placeholder in a format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum FormatItem {
+pub enum FormatItem {
     Text(Vec<u8>),
     Topic,
     Partition,
@@ -41,7 +43,7 @@ pub(super) enum FormatItem {
 
 /// How the bytes of keys, values and headers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ByteEncoding {
+pub enum ByteEncoding {
     Raw,
     /// For terminals: control characters are escaped, such as `\x1b`.
     Escaped,
@@ -50,18 +52,18 @@ pub(super) enum ByteEncoding {
 
 impl RecordFormat {
     /// Returns the default format: the value and a newline.
-    pub(super) fn lines() -> Self {
+    pub fn lines() -> Self {
         Self::Pattern(vec![FormatItem::Value, FormatItem::Text(b"\n".to_vec())])
     }
 
     /// Returns the format with the key, a tab, the value and a newline.
-    pub(super) fn keyed_lines() -> Self {
+    pub fn keyed_lines() -> Self {
         let text = |text: &[u8]| FormatItem::Text(text.to_vec());
         Self::Pattern(vec![FormatItem::Key, text(b"\t"), FormatItem::Value, text(b"\n")])
     }
 
     /// Parses a format string. It supports kcat's placeholders and a few more.
-    pub(super) fn pattern(text: &str) -> Result<Self, String> {
+    pub fn pattern(text: &str) -> Result<Self, String> {
         if matches!(text, "json" | "hex" | "text") {
             return Err(format!(
                 "this format would print the word itself for each record; did you mean -o {text}?"
@@ -124,11 +126,11 @@ impl RecordFormat {
         (topic, schema): (&str, Option<&str>),
         record: &ConsumerRecord<'_>,
         (key, value): (FieldView<'_>, FieldView<'_>),
-        (bytes, header_format, zone): (ByteEncoding, DataFormat, &ZoneArgs),
+        (bytes, header_format, zone): (ByteEncoding, DataFormat, &TimeZone),
     ) {
         let pieces = match self {
             Self::Json => {
-                records::write(out, topic, record, (key, value));
+                json::write(out, topic, record, (key, value));
                 return out.push(b'\n');
             }
             Self::Kafka(format) => return format.write(out, record),
@@ -149,7 +151,7 @@ impl RecordFormat {
                 FormatItem::Headers => headers(out, record, bytes, header_format),
                 FormatItem::Schema => bytes.write(out, schema.unwrap_or_default().as_bytes()),
                 FormatItem::Timestamp => write!(out, "{}", record.timestamp_ms),
-                FormatItem::Time => write!(out, "{}", zone.show(record.timestamp_ms)),
+                FormatItem::Time => write!(out, "{}", format_time(zone, record.timestamp_ms)),
             };
         }
     }
@@ -184,6 +186,15 @@ impl ByteEncoding {
         }
         Ok(())
     }
+}
+
+/// Formats milliseconds since the Unix epoch as a time with its UTC offset.
+pub fn format_time(zone: &TimeZone, ms: i64) -> String {
+    let Ok(time) = Timestamp::from_millisecond(ms) else { return ms.to_string() };
+    if *zone == TimeZone::UTC {
+        return format!("{time:.3}");
+    }
+    time.to_zoned(zone.clone()).strftime("%Y-%m-%dT%H:%M:%S%.3f%:z").to_string()
 }
 
 /// Writes headers as `name=value,name=value`.
@@ -228,16 +239,9 @@ fn escaped(rest: &mut std::str::Chars<'_>) -> Result<u8, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use protocol_codec::records::Headers;
 
     use super::*;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        zone: ZoneArgs,
-    }
 
     fn render(pattern: &str, bytes: ByteEncoding) -> String {
         let record = ConsumerRecord {
@@ -249,7 +253,7 @@ mod tests {
             headers: Headers::default(),
         };
         let mut out = Vec::new();
-        let zone = Line::parse_from(["x"]).zone;
+        let zone = TimeZone::UTC;
         let shown = (FieldView::Raw(record.key), FieldView::Raw(record.value));
         RecordFormat::pattern(pattern).unwrap().write(
             &mut out,

@@ -8,7 +8,7 @@ use broker_client::topic::Topic;
 const STICKY_BYTES: usize = 16 << 10;
 
 #[derive(Debug)]
-pub(crate) struct Partitioner {
+pub struct Partitioner {
     /// The partition count. Keys are hashed over all partitions.
     partitions: i32,
     /// The partitions that have a leader, for keyless records.
@@ -20,7 +20,7 @@ pub(crate) struct Partitioner {
 
 impl Partitioner {
     /// `seed` selects the first sticky partition, so that producers do not all start with the same one.
-    pub(crate) fn new(topic: &Topic, seed: usize) -> Self {
+    pub fn new(topic: &Topic, seed: usize) -> Self {
         let led = topic.leaders.iter().filter(|(_, leader)| leader.is_some());
         let available: Vec<i32> = led.map(|(partition, _)| *partition).collect();
         let partitions = i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX);
@@ -28,7 +28,7 @@ impl Partitioner {
         Self { partitions, available, current, bytes: 0 }
     }
 
-    pub(crate) fn choose(&mut self, key: Option<&[u8]>, size: usize) -> i32 {
+    pub fn choose(&mut self, key: Option<&[u8]>, size: usize) -> i32 {
         if let Some(key) = key {
             return (murmur2(key) & i32::MAX) % self.partitions.max(1);
         }
@@ -41,7 +41,7 @@ impl Partitioner {
     }
 }
 
-pub(crate) fn random_seed() -> usize {
+pub fn random_seed() -> usize {
     RandomState::new().hash_one(()) as usize
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
-use storage::TopicPartition;
+use protocol_codec::TopicPartition;
 
 /// The largest atomic write to a pipe (`PIPE_BUF` on Linux).
 const PIPE_BUF: usize = 4096;

@@ -5,7 +5,7 @@ use broker_client::{ClientConfig, Security};
 use broker_server::run::testing::TestNode;
 use node_common::address::Address;
 use protocol_codec::messages::create_topics::{self, CreatableTopic, CreatableTopicConfig};
-use protocol_codec::messages::delete_topics;
+use protocol_codec::messages::{create_partitions, delete_topics};
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{BatchBuilder, Compression, Header};
 use protocol_codec::wire::Records;
@@ -13,7 +13,6 @@ use protocol_codec::wire::Records;
 use super::group::Member;
 use super::*;
 use crate::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
-use crate::topics::set_partitions;
 
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -262,7 +261,13 @@ async fn added_partitions_are_consumed() {
     let member = Member::join(&member_cluster, "castle", &named("growing")).await.unwrap();
     assert_eq!(indexes(&member), [0]);
 
-    set_partitions(&cluster, "growing", 3, false).await.unwrap();
+    let topic = create_partitions::CreatePartitionsTopic {
+        name: "growing".into(),
+        count: 3,
+        assignments: None,
+    };
+    let request = create_partitions::Request { topics: vec![topic], ..Default::default() };
+    assert_eq!(cluster.send(SendTo::Any, &request).await.unwrap().results[0].error_code, 0);
     // The member is the group leader, so it must detect the new partitions itself.
     member.wait_for_rebalance().await;
     assert_eq!(indexes(&member.rejoin().await.unwrap()), [0, 1, 2]);
