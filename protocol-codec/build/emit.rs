@@ -1,5 +1,8 @@
 //! Emits the Rust code of one schema: a module with its structs, their defaults, and their decoding
 //! and encoding.
+//!
+//! All functions are `#[inline]`, so that the crates that call them compile them. Only the messages of the data plane are
+//! then optimized in a release build.
 
 use std::fmt::Write as _;
 
@@ -86,7 +89,7 @@ fn emit_struct(out: &mut String, s: &Struct, json: Json) -> Result<()> {
     }
     writeln!(out, "}}")?;
 
-    writeln!(out, "impl Default for {} {{ fn default() -> Self {{ Self {{", s.name)?;
+    writeln!(out, "impl Default for {} {{ #[inline] fn default() -> Self {{ Self {{", s.name)?;
     for field in &s.fields {
         writeln!(out, "{}: {},", ident(&field.name), default_value(field))?;
     }
@@ -113,6 +116,7 @@ fn emit_message(out: &mut String, schema: &Schema, message: &Struct) -> Result<(
             const NAME: &'static str = \"{name}\";
             const MIN_VERSION: i16 = {min};
             const MAX_VERSION: i16 = {max};
+            #[inline]
             fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{
                 if !({min}..={max}).contains(&version) {{
                     return Err(DecodeError::UnsupportedVersion {{ name: Self::NAME, version }});
@@ -121,6 +125,7 @@ fn emit_message(out: &mut String, schema: &Schema, message: &Struct) -> Result<(
                 m.read(r, version)?;
                 Ok(m)
             }}
+            #[inline]
             fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{
                 if !({min}..={max}).contains(&version) {{
                     return Err(EncodeError::UnsupportedVersion {{ name: Self::NAME, version }});

@@ -11,7 +11,7 @@ use crate::model::{Field, Kind, Struct};
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(
         out,
-        "fn read(&mut self, r: &mut Reader, version: i16) -> Result<(), DecodeError> {{"
+        "#[inline]\nfn read(&mut self, r: &mut Reader, version: i16) -> Result<(), DecodeError> {{"
     )?;
     let flexible = match (context.always_flexible(), context.first_flexible) {
         (None, Some(from)) => format!("version >= {from}"),

@@ -8,7 +8,10 @@ use crate::model::{Field, Kind, Struct};
 
 /// Generates the `write` method of a struct.
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
-    writeln!(out, "fn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{")?;
+    writeln!(
+        out,
+        "#[inline]\nfn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{"
+    )?;
     let flexible = match (context.always_flexible(), context.first_flexible) {
         (None, Some(from)) => format!("version >= {from}"),
         (always, _) => always.unwrap_or(false).to_string(),

@@ -10,7 +10,10 @@ use crate::model::{Field, Kind, Struct};
 /// Generates the `write_json` method of a struct.
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
     writeln!(out, "/// Writes the fields that this version has.")?;
-    writeln!(out, "pub fn write_json(&self, w: &mut crate::json::JsonWriter, version: i16) {{")?;
+    writeln!(
+        out,
+        "#[inline]\npub fn write_json(&self, w: &mut crate::json::JsonWriter, version: i16) {{"
+    )?;
     writeln!(out, "w.begin_object();")?;
     for field in &s.fields {
         let mut write = format!("w.key({:?}); {}", camel(&field.name), write_field(field));

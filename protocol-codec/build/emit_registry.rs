@@ -17,6 +17,7 @@ pub fn messages(apis: &[Schema]) -> Result<String> {
             }}
             impl crate::messages::Response for Response {{
                 fn throttle_time_ms(&mut self) -> Option<&mut i32> {{ {} }}
+                #[inline]
                 fn first_error_code(&self) -> i16 {{ {} 0 }}
             }}",
             api.name,
@@ -181,7 +182,10 @@ fn keys(out: &mut String, records: &[Schema]) -> Result<()> {
 fn write_json(out: &mut String, records: &[Schema], version: &str) -> Result<()> {
     let parameter = if version == "version" { ", version: i16" } else { "" };
     writeln!(out, "/// Writes the fields as JSON, with Kafka's names.")?;
-    writeln!(out, "pub fn write_json(&self, w: &mut crate::json::JsonWriter{parameter}) {{")?;
+    writeln!(
+        out,
+        "#[inline]\npub fn write_json(&self, w: &mut crate::json::JsonWriter{parameter}) {{"
+    )?;
     writeln!(out, "match self {{")?;
     for record in records {
         writeln!(out, "Self::{}(inner) => inner.write_json(w, {version}),", record.name)?;
@@ -255,7 +259,7 @@ pub fn metadata(records: &[Schema]) -> Result<String> {
     writeln!(out, "}}\n}}")?;
     writeln!(
         out,
-        "fn read(api_key: i16, r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{"
+        "#[inline]\nfn read(api_key: i16, r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{"
     )?;
     writeln!(out, "Ok(match api_key {{")?;
     for record in records {
@@ -266,7 +270,10 @@ pub fn metadata(records: &[Schema]) -> Result<String> {
         )?;
     }
     writeln!(out, "other => return Err(DecodeError::UnknownRecordType(other)),\n}})\n}}")?;
-    writeln!(out, "fn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{")?;
+    writeln!(
+        out,
+        "#[inline]\nfn write(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{"
+    )?;
     writeln!(out, "match self {{")?;
     for record in records {
         writeln!(out, "Self::{}(record) => record.encode(w, version),", record.name)?;

@@ -28,6 +28,7 @@ impl MetadataRecord {
     /// # Errors
     /// [`DecodeError::FrameVersion`], [`DecodeError::UnknownRecordType`] or [`DecodeError::UnsupportedVersion`] if a
     /// newer Kafka wrote the record, or another error if it is malformed.
+    #[inline]
     pub fn decode(bytes: Bytes) -> Result<(Self, i16), DecodeError> {
         let mut r = Reader::new(bytes);
         match r.unsigned_varint()? {
@@ -45,6 +46,7 @@ impl MetadataRecord {
     ///
     /// # Errors
     /// [`EncodeError`] if the record cannot be represented in this version.
+    #[inline]
     pub fn encode(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut w = Writer::new(BytesMut::new());
         w.unsigned_varint(FRAME_VERSION);
