@@ -39,6 +39,7 @@ use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use tokio::sync::Notify;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::Partition;
@@ -205,17 +206,24 @@ impl ReplicaFetchers {
             let inboxes = self.inboxes.lock().clone();
             for (source, inbox) in inboxes {
                 running.entry(source).or_insert_with(|| {
-                    let (node, replicas) = (node.clone(), replicas.clone());
-                    let fetch = move || {
-                        ReplicaFetcher::new(node.clone(), replicas.clone(), source, inbox.clone())
-                            .run()
-                    };
-                    spawn(supervise(source, fetch))
+                    spawn_fetcher(node.clone(), replicas.clone(), source, inbox)
                 });
             }
             self.new_source.notified().await;
         }
     }
+}
+
+/// Starts the task of a fetcher. This function is not async, so that this crate compiles the task and not the caller's.
+fn spawn_fetcher(
+    node: Arc<NodeContext>,
+    replicas: Arc<ReplicaManager>,
+    source: FetcherId,
+    inbox: Arc<Inbox>,
+) -> JoinHandle<()> {
+    let fetch =
+        move || ReplicaFetcher::new(node.clone(), replicas.clone(), source, inbox.clone()).run();
+    spawn(supervise(source, fetch))
 }
 
 /// Runs `work` to completion. Restarts it if it panics or gets stuck on a hung disk.
