@@ -38,6 +38,7 @@ use node_common::clock::Clock;
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use node_common::logging::LogLevels;
 use node_common::memory::memory_limit;
+use protocol_codec::wire::Reader;
 use protocol_codec::{ApiKey, BrokerId, StrBytes};
 use storage::LogManager;
 use storage::fs::Fs;
@@ -45,10 +46,10 @@ use storage::fs::Fs;
 use crate::api::check::declares;
 use crate::auto_topics::AutoTopicCreator;
 use crate::controller_authorizer::{self, ControllerAuthorizer};
-use crate::dispatch::Handler;
 use crate::lag::LagMeter;
 use crate::net::NetContext;
 use crate::readiness::{NotReady, Readiness};
+use crate::response::RequestFuture;
 use crate::share::context::ShareContext;
 use crate::share::{ShareManager, persister};
 use crate::transaction::blocked_readers::BlockedReaders;
@@ -56,6 +57,9 @@ use crate::transaction::context::TransactionContext;
 
 /// The client ID of the web console's Kafka connections.
 pub const CONSOLE_CLIENT_ID: &str = "barnabas-console";
+
+/// Decodes, authorizes and handles one request. The last argument is the request's size in bytes.
+pub type Handler = for<'a> fn(&'a Broker, RequestContext, Reader, usize) -> RequestFuture<'a>;
 
 /// A running broker. Handlers borrow it, and it lives until the node shuts down.
 #[derive(Debug)]

@@ -8,8 +8,6 @@
 //! these checks.
 
 use std::any::Any;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -27,7 +25,7 @@ use protocol_codec::messages::Request;
 use protocol_codec::wire::{DecodeError, Reader};
 
 use crate::api::{Api, Serves, Waits, find};
-use crate::broker::{Broker, is_own_tool};
+use crate::broker::{Broker, Handler, is_own_tool};
 use crate::handlers;
 use crate::response::CompletedRequest;
 use crate::response::Fault;
@@ -40,13 +38,6 @@ pub mod running;
 mod table;
 
 pub use running::InFlightRequest;
-
-/// A started request: decoding, handling and encoding, as one future.
-pub type RequestFuture<'a> =
-    Pin<Box<dyn Future<Output = Result<CompletedRequest, Fault>> + Send + 'a>>;
-
-/// Decodes, authorizes and handles one request. The last argument is the request's size in bytes.
-pub type Handler = for<'a> fn(&'a Broker, RequestContext, Reader, usize) -> RequestFuture<'a>;
 
 /// Starts processing the request in `frame`.
 ///

@@ -1,6 +1,7 @@
 //! Encodes the result of a handler as a response frame.
 
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 
 use broker_security::authenticator::responses::SaslReply;
@@ -15,6 +16,10 @@ use protocol_codec::messages::{self, Message};
 use protocol_codec::wire::{DecodeError, EncodeError};
 use protocol_codec::wire::{Encoded, Writer};
 use storage::FileRegion;
+
+/// A started request: decoding, handling and encoding, as one future.
+pub type RequestFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<CompletedRequest, Fault>> + Send + 'a>>;
 
 /// The initial buffer capacity, which fits a typical response.
 const RESPONSE_BYTES: usize = 256;

@@ -8,11 +8,11 @@ use protocol_codec::messages::{Message as _, end_txn, fetch, offset_commit, prod
 use protocol_codec::wire::{Reader, Records};
 use protocol_codec::{ApiKey, ErrorCode, Uuid};
 
-use super::{Handler, RequestFuture, has_broker_client_id};
-use crate::broker::{Broker, CONSOLE_CLIENT_ID};
+use super::has_broker_client_id;
+use crate::broker::{Broker, CONSOLE_CLIENT_ID, Handler};
 use crate::fault_rules::{FaultAction, FaultRule, FaultRules};
 use crate::handlers;
-use crate::response::{CompletedRequest, Fault, IntoReply, Reply};
+use crate::response::{CompletedRequest, Fault, IntoReply, Reply, RequestFuture};
 
 /// Starts a request like `handler`, with the action of the first rule that matches it.
 #[cold]

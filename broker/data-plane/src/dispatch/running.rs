@@ -9,9 +9,8 @@ use broker_security::context::RequestContext;
 use node_common::blocking;
 use tracing::Span;
 
-use super::RequestFuture;
 use crate::api::{Api, Waits};
-use crate::response::{CompletedRequest, Fault};
+use crate::response::{CompletedRequest, Fault, RequestFuture};
 
 /// A request in progress.
 pub struct InFlightRequest<'a> {

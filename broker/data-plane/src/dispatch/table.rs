@@ -1,12 +1,12 @@
 //! Generates the code that wraps each handler from its row of the [API table](crate::api).
 
-/// Generates `handler(key)`, which returns the [`Handler`](crate::dispatch::Handler) of an API if it belongs to
+/// Generates `handler(key)`, which returns the [`Handler`](crate::broker::Handler) of an API if it belongs to
 /// `$own_plane`. Pass this macro to [`api_table`](crate::api_table) in the parent of the handlers' modules.
 #[macro_export]
 macro_rules! dispatch_table {
     ($own_plane:ident; $($key:ident $min:literal..=$max:literal $plane:ident::$module:ident $serves:ident $runs:ident
         $([$cost:ident])? $($waits:ident)? => $check:ident $args:tt;)*) => {
-        pub fn handler(key: ::protocol_codec::ApiKey) -> Option<$crate::dispatch::Handler> {
+        pub(crate) fn handler(key: ::protocol_codec::ApiKey) -> Option<$crate::broker::Handler> {
             #[allow(unreachable_patterns, reason = "the table may serve every API")]
             match key {
                 $(::protocol_codec::ApiKey::$key => {

@@ -6,9 +6,9 @@ use broker_security::context::RequestContext;
 
 use crate::run::testing::TestNode;
 use broker_data_plane::connection::pending::InFlightRequests;
-use broker_data_plane::dispatch::RequestFuture;
 use broker_data_plane::dispatch::running::InFlightRequest;
 use broker_data_plane::dispatch::running::RequestTrace;
+use broker_data_plane::response::RequestFuture;
 use broker_data_plane::response::Response;
 use broker_data_plane::response::{CompletedRequest, Fault, Reply};
 use broker_transport::output::Output;

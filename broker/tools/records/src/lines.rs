@@ -29,7 +29,7 @@ pub enum LineError {
     Produce(#[from] ProduceError),
 }
 
-/// What a [`LineSender`] does with each record.
+/// The options that a [`LineSender`] applies to each record.
 #[derive(Debug)]
 pub struct SendOptions<'a> {
     /// The partition of all records, or `None` to choose it for each record.
