@@ -169,7 +169,17 @@ impl StoppedKafka {
     /// Starts the broker.
     #[must_use]
     pub fn start(self) -> Kafka {
-        let process = run(&self.directory, SMALL, &[]);
+        self.start_with(SMALL)
+    }
+
+    /// Like [`StoppedKafka::start`], with the JVM options of `kafka-server-start.sh`.
+    #[must_use]
+    pub fn start_like_production(self) -> Kafka {
+        self.start_with(PRODUCTION)
+    }
+
+    fn start_with(self, jvm: &[&str]) -> Kafka {
+        let process = run(&self.directory, jvm, &[]);
         Kafka { process, directory: self.directory, port: self.port }
     }
 

@@ -9,7 +9,6 @@ const STYLE: &str = r#"  <style>
     .note { font-size: 11px; font-weight: 400; fill: #59636e }
     .card { fill: #ffffff; stroke: #d1d9e0 }
     .barnabas { fill: #1f6feb }
-    .slow { opacity: 0.55 }
     .kafka { fill: #8c959f }
     @media (prefers-color-scheme: dark) {
       text { fill: #f0f6fc }

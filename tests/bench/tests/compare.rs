@@ -75,7 +75,7 @@ fn losses_are_published_but_a_cold_kafka_is_not() {
     let rows = json!([
         { "name": "1 partition: defaults", "unit": "MB/s", "barnabas": [90], "kafka": [777] },
         { "name": "1 partition: defaults", "unit": "JIT share", "kafka": [0.3] },
-        { "name": "12 partitions: defaults", "unit": "MB/s", "kafka": [200] },
+        { "name": "12 partitions: defaults", "unit": "MB/s", "barnabas": [100], "kafka": [200] },
         { "name": "12 partitions: defaults", "unit": "JIT share", "kafka": [0.01] },
         { "name": "12 partitions: slow fsync", "unit": "MB/s", "barnabas": [40, 55, 50] },
     ]);
@@ -86,7 +86,8 @@ fn losses_are_published_but_a_cold_kafka_is_not() {
         (PAGE, "| Defaults | 1 partition | 90 / not warm |"),
         (PAGE, "| Slow fsync | 12 partitions | 50 / 200 = **0.25** |"),
         (PAGE, "No results are saved for `java-durability`"),
-        ("README.md", "Kafka not warm. 12 partitions: Barnabas, slow fsync 50; Kafka 200."),
+        ("README.md", "Defaults: only Barnabas fsyncs: 0.5 to 0.5 times the MB/s."),
+        ("docs/pictures/benchmark.svg", ">not warm<"),
     ] {
         let content = documents.read(file);
         assert!(content.contains(text), "{text} is missing:\n{content}");

@@ -1,14 +1,16 @@
-//! The bar chart of the README, as SVG. It shows every unthrottled load of the groups `java` and `java-cluster`.
+//! The bar chart of the README, as SVG. It compares the throughput at equal durability and with default configs, the
+//! startup time and the memory.
 
 use bench::chart::{document, number};
 
-use crate::clients::Variant::{Flush, Slow, SlowFlush, Untuned};
-use crate::clients::table::{Merged, NOT_WARM, Side};
+use crate::clients::Variant::{self, Flush, NoFsync, Untuned};
+use crate::clients::table::{Merged, NOT_WARM};
 use crate::clients::{Load, REPLICATED, UNTHROTTLED};
 use crate::report::wrap;
 use crate::results::Contestant::{Barnabas, Kafka};
 use crate::results::Results;
-use crate::scenarios::MB_PER_SECOND;
+use crate::scenarios::{MB_PER_SECOND, RSS};
+use crate::startup::MILLISECONDS;
 
 /// The file name in `docs/pictures`.
 pub(crate) const FILE: &str = "benchmark.svg";
@@ -16,85 +18,104 @@ pub(crate) const FILE: &str = "benchmark.svg";
 const GROUPS: &str = "java java-durability java-cluster";
 const NO_RESULTS: &str = "No results are saved for the default Java clients.";
 
-/// The label, the style and the results of each bar.
-const BARS: [(&str, &str, Side); 5] = [
-    ("Barnabas", "barnabas", (Barnabas, Untuned)),
-    ("Barnabas, slow fsync", "barnabas slow", (Barnabas, Slow)),
-    ("Kafka", "kafka", (Kafka, Untuned)),
-    ("Kafka with fsync", "kafka", (Kafka, Flush)),
-    ("Kafka with slow fsync", "kafka slow", (Kafka, SlowFlush)),
+/// The title, the loads, and the variants of Barnabas and Kafka in each panel of the throughput.
+const THROUGHPUT: [(&str, &[Load], Variant, Variant); 4] = [
+    ("Neither fsyncs", &UNTHROTTLED, NoFsync, Untuned),
+    ("Both fsync", &UNTHROTTLED, Untuned, Flush),
+    ("Defaults: only Barnabas fsyncs", &UNTHROTTLED, Untuned, Untuned),
+    ("Three nodes: neither fsyncs", REPLICATED.split_at(2).0, Untuned, Untuned),
 ];
 
-const FOOTNOTE: &str = "One Java producer and one consumer with default configs, and keyed 1 KiB records. One Barnabas \
-    node fsyncs before it acknowledges. Kafka 4.4 does so only with flush.messages=1. A slow fsync takes 2 ms longer. \
-    All nodes and the clients share one machine.";
+/// The title, the label, the saved unit and the displayed unit of each panel of the group `startup`.
+const FOOTPRINT: [(&str, &str, &str, &str); 2] = [
+    ("Startup", "Empty data directory", MILLISECONDS, "ms"),
+    ("Memory", "RSS after the startup", RSS, "MB"),
+];
+
+const FOOTNOTE: &str = "One Java producer with acks=all and one consumer, both with default configs, and keyed 1 KiB \
+    records. Barnabas omits its fsync with barnabas.durability=kafka, and Kafka adds one with flush.messages=1. All nodes \
+    and clients share one machine, on which three JVMs are short of CPU.";
 
 const MARGIN: usize = 16;
-const COLUMN_WIDTH: usize = 376;
-const BAR_START: usize = 148;
-const BAR_WIDTH_MAX: f64 = 165.0;
-const BAR_PITCH: usize = 21;
-/// The height of a panel without its bars.
-const PANEL_PADDING: usize = 38;
+const COLUMNS: usize = 3;
+const COLUMN_WIDTH: usize = 248;
+const BAR_WIDTH_MAX: f64 = 160.0;
+const BAR_PITCH: usize = 13;
+const PAIR_PITCH: usize = 50;
+/// The height of a panel without its pairs.
+const PANEL_PADDING: usize = 34;
+const LEGEND_HEIGHT: usize = 32;
 const NOTE_PITCH: usize = 15;
 const NOTE_CHARACTERS: usize = 120;
 
-/// A panel that has results.
+/// A panel that has results. Panels with the same unit have the same scale.
 struct Panel {
     title: &'static str,
-    bars: Vec<Bar>,
+    unit: &'static str,
+    pairs: Vec<Pair>,
 }
 
-struct Bar {
+/// The medians of both brokers in one measurement.
+struct Pair {
     label: &'static str,
-    style: &'static str,
-    /// The median throughput, or `None` if Kafka was not warm.
-    value: Option<f64>,
+    barnabas: f64,
+    /// `None` if Kafka was not warm.
+    kafka: Option<f64>,
 }
 
-impl Bar {
-    fn text(&self) -> String {
-        self.value.map_or(NOT_WARM.to_owned(), number)
+impl Pair {
+    fn ratio(&self) -> Option<f64> {
+        Some(self.barnabas / self.kafka?)
     }
 }
 
 fn panels(results: &Results) -> Vec<Panel> {
     let merged = Merged::new(results, GROUPS);
-    let panel = |load: &Load| {
-        let bars = BARS.into_iter().filter_map(|(label, style, side)| {
-            let median = merged.median(load, side, MB_PER_SECOND)?;
-            Some(Bar { label, style, value: (!merged.is_cold(load, side)).then_some(median) })
-        });
-        Panel { title: load.name, bars: bars.collect() }
-    };
-    let loads = [&UNTHROTTLED[..], &REPLICATED[..2]].concat();
-    loads.iter().map(panel).filter(|panel| !panel.bars.is_empty()).collect()
+    let throughput = THROUGHPUT.into_iter().map(|(title, loads, ours, theirs)| {
+        let pair = |load: &Load| {
+            let kafka = merged.median(load, (Kafka, theirs), MB_PER_SECOND)?;
+            Some(Pair {
+                label: load.name.trim_start_matches("3 nodes, "),
+                barnabas: merged.median(load, (Barnabas, ours), MB_PER_SECOND)?,
+                kafka: (!merged.is_cold(load, (Kafka, theirs))).then_some(kafka),
+            })
+        };
+        Panel { title, unit: MB_PER_SECOND, pairs: loads.iter().filter_map(pair).collect() }
+    });
+    let footprint = FOOTPRINT.into_iter().filter_map(|(title, label, saved_unit, unit)| {
+        let row = results.0.get("startup")?.rows.iter().find(|row| row.unit == saved_unit)?;
+        let pair = Pair { label, barnabas: row.median(Barnabas)?, kafka: Some(row.median(Kafka)?) };
+        Some(Panel { title, unit, pairs: vec![pair] })
+    });
+    throughput.chain(footprint).filter(|panel| !panel.pairs.is_empty()).collect()
 }
 
-/// Returns the content of the chart as alternative text. It omits the tuned Kafka, to keep the README short.
+/// Returns the content of the chart as alternative text.
 pub(crate) fn description(results: &Results) -> String {
-    let mut text = String::new();
-    for Panel { title, bars } in panels(results) {
-        let bars: Vec<String> =
-            bars.iter().take(3).map(|bar| format!("{} {}", bar.label, bar.text())).collect();
-        text += &format!(" {title}: {}.", bars.join("; "));
+    let sentences: Vec<String> = panels(results).iter().map(Panel::description).collect();
+    if sentences.is_empty() {
+        return NO_RESULTS.to_owned();
     }
-    if text.is_empty() { NO_RESULTS.to_owned() } else { format!("Throughput in MB/s.{text}") }
+    format!("Barnabas against Kafka. {}", sentences.join(" "))
 }
 
-/// Returns the chart, which has two columns of panels with the same scale.
+/// Returns the chart.
 pub(crate) fn svg(results: &Results) -> String {
     let panels = panels(results);
-    let values = panels.iter().flat_map(|panel| &panel.bars).filter_map(|bar| bar.value);
-    let longest = values.fold(f64::MIN_POSITIVE, f64::max);
-    let (mut body, mut y) = (String::new(), MARGIN + 10);
-    for row in panels.chunks(2) {
-        for (panel, x) in row.iter().zip([MARGIN, MARGIN + COLUMN_WIDTH]) {
+    let (mut body, mut y) = (legend(), MARGIN + 10 + LEGEND_HEIGHT);
+    for row in panels.chunks(COLUMNS) {
+        for (column, panel) in row.iter().enumerate() {
+            let similar = panels.iter().filter(|other| other.unit == panel.unit);
+            let values = similar
+                .flat_map(|other| &other.pairs)
+                .flat_map(|pair| [Some(pair.barnabas), pair.kafka]);
+            let longest = values.flatten().fold(f64::MIN_POSITIVE, f64::max);
+            let x = MARGIN + column * COLUMN_WIDTH;
             body +=
                 &format!("  <g transform=\"translate({x} {y})\">\n{}  </g>\n", panel.svg(longest));
         }
-        y +=
-            PANEL_PADDING + BAR_PITCH * row.iter().map(|panel| panel.bars.len()).max().unwrap_or(0);
+        y += PANEL_PADDING
+            + PAIR_PITCH * row.iter().map(|panel| panel.pairs.len()).max().unwrap_or(0);
     }
     let footnote = format!("{FOOTNOTE} {}", Merged::new(results, GROUPS).origins().join(" "));
     for line in wrap(if panels.is_empty() { NO_RESULTS } else { &footnote }, NOTE_CHARACTERS) {
@@ -104,24 +125,59 @@ pub(crate) fn svg(results: &Results) -> String {
     document("compare from docs/performance.json", &description(results), y, &body)
 }
 
+fn legend() -> String {
+    let entries = [(Barnabas, MARGIN), (Kafka, MARGIN + 100)].map(|(contestant, x)| {
+        format!(
+            "  <rect class=\"{}\" x=\"{x}\" y=\"{MARGIN}\" width=\"11\" height=\"11\"/>\
+             <text x=\"{}\" y=\"{}\">{}</text>\n",
+            contestant.key(),
+            x + 17,
+            MARGIN + 10,
+            contestant.title()
+        )
+    });
+    entries.concat()
+}
+
 impl Panel {
+    fn description(&self) -> String {
+        let Self { title, unit, pairs } = self;
+        if let [Pair { barnabas, kafka: Some(kafka), .. }] = pairs[..] {
+            return format!("{title}: {} against {} {unit}.", number(barnabas), number(kafka));
+        }
+        let ratios = || pairs.iter().filter_map(Pair::ratio);
+        match ratios().reduce(f64::min).zip(ratios().reduce(f64::max)) {
+            Some((low, high)) => format!("{title}: {low:.1} to {high:.1} times the {unit}."),
+            None => format!("{title}: Kafka {NOT_WARM}."),
+        }
+    }
+
     fn svg(&self, longest: f64) -> String {
-        let Self { title, bars } = self;
-        let mut svg = format!(
-            "    <text class=\"title\">{title} <tspan class=\"note\">(MB/s)</tspan></text>\n"
-        );
-        for (index, bar) in bars.iter().enumerate() {
-            let width = (bar.value.unwrap_or(0.0) / longest * BAR_WIDTH_MAX).ceil() as usize;
-            let (top, text_y) = (10 + index * BAR_PITCH, 23 + index * BAR_PITCH);
+        let Self { title, unit, pairs } = self;
+        let mut svg = format!("    <text class=\"title\">{title}</text>\n");
+        for (index, pair) in pairs.iter().enumerate() {
+            let top = 20 + index * PAIR_PITCH;
+            let ratio = pair.ratio().filter(|_| *unit == MB_PER_SECOND);
+            let ratio = ratio.map(|ratio| format!(": <tspan class=\"title\">{ratio:.1}×</tspan>"));
             svg += &format!(
-                "    <text y=\"{text_y}\">{}</text>\
-                 <rect class=\"{}\" x=\"{BAR_START}\" y=\"{top}\" width=\"{width}\" height=\"16\"/>\
-                 <text x=\"{}\" y=\"{text_y}\">{}</text>\n",
-                bar.label,
-                bar.style,
-                BAR_START + width + 6,
-                bar.text(),
+                "    <text y=\"{top}\">{}{}</text>\n",
+                pair.label,
+                ratio.unwrap_or_default()
             );
+            for (row, (contestant, value)) in
+                [(Barnabas, Some(pair.barnabas)), (Kafka, pair.kafka)].into_iter().enumerate()
+            {
+                let width = (value.unwrap_or(0.0) / longest * BAR_WIDTH_MAX).ceil() as usize;
+                let y = top + 6 + row * BAR_PITCH;
+                svg += &format!(
+                    "    <rect class=\"{}\" y=\"{y}\" width=\"{width}\" height=\"11\"/>\
+                     <text class=\"note\" x=\"{}\" y=\"{}\">{}</text>\n",
+                    contestant.key(),
+                    width + 5,
+                    y + 10,
+                    value.map_or(NOT_WARM.to_owned(), |value| format!("{} {unit}", number(value))),
+                );
+            }
         }
         svg
     }

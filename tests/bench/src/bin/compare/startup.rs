@@ -4,13 +4,15 @@ use std::path::Path;
 use std::time::Instant;
 
 use tests::barnabas::Node;
-use tests::load::measure::resident_mb;
+use tests::kafka::StoppedKafka;
+use tests::load::measure::{child_of, resident_mb};
 
+use crate::results::Contestant;
 use crate::run::Run;
 use crate::scenarios::RSS;
 
 const STARTUP: &str = "Startup with an empty directory";
-const MILLISECONDS: &str = "ms";
+pub(crate) const MILLISECONDS: &str = "ms";
 const FSYNCS: &str = "fsyncs";
 
 /// A startup is short and its duration varies, so it gets more samples than other scenarios.
@@ -35,9 +37,25 @@ pub(crate) fn measure(run: &mut Run<'_>) {
             run.add(*contestant, "time", STARTUP, &samples);
         }
     }
+    if run.options.contestants().contains(&Contestant::Kafka) {
+        // The first startup loads the jars into the page cache.
+        start_kafka();
+        for _ in 0..run.options.rounds {
+            run.add(Contestant::Kafka, "time", STARTUP, &start_kafka());
+        }
+    }
     for (contestant, binary) in builds.iter().cycle().take(builds.len() * run.options.rounds) {
         run.add(*contestant, "fsyncs", STARTUP, &[(FSYNCS, count_fsyncs(binary) as f64)]);
     }
+}
+
+/// Returns the startup time of Kafka, without the time for formatting its directory, and its memory.
+fn start_kafka() -> [(&'static str, f64); 2] {
+    let formatted = StoppedKafka::formatted(&[], &[]);
+    let started = Instant::now();
+    let kafka = formatted.start_like_production();
+    let milliseconds = started.elapsed().as_secs_f64() * 1e3;
+    [(MILLISECONDS, milliseconds), (RSS, resident_mb(child_of(kafka.pid())))]
 }
 
 /// Counts the calls of `fsync` and `fdatasync` before the broker logs that it is ready. Requires `strace`.
