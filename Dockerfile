@@ -6,7 +6,7 @@ FROM rust:1.95.0-bookworm AS build
 ARG PROFILE=dist
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile "$PROFILE" --bin barnabas \
+RUN cargo build --locked --profile "$PROFILE" --no-default-features --bin barnabas \
  && install -D "target/$PROFILE/barnabas" /out/barnabas
 
 # Preparing these files on the build machine's architecture leaves nothing to run in the last stage, so an image for

@@ -58,6 +58,15 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test instructions
 
+  # `./test` uses the release binary, which has no debug assertions and no overflow checks.
+  debug-assertions:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6.0.2
+      - run: cargo test --locked --workspace --test it --test binary --test short
+
   # macOS is supported only for development, and `./test full` needs Linux.
   macos:
     if: github.event_name != 'schedule'
@@ -66,9 +75,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6.0.2
       - run: rustup default 1.95.0
-      - run: rustup component add rustfmt clippy
-      - run: /bin/bash ./test
-      - run: tests/release/quick-start README.md "$PWD/target/ci/barnabas"
+      - run: ./test
+      - run: ./test unit
+      - run: tests/release/quick-start README.md "$PWD/target/release/barnabas"
 
   fuzz:
     if: github.event_name == 'schedule'
@@ -78,7 +87,7 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test fuzz
 
-  # `./test` runs the short form of the randomized storage tests.
+  # `./test unit` runs the short form of the randomized storage tests.
   long-storage-tests:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04

@@ -48,6 +48,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("tests/simulation/hooks", ""),
     ("tests/simulation", "admin server simulation-hooks"),
     ("tests/tidy", ""),
+    ("tests/xtask", ""),
 ];
 
 /// Crates, the crates that [`ALLOWED`] must never let them reach, and the reason.

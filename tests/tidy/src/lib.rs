@@ -12,6 +12,7 @@ mod ignored;
 mod lexer;
 mod line_endings;
 mod modules;
+mod profiles;
 mod project_files;
 
 use std::path::{Path, PathBuf};
