@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use super::{assert_no_offenders, crates, read, sources, workspace};
 
 /// The README must have fewer words than this, as `wc -w` counts them.
-const README_WORDS_LIMIT: usize = 1000;
+const README_WORDS_LIMIT: usize = 800;
 
 /// The top-level directories besides those of the crates. Any others in a clone belong to its user.
 const DIRECTORIES: [&str; 4] = [".ci", ".github", "docs", "packaging"];

@@ -1,6 +1,8 @@
 //! The overview of a cluster under a realistic workload. This test also takes the screenshots in `docs/pictures`:
 //!
 //!     UPDATE_DOCS=1 ./test ecosystem overview_ranks_topics_and_groups
+//!
+//! The screenshots need 6 GB in `TMPDIR`, and show the usage of its file system.
 
 mod ecosystem {
     use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,6 +33,9 @@ mod ecosystem {
     ];
 
     const PARTITIONS: i32 = 3;
+
+    /// The factor by which the workload of the screenshots is larger, for about 10 MB/s.
+    const SCREENSHOT_SCALE: f64 = 50.0;
 
     /// Paces the workload.
     const ROUND: Duration = Duration::from_millis(250);
@@ -103,7 +108,7 @@ mod ecosystem {
     }
 
     /// Produces, fetches and commits at slowly varying rates until `is_done` is set or the test has failed.
-    fn run_workload(cluster: &Cluster, is_done: &AtomicBool) {
+    fn run_workload(cluster: &Cluster, scale: f64, is_done: &AtomicBool) {
         let mut clients = NODES.map(|id| Client::connect(&cluster.bootstrap_of(id)));
         let slot = |id: i32| usize::try_from(id - 1).unwrap();
         let mut states = WORKLOADS.map(|(topic, _, group, _)| {
@@ -116,12 +121,12 @@ mod ecosystem {
             for (workload, (leaders, coordinator, end)) in WORKLOADS.iter().zip(&mut states) {
                 let &(topic, rate, group, trailing_rounds) = workload;
                 let wave = 0.25 * (seconds / 19.0).sin() + 0.1 * (seconds / 4.3 + rate).sin();
-                let count = (rate * (1.0 + wave)) as i64;
+                let count = (scale * rate * (1.0 + wave)) as i64;
                 for (index, leader) in (0..).zip(*leaders) {
                     produce_and_fetch(&mut clients[slot(leader)], topic, index, *end, count);
                 }
                 *end += count;
-                let lag = (rate * trailing_rounds * (1.0 + 2.0 * wave)) as i64;
+                let lag = (scale * rate * trailing_rounds * (1.0 + 2.0 * wave)) as i64;
                 commit(&mut clients[slot(*coordinator)], group, topic, (*end - lag).max(0));
             }
             std::thread::sleep(ROUND.saturating_sub(round_start.elapsed()));
@@ -150,10 +155,11 @@ mod ecosystem {
         }
         cluster.wait_until_healthy();
         let updates_docs = std::env::var_os("UPDATE_DOCS").is_some();
+        let scale = if updates_docs { SCREENSHOT_SCALE } else { 1.0 };
         let is_done = AtomicBool::new(false);
         let mut browser = Browser::open(&format!("http://{address}/"));
         std::thread::scope(|scope| {
-            scope.spawn(|| run_workload(&cluster, &is_done));
+            scope.spawn(|| run_workload(&cluster, scale, &is_done));
             wait_until("the charts have enough samples", || {
                 // Frequent requests would compete with the workload.
                 std::thread::sleep(4 * ROUND);
