@@ -89,13 +89,13 @@ impl Serves {
 
 /// Declares the API table. Each row has: the name, the versions, the handler module, [`Serves`], [`Runs`], the `Cost`
 /// in brackets unless it is the default, [`Waits`] unless it is `Alone`, and the authorization check. A `data` module is
-/// in this crate, and a `control` module is in `broker-server`. The check is one of:
+/// in this crate, and an `admin` module is in `broker-server`. The check is one of:
 ///
 /// - `Read Group`: the wrapper authorizes the cluster or the request's group, and sets the top-level error code;
 /// - `handler [Write Topic, ...]`: the handler performs these checks and no others;
 /// - `unchecked "reason"`: the API needs no authorization.
 macro_rules! apis {
-    (; $($key:ident $min:literal..=$max:literal $plane:ident::$module:ident $serves:ident $runs:ident
+    (; $($key:ident $min:literal..=$max:literal $group:ident::$module:ident $serves:ident $runs:ident
         $([$cost:ident])? $($waits:ident)? => $check:ident $args:tt;)*) => {
         /// All supported APIs, sorted by key. The ApiVersions response is derived from this table.
         pub static APIS: &[Api] = &[$(Api {
@@ -143,19 +143,19 @@ macro_rules! api_table {
     LeaveGroup                   0..=5   data::leave_group                       Clients   Short => Read Group;
     SyncGroup                    0..=5   data::sync_group                        Clients   Short [REBALANCE] while_connected
         => Read Group;
-    DescribeGroups               0..=6   control::describe_groups                Clients   Long [LISTING]
+    DescribeGroups               0..=6   admin::describe_groups                  Clients   Long [LISTING]
         => handler [Describe Group];
-    ListGroups                   0..=5   control::list_groups                    Clients   Long [LISTING]
+    ListGroups                   0..=5   admin::list_groups                      Clients   Long [LISTING]
         => handler [Describe Cluster, Describe Group];
     SaslHandshake                0..=1   data::sasl_handshake                    Universal Short [SASL]
         => unchecked "part of authentication";
     ApiVersions                  0..=5   data::api_versions                      Universal Short [SASL]
         => unchecked "only lists the supported APIs";
-    CreateTopics                 2..=7   control::create_topics                  Universal Short [CONFIGS]
+    CreateTopics                 2..=7   admin::create_topics                    Universal Short [CONFIGS]
         => handler [Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic];
-    DeleteTopics                 1..=6   control::delete_topics                  Universal Short
+    DeleteTopics                 1..=6   admin::delete_topics                    Universal Short
         => handler [Delete Cluster, Describe Topic, Delete Topic];
-    DeleteRecords                0..=2   control::delete_records                 Clients   Long
+    DeleteRecords                0..=2   admin::delete_records                   Clients   Long
         => handler [Delete Topic];
     InitProducerId               0..=5   data::init_producer_id                  Clients   Short
         => handler [Write TransactionalId, IdempotentWrite Cluster, Write Topic];
@@ -171,91 +171,91 @@ macro_rules! api_table {
         => handler [Alter Cluster, ClusterAction Cluster];
     TxnOffsetCommit              0..=6   data::txn_offset_commit                 Clients   Short
         => handler [Write TransactionalId, Read Group, Read Topic];
-    DescribeAcls                 1..=3   control::describe_acls                  Universal Long [LISTING]
+    DescribeAcls                 1..=3   admin::describe_acls                    Universal Long [LISTING]
         => Describe Cluster;
-    CreateAcls                   1..=3   control::create_acls                    Universal Short
+    CreateAcls                   1..=3   admin::create_acls                      Universal Short
         => handler [Alter Cluster];
-    DeleteAcls                   1..=3   control::delete_acls                    Universal Long [LISTING]
+    DeleteAcls                   1..=3   admin::delete_acls                      Universal Long [LISTING]
         => handler [Alter Cluster];
-    DescribeConfigs              1..=4   control::describe_configs               Universal Long [CONFIGS]
+    DescribeConfigs              1..=4   admin::describe_configs                 Universal Long [CONFIGS]
         => handler [DescribeConfigs Topic, DescribeConfigs Cluster, DescribeConfigs Group];
-    AlterConfigs                 0..=2   control::alter_configs                  Universal Short [ALTER_CONFIGS]
+    AlterConfigs                 0..=2   admin::alter_configs                    Universal Short [ALTER_CONFIGS]
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
-    AlterReplicaLogDirs          1..=2   control::alter_replica_log_dirs         Clients   Long
+    AlterReplicaLogDirs          1..=2   admin::alter_replica_log_dirs           Clients   Long
         => handler [Alter Cluster];
-    DescribeLogDirs              1..=5   control::describe_log_dirs              Clients   Long [PARTITIONS]
+    DescribeLogDirs              1..=5   admin::describe_log_dirs                Clients   Long [PARTITIONS]
         => Describe Cluster;
     SaslAuthenticate             0..=2   data::sasl_authenticate                 Universal Short [SASL]
         => unchecked "part of authentication";
-    CreatePartitions             0..=3   control::create_partitions              Universal Short
+    CreatePartitions             0..=3   admin::create_partitions                Universal Short
         => handler [Alter Topic];
-    CreateDelegationToken        1..=3   control::create_delegation_token        Universal Short
+    CreateDelegationToken        1..=3   admin::create_delegation_token          Universal Short
         => handler [CreateTokens User];
-    RenewDelegationToken         1..=2   control::renew_delegation_token         Universal Long
+    RenewDelegationToken         1..=2   admin::renew_delegation_token           Universal Long
         => unchecked "requires the token's HMAC and being its owner or a renewer";
-    ExpireDelegationToken        1..=2   control::expire_delegation_token        Universal Long
+    ExpireDelegationToken        1..=2   admin::expire_delegation_token          Universal Long
         => handler [Alter Cluster];
-    DescribeDelegationToken      1..=3   control::describe_delegation_token      Clients   Long [LISTING]
+    DescribeDelegationToken      1..=3   admin::describe_delegation_token        Clients   Long [LISTING]
         => handler [Describe DelegationToken, DescribeTokens User];
-    DeleteGroups                 0..=3   control::delete_groups                  Clients   Short
+    DeleteGroups                 0..=3   admin::delete_groups                    Clients   Short
         => handler [Delete Group];
-    ElectLeaders                 0..=2   control::elect_leaders                  Universal Short [PARTITIONS]
+    ElectLeaders                 0..=2   admin::elect_leaders                    Universal Short [PARTITIONS]
         => handler [Alter Cluster];
-    IncrementalAlterConfigs      0..=1   control::incremental_alter_configs      Universal Short [ALTER_CONFIGS]
+    IncrementalAlterConfigs      0..=1   admin::incremental_alter_configs        Universal Short [ALTER_CONFIGS]
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
-    AlterPartitionReassignments  0..=1   control::alter_partition_reassignments  Universal Short
+    AlterPartitionReassignments  0..=1   admin::alter_partition_reassignments    Universal Short
         => handler [Alter Cluster];
-    ListPartitionReassignments   0..=0   control::list_partition_reassignments   Universal Long [PARTITIONS]
+    ListPartitionReassignments   0..=0   admin::list_partition_reassignments     Universal Long [PARTITIONS]
         => Describe Cluster;
-    OffsetDelete                 0..=0   control::offset_delete                  Clients   Short
+    OffsetDelete                 0..=0   admin::offset_delete                    Clients   Short
         => handler [Delete Group, Read Topic];
-    DescribeClientQuotas         0..=1   control::describe_client_quotas         Clients   Long [LISTING]
+    DescribeClientQuotas         0..=1   admin::describe_client_quotas           Clients   Long [LISTING]
         => handler [DescribeConfigs Cluster];
-    AlterClientQuotas            0..=1   control::alter_client_quotas            Universal Short
+    AlterClientQuotas            0..=1   admin::alter_client_quotas              Universal Short
         => handler [AlterConfigs Cluster];
-    DescribeUserScramCredentials 0..=0   control::describe_user_scram_credentials Clients Short [LISTING]
+    DescribeUserScramCredentials 0..=0   admin::describe_user_scram_credentials  Clients Short [LISTING]
         => handler [Describe Cluster];
-    AlterUserScramCredentials    0..=0   control::alter_user_scram_credentials   Universal Short
+    AlterUserScramCredentials    0..=0   admin::alter_user_scram_credentials     Universal Short
         => handler [Alter Cluster];
-    DescribeQuorum               0..=2   control::describe_quorum                Universal Short
+    DescribeQuorum               0..=2   admin::describe_quorum                  Universal Short
         => Describe Cluster;
-    UpdateFeatures               0..=2   control::update_features                Universal Short
+    UpdateFeatures               0..=2   admin::update_features                  Universal Short
         => Alter Cluster;
-    DescribeCluster              0..=2   control::describe_cluster               Universal Short
+    DescribeCluster              0..=2   admin::describe_cluster                 Universal Short
         => handler [Describe Cluster];
-    DescribeProducers            0..=0   control::describe_producers             Clients   Long [LISTING]
+    DescribeProducers            0..=0   admin::describe_producers               Clients   Long [LISTING]
         => handler [Read Topic];
-    UnregisterBroker             0..=0   control::unregister_broker              Universal Short
+    UnregisterBroker             0..=0   admin::unregister_broker                Universal Short
         => Alter Cluster;
-    DescribeTransactions         0..=0   control::describe_transactions          Clients   Long [LISTING]
+    DescribeTransactions         0..=0   admin::describe_transactions            Clients   Long [LISTING]
         => handler [Describe TransactionalId, Describe Topic];
-    ListTransactions             0..=2   control::list_transactions              Clients   Long [LISTING]
+    ListTransactions             0..=2   admin::list_transactions                Clients   Long [LISTING]
         => handler [Describe TransactionalId];
     ConsumerGroupHeartbeat       0..=1   data::consumer_group_heartbeat          Clients   Short
         => handler [Read Group, Describe Topic];
-    ConsumerGroupDescribe        0..=1   control::consumer_group_describe        Clients   Long [LISTING]
+    ConsumerGroupDescribe        0..=1   admin::consumer_group_describe          Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
-    GetTelemetrySubscriptions    0..=0   control::get_telemetry_subscriptions    Clients   Short
+    GetTelemetrySubscriptions    0..=0   admin::get_telemetry_subscriptions      Clients   Short
         => unchecked "only returns the client's own metric subscription";
-    PushTelemetry                0..=0   control::push_telemetry                 Clients   Long
+    PushTelemetry                0..=0   admin::push_telemetry                   Clients   Long
         => unchecked "only accepts subscribed metrics, within limits";
-    ListConfigResources          0..=1   control::list_config_resources          Clients   Long [LISTING]
+    ListConfigResources          0..=1   admin::list_config_resources            Clients   Long [LISTING]
         => DescribeConfigs Cluster;
-    DescribeTopicPartitions      0..=0   control::describe_topic_partitions      Clients   Long [PARTITIONS]
+    DescribeTopicPartitions      0..=0   admin::describe_topic_partitions        Clients   Long [PARTITIONS]
         => handler [Describe Topic];
     ShareGroupHeartbeat          1..=1   data::share_group_heartbeat             Clients   Short
         => handler [Read Group, Describe Topic];
-    ShareGroupDescribe           1..=1   control::share_group_describe           Clients   Long [LISTING]
+    ShareGroupDescribe           1..=1   admin::share_group_describe             Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     ShareFetch                   1..=2   data::share_fetch                       Clients   Short [SHARE_FETCH] while_connected
         => handler [Read Group, Read Topic];
     ShareAcknowledge             1..=2   data::share_acknowledge                 Clients   Short while_connected
         => handler [Read Group, Read Topic];
-    AddRaftVoter                 0..=1   control::add_raft_voter                 Universal Short
+    AddRaftVoter                 0..=1   admin::add_raft_voter                   Universal Short
         => Alter Cluster;
-    RemoveRaftVoter              0..=0   control::remove_raft_voter              Universal Short
+    RemoveRaftVoter              0..=0   admin::remove_raft_voter                Universal Short
         => Alter Cluster;
     InitializeShareGroupState    0..=0   data::initialize_share_group_state      Clients   Short overlaps
         => handler [ClusterAction Cluster];
@@ -267,18 +267,18 @@ macro_rules! api_table {
         => handler [ClusterAction Cluster];
     ReadShareGroupStateSummary   0..=1   data::read_share_group_state_summary    Clients Short overlaps
         => handler [ClusterAction Cluster];
-    StreamsGroupHeartbeat        0..=1   control::streams_group_heartbeat        Clients   Short
+    StreamsGroupHeartbeat        0..=1   admin::streams_group_heartbeat          Clients   Short
         => handler [Read Group, Describe Topic, Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic,
                     Alter Cluster];
-    StreamsGroupDescribe         0..=1   control::streams_group_describe         Clients   Long [LISTING]
+    StreamsGroupDescribe         0..=1   admin::streams_group_describe           Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
-    DescribeShareGroupOffsets    0..=1   control::describe_share_group_offsets   Clients   Long [LISTING]
+    DescribeShareGroupOffsets    0..=1   admin::describe_share_group_offsets     Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
-    AlterShareGroupOffsets       0..=0   control::alter_share_group_offsets      Clients   Short
+    AlterShareGroupOffsets       0..=0   admin::alter_share_group_offsets        Clients   Short
         => handler [Read Group, Read Topic];
-    DeleteShareGroupOffsets      0..=0   control::delete_share_group_offsets     Clients   Short
+    DeleteShareGroupOffsets      0..=0   admin::delete_share_group_offsets       Clients   Short
         => handler [Delete Group, Read Topic];
-    UnregisterController         0..=0   control::unregister_controller          Universal Short
+    UnregisterController         0..=0   admin::unregister_controller            Universal Short
         => Alter Cluster;
     QuorumMessages               0..=0   data::quorum_messages                   Quorum    Short
         => ClusterAction Cluster;
@@ -288,23 +288,23 @@ macro_rules! api_table {
         => ClusterAction Cluster;
     QuorumFetch                  0..=0   data::quorum_fetch                      Quorum    Short
         => ClusterAction Cluster;
-    Balancer                     0..=0   control::balancer                       Clients   Long [PARTITIONS]
+    Balancer                     0..=0   admin::balancer                         Clients   Long [PARTITIONS]
         => handler [Describe Cluster, Alter Cluster];
-    DescribeLoad                 0..=0   control::describe_load                  Clients   Long [LISTING]
+    DescribeLoad                 0..=0   admin::describe_load                    Clients   Long [LISTING]
         => handler [Describe Cluster, Describe Topic, Describe Group];
-    Tier                         0..=0   control::tier                           Clients   Long
+    Tier                         0..=0   admin::tier                             Clients   Long
         => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
-    Schedule                     0..=0   control::schedule                       Clients   Long [LISTING]
+    Schedule                     0..=0   admin::schedule                         Clients   Long [LISTING]
         => handler [Describe Topic, Read Topic];
-    Mirror                       0..=0   control::mirror                         Clients   Long
+    Mirror                       0..=0   admin::mirror                           Clients   Long
         => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
-    Registry                     0..=0   control::registry                       Clients   Short
+    Registry                     0..=0   admin::registry                         Clients   Short
         => handler [Read Topic, Write Topic, Delete Topic, AlterConfigs Topic, AlterConfigs Cluster, DescribeConfigs Cluster, Describe Cluster, ClusterAction Cluster];
-    DescribeLag                  0..=0   control::describe_lag                   Clients   Long [LAG]
+    DescribeLag                  0..=0   admin::describe_lag                     Clients   Long [LAG]
         => handler [Describe Topic, ClusterAction Cluster];
-    Console                      0..=0   control::console                        Clients   Short
+    Console                      0..=0   admin::console                          Clients   Short
         => ClusterAction Cluster;
-    DescribeLagCauses            0..=0   control::describe_lag_causes            Clients   Long [LISTING]
+    DescribeLagCauses            0..=0   admin::describe_lag_causes              Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic, Describe TransactionalId, Describe Cluster];
     } };
 }

@@ -106,7 +106,7 @@ pub struct BrokerParts {
     pub quotas: Arc<Quotas>,
     pub guards: RequestGuards,
     /// Returns the handler of an admin API, or `None` for any other API.
-    pub control_plane: fn(ApiKey) -> Option<Handler>,
+    pub admin_handler: fn(ApiKey) -> Option<Handler>,
 }
 
 /// The authorizer and quota hooks that apply to every request.
@@ -425,8 +425,8 @@ impl Broker {
         &self.parts.quotas
     }
 
-    pub(crate) fn control_plane_handler(&self, api: ApiKey) -> Option<Handler> {
-        (self.parts.control_plane)(api)
+    pub(crate) fn admin_handler(&self, api: ApiKey) -> Option<Handler> {
+        (self.parts.admin_handler)(api)
     }
 
     /// Returns the authorizer.

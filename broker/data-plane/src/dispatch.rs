@@ -104,7 +104,7 @@ pub fn start<'a>(
 }
 
 fn handler_of(broker: &Broker, api: ApiKey) -> Option<Handler> {
-    handlers::handler(api).or_else(|| broker.control_plane_handler(api))
+    handlers::handler(api).or_else(|| broker.admin_handler(api))
 }
 
 /// Starts a raw SASL token that has no request header.

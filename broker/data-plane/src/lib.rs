@@ -3,6 +3,7 @@
 //! A request passes through [`connection`], [`dispatch`] and one of the [`handlers`]. [`api`] is the table of served APIs,
 //! and [`broker`] holds the components that handlers use. `broker-server` starts and stops them, and adds the handlers of
 //! the admin APIs. The release profile optimizes this crate but not that one, so code that runs rarely belongs there.
+//! The tests that need a running node are there too, in `src/tests`.
 //!
 //! - A malformed, oversized or unknown request costs a bounded amount of memory. It can close its connection, but it never
 //!   ends the process.

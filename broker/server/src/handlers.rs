@@ -1,4 +1,4 @@
-//! The handlers of the control plane, which are those of the admin APIs: one file per API, named after its messages.
+//! The handlers of the admin APIs and of other infrequent requests: one file per API, named after its messages.
 //! `json_api.rs` registers the private APIs of features. [`broker_data_plane::handlers`] has all other handlers.
 
 pub(crate) mod add_raft_voter;
@@ -60,4 +60,4 @@ pub(crate) mod update_features;
 
 pub(crate) use json_api::{balancer, console, mirror, registry, schedule, tier};
 
-broker_data_plane::api_table!(broker_data_plane::dispatch_table, control);
+broker_data_plane::api_table!(broker_data_plane::dispatch_table, admin);

@@ -1,24 +1,24 @@
 //! Generates the code that wraps each handler from its row of the [API table](crate::api).
 
 /// Generates `handler(key)`, which returns the [`Handler`](crate::broker::Handler) of an API if it belongs to
-/// `$own_plane`. Pass this macro to [`api_table`](crate::api_table) in the parent of the handlers' modules.
+/// `$own_group`. Pass this macro to [`api_table`](crate::api_table) in the parent of the handlers' modules.
 #[macro_export]
 macro_rules! dispatch_table {
-    ($own_plane:ident; $($key:ident $min:literal..=$max:literal $plane:ident::$module:ident $serves:ident $runs:ident
+    ($own_group:ident; $($key:ident $min:literal..=$max:literal $group:ident::$module:ident $serves:ident $runs:ident
         $([$cost:ident])? $($waits:ident)? => $check:ident $args:tt;)*) => {
         pub(crate) fn handler(key: ::protocol_codec::ApiKey) -> Option<$crate::broker::Handler> {
             #[allow(unreachable_patterns, reason = "the table may serve every API")]
             match key {
                 $(::protocol_codec::ApiKey::$key => {
-                    $crate::dispatch_table!(@row $own_plane $plane $module $serves [$($cost)?] $check $args)
+                    $crate::dispatch_table!(@row $own_group $group $module $serves [$($cost)?] $check $args)
                 })*
                 _ => None,
             }
         }
     };
-    (@row data control $($row:tt)*) => { None };
-    (@row control data $($row:tt)*) => { None };
-    (@row $own_plane:ident $plane:ident $module:ident $serves:ident $cost:tt $check:ident $args:tt) => {
+    (@row data admin $($row:tt)*) => { None };
+    (@row admin data $($row:tt)*) => { None };
+    (@row $own_group:ident $group:ident $module:ident $serves:ident $cost:tt $check:ident $args:tt) => {
         Some(|broker, context, reader, request_bytes| Box::pin(async move {
             let cost = &$crate::dispatch_table!(@cost $cost);
             let mut request = ::protocol_codec::messages::$module::Request::default();

@@ -2,7 +2,7 @@
 //! source, and contains a copy only if the group's config enables that.
 //!
 //! The broker writes the records with its own authority. The topic must therefore opt in and have the configured
-//! prefix, and the principal that configures it needs `Write` on it (`handlers/alter_configs.rs`).
+//! prefix, and the principal that configures it needs `Write` on it (see the AlterConfigs handler).
 //!
 //! Each range of records has its own task. A waiting task holds no record data; see [`CopyLimits`].
 

@@ -289,7 +289,7 @@ pub(super) async fn start(
         to_peers,
         quotas,
         guards,
-        control_plane: crate::handlers::handler,
+        admin_handler: crate::handlers::handler,
     };
     let broker = Arc::new(Broker::new(parts, host.fs()));
     background::watch_certificates(&broker);
