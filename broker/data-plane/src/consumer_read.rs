@@ -14,9 +14,9 @@ use storage::{Log, ReadError, SegmentError};
 /// The position and the limits of a read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConsumerRead {
-    pub offset: Offset,
-    pub max_bytes: usize,
-    pub read_committed: bool,
+    pub(crate) offset: Offset,
+    pub(crate) max_bytes: usize,
+    pub(crate) read_committed: bool,
     /// Whether the first batch is returned even if it exceeds `max_bytes`.
     pub(crate) min_one_batch: bool,
     /// The cache memory that the earlier partitions of the response hold.

@@ -17,7 +17,7 @@ use protocol_codec::ApiKey;
 #[derive(Debug)]
 pub(crate) struct ControllerAuthorizer {
     /// The configs of this node's authorizer, if it has one.
-    pub local: Option<Arc<AclExceptions>>,
+    pub(crate) local: Option<Arc<AclExceptions>>,
     is_controller: bool,
     cached: Mutex<Option<CachedAuthorizer>>,
 }

@@ -44,7 +44,7 @@ pub use running::InFlightRequest;
 /// # Errors
 /// The header is malformed, the API or version is not supported, the client has not authenticated, or the request must
 /// wait for a restore.
-pub fn start<'a>(
+pub(crate) fn start<'a>(
     broker: &'a Broker,
     connection: &Arc<ConnectionInfo>,
     frame: Bytes,

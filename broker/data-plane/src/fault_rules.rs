@@ -117,7 +117,7 @@ impl FaultRules {
 
     /// Counts a match of the oldest rule that matches a request, and returns the rule. `accepts` checks the parts of a
     /// rule that depend on the body.
-    pub fn take(
+    pub(crate) fn take(
         &self,
         api: ApiKey,
         client_id: &str,

@@ -53,8 +53,10 @@ pub struct PrintOptions {
 /// Why a [`Printer`] has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum PrintError {
+    /// A batch or record cannot be read or formatted.
     #[error("{0}")]
     Records(String),
+    /// Writing to the output has failed.
     #[error(transparent)]
     Output(#[from] io::Error),
 }
@@ -63,6 +65,7 @@ pub enum PrintError {
 #[derive(Debug)]
 pub struct Printer {
     options: PrintOptions,
+    /// Selects the records to print.
     pub selector: Selector,
     /// The number of records left to print, or `None` if there is no limit.
     left: Option<u64>,

@@ -113,6 +113,16 @@ pub struct Producer {
     failure: Option<ProduceError>,
 }
 
+/// The result of an attempt to queue a record without waiting.
+enum Attempt {
+    Queued,
+    /// The record belongs in `queue`, and needs `charged` bytes of the buffer.
+    BufferFull {
+        queue: Arc<Queue>,
+        charged: u32,
+    },
+}
+
 impl Producer {
     /// Creates a producer for a topic, which is auto-created if the cluster allows it.
     ///
@@ -205,7 +215,7 @@ impl Producer {
     /// # Errors
     /// The record or its partition is invalid, or an earlier record failed.
     pub async fn send(&mut self, record: &ProducerRecord<'_>) -> Result<(), ProduceError> {
-        let Some((queue, charged)) = self.try_send(record)? else { return Ok(()) };
+        let Attempt::BufferFull { queue, charged } = self.try_send(record)? else { return Ok(()) };
         match self.buffer_memory.clone().acquire_many_owned(charged).await {
             Ok(permits) => permits.forget(),
             // A failed sender has closed the semaphore.
@@ -214,11 +224,8 @@ impl Producer {
         Ok(queue.append(record, charged, self.latencies.is_some().then(Instant::now))?)
     }
 
-    /// Queues a record if the buffer has space. Otherwise, returns its queue and the bytes that it needs.
-    fn try_send(
-        &mut self,
-        record: &ProducerRecord<'_>,
-    ) -> Result<Option<(Arc<Queue>, u32)>, ProduceError> {
+    /// Queues a record if the buffer has space.
+    fn try_send(&mut self, record: &ProducerRecord<'_>) -> Result<Attempt, ProduceError> {
         let size = queue::size(record);
         let partition = match record.partition {
             Some(partition) => partition,
@@ -228,10 +235,10 @@ impl Producer {
         // A record larger than the whole buffer waits until the buffer is empty.
         let charged = u32::try_from(size.min(UNACKNOWLEDGED_BYTES_MAX)).unwrap_or(u32::MAX);
         if self.buffer_memory.try_acquire_many(charged).map(SemaphorePermit::forget).is_err() {
-            return Ok(Some((queue, charged)));
+            return Ok(Attempt::BufferFull { queue, charged });
         }
         queue.append(record, charged, self.latencies.is_some().then(Instant::now))?;
-        Ok(None)
+        Ok(Attempt::Queued)
     }
 
     /// Waits until a partition fails and returns the error. It lets an idle caller notice failures.

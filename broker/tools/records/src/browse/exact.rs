@@ -44,6 +44,7 @@ struct Window {
 }
 
 impl ExactReader {
+    /// Creates a reader of the records that are visible with `isolation`.
     pub fn new(cluster: &Cluster, isolation: Isolation) -> Self {
         Self { cluster: cluster.clone(), isolation, window: None }
     }

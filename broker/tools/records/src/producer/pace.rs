@@ -16,6 +16,7 @@ pub struct Pace {
 }
 
 impl Pace {
+    /// Creates a pace of `per_second` records per second, and at least one.
     pub fn new(per_second: u32) -> Self {
         let limiter = RateLimiter::new(per_second.max(1).into(), BACKLOG_MAX);
         Self { limiter, started: Instant::now() }

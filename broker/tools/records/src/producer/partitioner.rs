@@ -28,6 +28,7 @@ impl Partitioner {
         Self { partitions, available, current, bytes: 0 }
     }
 
+    /// Returns the partition for a record of `size` bytes.
     pub fn choose(&mut self, key: Option<&[u8]>, size: usize) -> i32 {
         if let Some(key) = key {
             return (murmur2(key) & i32::MAX) % self.partitions.max(1);
@@ -41,6 +42,7 @@ impl Partitioner {
     }
 }
 
+/// Returns a seed for [`Partitioner::new`] that differs between calls.
 pub fn random_seed() -> usize {
     RandomState::new().hash_one(()) as usize
 }
