@@ -8,7 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The CPU time after which no further step starts.
 ///
-/// Debug builds are much slower. They include the simulation, which does not control this clock and must never reach the limit.
+/// Debug builds are much slower. The simulation does not control this clock, but its schemas are too small to reach the limit.
 pub(crate) const CPU_TIME_MAX: Duration =
     Duration::from_millis(if cfg!(debug_assertions) { 60_000 } else { 500 });
 
