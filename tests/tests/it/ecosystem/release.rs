@@ -23,7 +23,7 @@ fn archives_run_on_both_architectures_and_match_their_checksums_and_sboms() {
     ]));
     let out = tempfile::tempdir().unwrap();
     run(Command::new(workspace().join("packaging/release"))
-        .args(["--profile", "release", "--out"])
+        .args(["--profile", "unoptimized", "--out"])
         .arg(out.path())
         .args(["archive", "sbom", "checksums"]));
     run(Command::new(workspace().join("tests/release/check")).arg(out.path()));
