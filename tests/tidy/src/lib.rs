@@ -208,8 +208,8 @@ fn every_served_api_has_its_three_files() {
     assert!(modules.len() >= 32, "only {} rows were read", modules.len());
     let json_apis = read("broker/server/src/handlers/json_api.rs");
     let mut missing = Vec::new();
-    for (plane, module) in modules {
-        let handlers = if plane == "data" {
+    for (group, module) in modules {
+        let handlers = if group == "data" {
             "broker/data-plane/src/handlers"
         } else {
             "broker/server/src/handlers"

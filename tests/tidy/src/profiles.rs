@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use super::{assert_no_offenders, crates, dependencies, read, workspace};
+use super::{assert_no_offenders, crates, dependencies, read, sources, workspace};
 
 /// Returns the packages to which a profile gives one of these optimization levels.
 fn packages_at(profile: &str, levels: &[&str]) -> BTreeSet<String> {
@@ -61,4 +61,27 @@ fn the_tests_enable_no_additional_feature_in_the_product() {
     let changed: Vec<_> = product.difference(&tests).cloned().collect();
     let rule = "`./test` would compile these crates again: add its features to `testing` in broker/server/Cargo.toml";
     assert_no_offenders(rule, &changed);
+}
+
+/// The suites name their targets, so that `./test` does not build those of `./test full`.
+#[test]
+fn a_suite_runs_every_test_target() {
+    let suites = read("tests/xtask/src/suites.rs");
+    let mut options = BTreeSet::new();
+    for directory in crates::directories() {
+        for (path, text) in sources() {
+            let Some(path) = path.strip_prefix(&format!("{directory}/")) else { continue };
+            let first_name = |rest: &str| rest.split(['/', '.']).next().unwrap().to_owned();
+            if let Some(rest) = path.strip_prefix("tests/") {
+                options.insert(format!("--test {}", first_name(rest)));
+            } else if let Some(rest) = path.strip_prefix("src/bin/")
+                && text.contains("#[test]")
+            {
+                options.insert(format!("--bin {}", first_name(rest)));
+            }
+        }
+    }
+    assert!(options.contains("--test short") && options.contains("--bin compare"), "{options:?}");
+    let missing: Vec<_> = options.into_iter().filter(|option| !suites.contains(option)).collect();
+    assert_no_offenders("add these targets to tests/xtask/src/suites.rs", &missing);
 }

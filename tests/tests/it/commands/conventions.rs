@@ -196,9 +196,12 @@ fn sources_have_no_camel_case_json_names() {
         }
     }
     let mut offenders = Vec::new();
-    for directory in
-        ["broker/src/cli", "broker/tools/admin/src", "broker/network/client/src/json_api"]
-    {
+    for directory in [
+        "broker/src/cli",
+        "broker/tools/admin/src",
+        "broker/tools/records/src",
+        "broker/network/client/src/json_api",
+    ] {
         check(&workspace().join(directory), &mut offenders);
     }
     assert!(offenders.is_empty(), "JSON fields must be snake_case: {offenders:#?}");
