@@ -28,7 +28,7 @@ const USAGE: &str = "\
 ./test fuzz                   each fuzz target for one minute
 ./test advisories             the dependencies against the RustSec database, which is downloaded from GitHub
 
-FILTER selects the tests whose names contain it.";
+FILTER selects the tests whose names contain it. With a FILTER, `full` leaves out the lints and the fast unit tests.";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -54,6 +54,11 @@ impl Report {
         self.counts().not_run += tests;
     }
 
+    /// Forgets the tests that have not run so far.
+    pub(crate) fn reset_not_run(&self) {
+        self.counts().not_run = 0;
+    }
+
     /// Returns the last lines of the output. They repeat the failures, which later output may have pushed out of view.
     pub(crate) fn summary(&self, result: &Result) -> String {
         let Counts { passed, failed, not_run, ref failed_tests } = *self.counts();

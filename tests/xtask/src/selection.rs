@@ -34,11 +34,15 @@ pub(crate) fn command(
         shell.print(format!("\nThese tests cannot run here:\n{unmet}\n").as_bytes());
         shell.report().leave_out(unmet.lines().count());
         if std::env::var_os("CI").is_some_and(|value| value == "true") {
-            return Err("CI must run every test.".to_owned());
+            return Err(
+                "CI must run every test. Install the prerequisites listed above.".to_owned()
+            );
         }
         names.retain(|name| !unmet.lines().any(|line| line.split(' ').next() == Some(name)));
         if names.is_empty() {
-            return Err("No test is left to run.".to_owned());
+            return Err(
+                "No selected test can run. Install the prerequisites listed above.".to_owned()
+            );
         }
     }
     let mut command = cargo();

@@ -149,7 +149,7 @@ fn check(command: &Command, status: io::Result<ExitStatus>) -> Result {
     let line = words.collect::<Vec<_>>().join(" ");
     match status {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("`{line}` has failed with {status}.")),
+        Ok(status) => Err(format!("`{line}` failed ({status}).")),
         Err(error) => Err(format!("Cannot run `{line}`: {error}.")),
     }
 }

@@ -20,7 +20,7 @@ const RELEASE: &str =
 /// The test binaries of `./test`: the end-to-end tests, those of the command line, and the short simulation.
 const END_TO_END: &str = "--test it --test binary --test short";
 
-/// The test binaries of `./test unit`. The benchmarks are tested here too, because they take long to link.
+/// The test binaries of `./test unit`. The benchmarks are tested here and not in `./test`, because they link slowly.
 const UNIT: &str = "--lib --bin compare --bin xtask --test compare --test soak";
 
 /// The clients that `tests/clients/run` installs.
@@ -55,6 +55,8 @@ pub(crate) fn full(shell: &Shell, filter: Option<&str>) -> Result {
     }
     shell.beside(download, || build(shell, &targets))?;
     let unit_tests = unit(shell, None);
+    // The next stage runs the tests that this one has ignored.
+    shell.report().reset_not_run();
     // Clippy uses the time in which these tests wait for a broker. It locks the build directory, so it starts only
     // with their last Cargo command.
     let mut tests = ignored_tests(shell, &targets, None)?;
@@ -131,7 +133,10 @@ pub(crate) fn with_test_threads(mut command: Command, extra: usize) -> Command {
 }
 
 fn cargo_test(shell: &Shell, targets: &str) -> Command {
-    shell.cargo(&format!("test {RELEASE} {targets}"))
+    let mut cargo = shell.cargo(&format!("test {RELEASE} {targets}"));
+    // The variable would replace `tests/rustc-wrapper`.
+    cargo.env_remove("RUSTC_WRAPPER");
+    cargo
 }
 
 /// Builds the broker and the test binaries.
