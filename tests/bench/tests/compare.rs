@@ -86,7 +86,7 @@ fn losses_are_published_but_a_cold_kafka_is_not() {
         (PAGE, "| Defaults | 1 partition | 90 / not warm |"),
         (PAGE, "| Slow fsync | 12 partitions | 50 / 200 = **0.25** |"),
         (PAGE, "No results are saved for `java-durability`"),
-        ("README.md", "Defaults: only Barnabas fsyncs: 0.5 to 0.5 times the MB/s."),
+        ("README.md", "Defaults: only Barnabas fsyncs: 0.5 times the MB/s."),
         ("docs/pictures/benchmark.svg", ">not warm<"),
     ] {
         let content = documents.read(file);

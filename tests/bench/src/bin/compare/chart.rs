@@ -147,7 +147,11 @@ impl Panel {
         }
         let ratios = || pairs.iter().filter_map(Pair::ratio);
         match ratios().reduce(f64::min).zip(ratios().reduce(f64::max)) {
-            Some((low, high)) => format!("{title}: {low:.1} to {high:.1} times the {unit}."),
+            Some((low, high)) => {
+                let mut range = vec![format!("{low:.1}"), format!("{high:.1}")];
+                range.dedup();
+                format!("{title}: {} times the {unit}.", range.join(" to "))
+            }
             None => format!("{title}: Kafka {NOT_WARM}."),
         }
     }
