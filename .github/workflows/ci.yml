@@ -65,7 +65,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6.0.2
-      - run: cargo test --locked --workspace --test it --test binary --test short
+      - run: cargo test --locked --workspace --test it --test binary
+      - run: cargo test --locked --workspace --test short -- --include-ignored
 
   # macOS is supported only for development, and `./test full` needs Linux.
   macos:
