@@ -9,6 +9,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 
 use super::style::escape_lines;
 
+pub(super) use broker_records::print::escape::escaped;
 pub(super) use node_common::units::size;
 
 /// The output format of the file inspection commands.
@@ -169,34 +170,6 @@ fn json_bytes(bytes: &[u8], w: &mut JsonWriter) {
     }
 }
 
-/// Formats bytes on one line, escaping control characters and invalid UTF-8 as `\xNN`.
-pub(super) fn escaped(bytes: &[u8]) -> String {
-    let mut out = String::new();
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '\\' => out.push_str("\\\\"),
-                '\n' => out.push_str("\\n"),
-                '\r' => out.push_str("\\r"),
-                '\t' => out.push_str("\\t"),
-                control if control.is_control() => {
-                    let mut buffer = [0; 4];
-                    hex(control.encode_utf8(&mut buffer).as_bytes(), &mut out);
-                }
-                other => out.push(other),
-            }
-        }
-        hex(chunk.invalid(), &mut out);
-    }
-    out
-}
-
-fn hex(bytes: &[u8], out: &mut String) {
-    for byte in bytes {
-        let _ = write!(out, "\\x{byte:02x}");
-    }
-}
-
 /// Formats fields as `name: value name: value`, like `kafka-dump-log`.
 pub(super) fn text_line(fields: &Fields<'_>) -> String {
     let mut out = String::new();
@@ -258,12 +231,6 @@ pub(super) fn exit(result: io::Result<bool>) -> std::process::ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn escapes_non_text_bytes() {
-        assert_eq!(escaped("grüße\t\u{7}\\".as_bytes()), r"grüße\t\x07\\");
-        assert_eq!(escaped(&[b'a', 0xff, 0, b'b']), r"a\xff\x00b");
-    }
 
     #[test]
     fn formats_line_as_text_and_json() {

@@ -1,5 +1,6 @@
 //! Parses input lines like `kafka-console-producer`: optional headers, an optional key, and a value.
 
+use broker_records::lines::split_once;
 use protocol_codec::records::Header;
 
 use super::nodes::ClientProperties;
@@ -108,16 +109,6 @@ impl LineFormat {
     fn non_null<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
         Some(text).filter(|text| !self.is_null(text))
     }
-}
-
-/// Splits at the first separator.
-fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<Halves<'a>> {
-    let separator = separator.as_bytes();
-    let index = match separator {
-        [] => 0,
-        _ => text.windows(separator.len()).position(|part| part == separator)?,
-    };
-    Some((text.get(..index)?, text.get(index + separator.len()..)?))
 }
 
 #[cfg(test)]

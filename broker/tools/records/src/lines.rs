@@ -10,7 +10,7 @@ use node_common::clock::Clock;
 use protocol_codec::records::Header;
 
 use self::input::InputBlock;
-pub use self::parse::{InputFormat, LineParser};
+pub use self::parse::{InputFormat, LineParser, split_once};
 use self::schemas::{RecordPart, SchemaEncoder};
 use crate::producer::pace::Pace;
 use crate::producer::{ProduceError, Producer, ProducerRecord};

@@ -1,6 +1,7 @@
 //! Filters and formats consumed records, and writes them to stdout.
 
 pub mod delivery;
+pub mod escape;
 pub mod format;
 mod idle_timer;
 pub mod kafka_format;

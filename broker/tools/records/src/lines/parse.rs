@@ -115,11 +115,9 @@ impl LineParser {
             InputFormat::Json => return self.json(line),
             InputFormat::Value { key } => (key.as_ref().map(String::as_bytes), line),
             InputFormat::Keyed { separator } => {
-                let mut windows = line.windows(separator.len());
-                let index = windows.position(|window| window == separator.as_bytes());
-                let index = index.ok_or_else(|| format!("missing key separator {separator}"))?;
-                let (key, rest) = line.split_at(index);
-                (Some(key), rest.get(separator.len()..).unwrap_or_default())
+                let (key, value) = split_once(line, separator)
+                    .ok_or_else(|| format!("missing key separator {separator}"))?;
+                (Some(key), value)
             }
         };
         let is_present = |bytes: &&[u8]| !(self.empty_as_null && bytes.is_empty());
@@ -219,6 +217,17 @@ impl ParsedRecord<'_> {
             Headers::Json(headers) => headers.iter().map(JsonHeader::as_header).collect(),
         }
     }
+}
+
+/// Returns the bytes before and after the first `separator`, or `None` if `text` has none.
+#[must_use]
+pub fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8])> {
+    let separator = separator.as_bytes();
+    let index = match separator {
+        [] => 0,
+        _ => text.windows(separator.len()).position(|part| part == separator)?,
+    };
+    Some((text.get(..index)?, text.get(index + separator.len()..)?))
 }
 
 #[cfg(test)]
