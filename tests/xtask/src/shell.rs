@@ -16,8 +16,10 @@ pub(crate) type Result<T = ()> = std::result::Result<T, String>;
 const MAKE_FLAGS: &str = r"--eval=CFLAGS+=-O0\ -g0 --eval=CXXFLAGS+=-O0\ -g0";
 
 /// Returns the root of the repository.
-pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap_or(Path::new("."))
+pub(crate) fn root() -> PathBuf {
+    // Cargo does not compile this program again in a copy of the repository, so `env!` would name the original.
+    let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
+    package.ancestors().nth(2).unwrap_or(Path::new(".")).to_owned()
 }
 
 /// Returns Cargo's target directory.
