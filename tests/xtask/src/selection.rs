@@ -25,9 +25,7 @@ pub(crate) fn command(
     let filter = filter.unwrap_or_default();
     names.retain(|name| name.contains(filter));
     if names.is_empty() {
-        return Err(format!(
-            "No test of this suite matches '{filter}'. `./test help` lists the others."
-        ));
+        return Err(no_match(filter));
     }
     let unmet = unmet_needs(shell, cargo, &names)?;
     if !unmet.is_empty() {
@@ -48,6 +46,11 @@ pub(crate) fn command(
     let mut command = cargo();
     command.args(["--no-fail-fast", "--", "--include-ignored", "--exact"]).args(names);
     Ok(command)
+}
+
+/// Returns the error for a filter that selects no test.
+pub(crate) fn no_match(filter: &str) -> String {
+    format!("No test of this suite matches '{filter}'. `./test help` lists the others.")
 }
 
 /// Returns a line with the name and the needs of each test that cannot run here.

@@ -42,6 +42,11 @@ pub(crate) fn default(shell: &Shell) -> Result {
 pub(crate) fn unit(shell: &Shell, filter: Option<&str>) -> Result {
     build(shell, UNIT)?;
     shell.stage("unit tests");
+    if let Some(filter) = filter
+        && selection::list(shell, &|| cargo_test(shell, UNIT), &[filter])?.is_empty()
+    {
+        return Err(selection::no_match(filter));
+    }
     run_isolated(shell, cargo_test(shell, UNIT), filter)
 }
 
