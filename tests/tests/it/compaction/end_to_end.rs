@@ -12,7 +12,8 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::coordinator::eventually;
 use tests::process::TEST_TIMEOUT;
-use tests::tool::{ToolOutput, kcat, run};
+use tests::runbook::read_all;
+use tests::tool::{ToolOutput, run};
 use tests::topics::create_topic;
 
 const TOPIC: &str = "kept";
@@ -87,18 +88,12 @@ fn keys(numbers: std::ops::Range<u32>) -> impl Iterator<Item = String> + Clone {
     numbers.map(|number| format!("key {number:03}"))
 }
 
-/// Consumes the whole topic with kcat and sorts the records by partition and key.
+/// Consumes the whole topic and sorts the records by partition and key.
 fn consumed(bootstrap: &str) -> Vec<Record> {
-    let output = kcat(bootstrap, &format!("-C -t {TOPIC} -e -o beginning -f %p|%k|%S|%s\\n"), "");
-    let mut records: Vec<Record> = output
-        .lines()
-        .map(|line| {
-            let [partition, key, size, value] = line.split('|').collect::<Vec<_>>()[..] else {
-                panic!("{line}")
-            };
-            let value = (size != "-1").then(|| value.to_owned());
-            (partition.parse().expect("a partition"), key.to_owned(), value)
-        })
+    let text = |bytes| String::from_utf8(bytes).expect("the rounds produce text");
+    let mut records: Vec<Record> = read_all(bootstrap, TOPIC)
+        .into_iter()
+        .map(|read| (read.partition, text(read.key.expect("a key")), read.value.map(text)))
         .collect();
     // The sort is stable, so records with the same key stay in offset order.
     records.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
@@ -141,7 +136,7 @@ fn set(bootstrap: &str, config: &str) {
 }
 
 #[test]
-#[ignore = "needs kcat; run ./test full"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn keeps_latest_values_and_expires_tombstones() {
     let node = node().with("log.cleaner.threads", "2");
     let mut broker = node.start();
@@ -168,7 +163,6 @@ fn keeps_latest_values_and_expires_tombstones() {
 }
 
 #[test]
-#[ignore = "needs kcat; run ./test full"]
 fn kill_during_cleaning_loses_nothing() {
     // At this rate, reading about 300 KB twice takes several seconds.
     let node = node().with("log.cleaner.io.max.bytes.per.second", "150000");
@@ -253,7 +247,7 @@ fn described(bootstrap: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs Java and kcat; run ./test full"]
+#[ignore = "needs Java; run ./test full"]
 fn cleaner_configs_apply_dynamically() {
     let node = node().with("log.cleaner.io.max.bytes.per.second", "1");
     let mut broker = node.start();
@@ -276,7 +270,7 @@ fn cleaner_configs_apply_dynamically() {
 }
 
 #[test]
-#[ignore = "needs kcat; run ./test full"]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn disabled_cleaner_compacts_nothing() {
     let mut broker = node().with("log.cleaner.enable", "false").start();
     let bootstrap = broker.bootstrap();
