@@ -1,7 +1,8 @@
 # The three-node cluster of docker-compose.yml with TLS, SASL authentication and ACLs. Every user except
 # the super user admin needs an ACL for each operation. To start it:
 #
-#     ADMIN_PASSWORD=... docker compose -f packaging/docker-compose.secure.yml up
+#     export ADMIN_PASSWORD=...    # or set it in packaging/.env
+#     docker compose -f packaging/docker-compose.secure.yml up
 #
 # The HOST listener is for clients on this host (localhost:9092, 9093 and 9094), and DOCKER is for other
 # containers in this file. Both authenticate clients with SCRAM. The BROKERS and CONTROLLER listeners are
@@ -14,6 +15,8 @@
 #
 # Prometheus is at http://localhost:9090, with the alert rules of packaging/monitoring. It has no login, so only this host
 # and the nodes can reach it.
+name: barnabas-secure
+
 x-node: &node
   # The certificates service builds this image.
   image: barnabas:latest
