@@ -3,8 +3,6 @@
 //! The server itself is in the other crates below `broker/`. ARCHITECTURE.md describes them.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
-#[cfg(target_os = "linux")]
-pub mod allocator;
 pub mod cli;
 #[cfg(test)]
 mod compatibility;

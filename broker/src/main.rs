@@ -4,15 +4,12 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use broker::cli::{self, Invocation};
+use broker_allocator as _;
 use broker_config::jvm::SystemProperties;
 use broker_config::{BrokerConfig, LoadedConfig};
 use broker_server::run;
 use node_common::logging;
 use node_common::logging::{LogFormat, LoggingError};
-
-#[cfg(target_os = "linux")]
-#[global_allocator]
-static ALLOCATOR: broker::allocator::Allocator = broker::allocator::Allocator;
 
 /// The exit code for an invalid configuration: `EX_CONFIG` of `sysexits.h`. The systemd unit does not restart after it.
 const INVALID_CONFIG: u8 = 78;

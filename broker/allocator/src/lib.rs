@@ -2,7 +2,11 @@
 //!
 //! The `mimalloc` crate sends every allocation through the functions for aligned blocks. Those pad most blocks whose
 //! size is not a power of two, and take about 4 % of the instructions of a request (`./test instructions`).
+//!
+//! The crate that declares the global allocator also compiles its entry points, and the release profile does not optimize
+//! the crate of the binary.
 
+#![cfg(target_os = "linux")]
 #![expect(unsafe_code, reason = "an allocator cannot be written in safe Rust")]
 
 use std::alloc::{GlobalAlloc, Layout};
@@ -14,9 +18,10 @@ use libmimalloc_sys::{
 /// The alignment of every block of mimalloc, in bytes.
 const WORD: usize = size_of::<usize>();
 
-/// Allocates with mimalloc.
-#[derive(Debug)]
-pub struct Allocator;
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
+
+struct Allocator;
 
 // SAFETY: mimalloc is thread-safe and does not unwind. It returns null, or a block of at least the requested size that
 // has the requested alignment or that of a word.
