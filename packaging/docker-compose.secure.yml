@@ -15,8 +15,6 @@
 #
 # Prometheus is at http://localhost:9090, with the alert rules of packaging/monitoring. It has no login, so only this host
 # and the nodes can reach it.
-name: barnabas-secure
-
 x-node: &node
   # The certificates service builds this image.
   image: barnabas:latest
