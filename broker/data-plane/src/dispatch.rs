@@ -1,6 +1,6 @@
 //! Request dispatch: the wrapper around every request of the [API table](crate::api).
 //!
-//! The wrapper parses the header, rejects unsupported APIs and versions, charges ([`Cost`]) and decodes the request,
+//! The wrapper parses the header, rejects unsupported APIs and versions, charges ([`cost`]) and decodes the request,
 //! and authorizes it if a single resource covers the whole request. It then runs the handler in a tracing span, catches
 //! its panics, records quota usage, encodes the response and updates the metrics.
 //!
