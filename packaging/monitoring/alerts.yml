@@ -189,14 +189,6 @@ groups:
           summary: An unclean leader election may have lost acknowledged records.
           runbook: docs/operate/recovery.md#a-partition-has-no-leader
 
-      - alert: BarnabasReplicaIncomplete
-        expr: barnabas_partitions_with_incomplete_replicas > 0
-        for: 30m
-        labels: {severity: warning}
-        annotations:
-          summary: A replica lacks old records that another replica retains.
-          runbook: docs/operate/recovery.md#a-replica-lacks-old-records
-
       - alert: BarnabasCommittedRecordsTruncated
         expr: |-
           barnabas_log_truncations_below_high_watermark_total > 0

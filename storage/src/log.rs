@@ -52,7 +52,6 @@
 //! | `truncate.rs` | truncation |
 //! | `retention.rs`, `deleted_files.rs` | retention; removing the files of segments |
 //! | `split.rs` | deleting the committed part of a segment on a full disk |
-//! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `compacted_offset.rs` | the offset up to which segments may have gaps between them |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
@@ -98,7 +97,6 @@ pub(crate) mod locks;
 mod log_end;
 pub(crate) mod lost_markers;
 mod offsets;
-pub mod prefix_retention;
 pub mod producer_state;
 mod producers;
 pub mod read;
@@ -159,7 +157,7 @@ use offsets::PublishedOffsets;
 use producer_state::ProducerStateEntry;
 use producer_state::eviction::ProducerCount;
 use replication_view::{AtomicView, ReplicationView};
-use start::{LogStart, StartOffsets};
+use start::LogStart;
 use sync_queue::{QueueState, SyncQueue};
 use tick::ChangeFlag;
 use waiters::CommitWaiters;
@@ -340,13 +338,7 @@ impl Log {
 
     /// Replaces the config. It takes effect with the next append or tick.
     pub fn update_config(&self, config: impl Into<Arc<LogConfig>>) {
-        let limits = |config: &LogConfig| {
-            (config.cleanup_policy, config.retention_ms, config.retention_bytes)
-        };
-        let previous = self.config.swap(config.into());
-        if limits(&previous) != limits(&self.config()) {
-            self.start.update(StartOffsets::forget_expiry);
-        }
+        self.config.store(config.into());
         self.mark_changed();
     }
 

@@ -141,19 +141,6 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'barnabas_partitions_with_incomplete_replicas{job="good"}', values: 0x49 1x10}
-      - {series: 'barnabas_partitions_with_incomplete_replicas{job="bad"}', values: 1x60}
-    alert_rule_test:
-      - eval_time: 1h
-        alertname: BarnabasReplicaIncomplete
-        exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
-            exp_annotations:
-              summary: A replica lacks old records that another replica retains.
-              runbook: docs/operate/recovery.md#a-replica-lacks-old-records
-
-  - interval: 1m
-    input_series:
       - {series: 'barnabas_log_truncations_below_high_watermark_total{job="good"}', values: 0x9 1x50}
       - {series: 'barnabas_log_truncations_below_high_watermark_total{job="bad"}', values: 0x54 1x5}
     alert_rule_test:

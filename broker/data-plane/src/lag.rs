@@ -240,7 +240,7 @@ impl LagMeter {
     fn led_log(&self, query: &LagQuery, now_ms: i64) -> Option<LedLog> {
         let replica = self.replicas.partition(&query.topic, query.partition)?;
         let (log, leadership) = replica.leader_log(None).ok()?;
-        if replica.is_hung() || replica.is_behind_epoch(log) || replica.awaits_takeover(log) {
+        if replica.is_hung() || replica.is_behind_epoch(log) {
             return None;
         }
         let is_compacted = log.config().cleanup_policy.compact;

@@ -1,6 +1,6 @@
 //! AlterPartition: a partition leader changes the ISR (KIP-497). The checks and error codes are Kafka's. A replica is
-//! eligible only with the broker epoch in which it fetched (KIP-903). Unlike in Kafka, an in-sync follower can also
-//! request the leadership ([`IsrChange::take_over`]), and a leader can give it up ([`IsrChange::resign`]).
+//! eligible only with the broker epoch in which it fetched (KIP-903). Unlike in Kafka, a leader can also
+//! give up the leadership ([`IsrChange::resign`]).
 
 use std::collections::BTreeSet;
 
@@ -28,9 +28,6 @@ pub struct IsrChange {
     /// reassignment that leaves it alone in the ISR. With `min.insync.replicas=1` it also clears the ELR, which allows
     /// the leader to commit records alone.
     pub flushed: bool,
-    /// The sender is an in-sync follower that has records which the leader lacks, and requests the leadership. `isr` is
-    /// then ignored.
-    pub take_over: bool,
     /// The leader's log has failed, and a member of `isr` must replace it. `isr` is a part of the current ISR without the
     /// leader.
     pub resign: bool,
@@ -115,16 +112,6 @@ fn alter(
     };
     check(partition, broker_id, change)?;
     let config = context.rules.election(&image.configs, &topic.name);
-    if change.take_over {
-        let is_sender = |id| id == broker_id && leadership::may_lead(image, partition, id, None);
-        let update =
-            PartitionUpdate::new(partition, config, &is_sender).build(topic_id, partition_id)?;
-        let update = update.filter(|update| update.leader == Some(Some(broker_id)));
-        out.push(MetadataRecord::PartitionChange(
-            update.ok_or(ApiError::bare(ErrorCode::IneligibleReplica))?,
-        ));
-        return Ok(());
-    }
     let eligible = check_eligible(image, &change.isr);
     if eligible.is_err() && change.is_repeated {
         // After a plain rejection, the leader commits records without the proposed members. The earlier request could
@@ -178,13 +165,6 @@ fn check(
     }
     if change.leader_epoch < partition.leader_epoch {
         return reject(ErrorCode::FencedLeaderEpoch);
-    }
-    if change.take_over {
-        return if partition.isr.contains(&broker_id) {
-            Ok(())
-        } else {
-            reject(ErrorCode::IneligibleReplica)
-        };
     }
     if partition.leader != Some(broker_id) {
         return reject(ErrorCode::InvalidRequest);

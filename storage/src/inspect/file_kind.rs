@@ -8,8 +8,7 @@ use protocol_codec::Offset;
 use crate::TopicPartition;
 use crate::data_dirs::format_version;
 use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
@@ -26,13 +25,8 @@ use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
 
 /// The checkpoint files of a log directory that store one offset per partition.
-pub(crate) const OFFSET_CHECKPOINTS: [&str; 5] = [
-    RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_CHECKPOINT,
-    LOG_START_CHECKPOINT,
-    CLEANER_CHECKPOINT,
-    CONFIRMED_START_CHECKPOINT,
-];
+pub(crate) const OFFSET_CHECKPOINTS: [&str; 4] =
+    [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, LOG_START_CHECKPOINT, CLEANER_CHECKPOINT];
 
 /// The type of a file in a log or partition directory. Segment files carry their base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

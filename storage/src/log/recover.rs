@@ -62,8 +62,6 @@ pub struct OpenLogParams {
     pub config: Arc<LogConfig>,
     /// From `log-start-offset-checkpoint`; 0 if there is none.
     pub log_start_offset: Offset,
-    /// From `barnabas-confirmed-start-checkpoint`; 0 if there is none.
-    pub confirmed_start: Offset,
     /// From `recovery-point-offset-checkpoint`; 0 if there is none.
     pub recovery_point: Offset,
     /// Records below this offset are known to have been acknowledged as durable. Those between the recovery point and
@@ -201,8 +199,7 @@ impl Log {
         };
         let segments = if segments.is_empty() { vec![Arc::clone(&active)] } else { segments };
         // Records above the high watermark may still be truncated to match the leader.
-        let high_watermark =
-            open.high_watermark.max(open.start_offset(next_offset)).max(start_offset);
+        let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
         let mut writer =
             Writer::new(active, next_offset, high_watermark.min(next_offset), DirState::Existing);
         *writer.producers = producers;
@@ -243,15 +240,11 @@ impl Log {
                 let source = io::Error::other(error);
                 OpenLogError::Io { path: self.path().to_owned(), source }
             })?;
-            self.confirm_start(open.confirmed_start);
             return Ok(());
         }
         let first_base_offset = self.stored_start_offset();
-        let start = first_base_offset.max(open.start_offset(self.log_end_offset()));
+        let start = first_base_offset.max(log_start_offset);
         self.start.update(|offsets| {
-            // If the two checkpoints disagree, either may be outdated, so the other replicas must confirm the difference.
-            offsets.advance_local(log_start_offset);
-            offsets.confirm(open.confirmed_start);
             offsets.advance_local(start);
             offsets.on_checkpointed(start);
         });
@@ -405,7 +398,7 @@ impl<'a> LogLoader<'a> {
         let Some((first, entry)) = self.segments.first().zip(epochs.entries().first()) else {
             return true;
         };
-        let start = first.base_offset().max(self.open.start_offset(Offset::MAX));
+        let start = first.base_offset().max(self.open.log_start_offset);
         let is_empty = self.segments.iter().all(|segment| segment.size() == 0);
         is_empty || entry.start_offset <= start
     }
@@ -511,13 +504,6 @@ impl<'a> LogLoader<'a> {
 }
 
 impl OpenLogParams {
-    /// Returns the offset below which the checkpoints hide the records of a log that ends at `end`. The confirmed start
-    /// offset is higher than the log start offset if Kafka's checkpoint is lost or outdated.
-    fn start_offset(&self, end: Offset) -> Offset {
-        let confirmed = Some(self.confirmed_start).filter(|confirmed| *confirmed <= end);
-        self.log_start_offset.max(confirmed.unwrap_or_default())
-    }
-
     /// Returns the higher of the durable end offset and the recovery point.
     fn durable_end(&self) -> Offset {
         self.durable_end.max(self.recovery_point)

@@ -85,7 +85,7 @@ pub enum DeleteRecordsError {
 
 impl Log {
     /// Advances the log start offset to `offset` and returns the new value. A lower offset changes nothing. The next
-    /// retention pass deletes the segments before it. `offset` also becomes the confirmed start offset.
+    /// retention pass deletes the segments before it.
     ///
     /// See [`Log::durable_start_offset`] for the effect of a crash.
     ///
@@ -100,7 +100,7 @@ impl Log {
         if offset > limit {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, limit });
         }
-        self.move_start(&mut writer, |offsets| offsets.delete_before(offset));
+        self.move_start(&mut writer, |offsets| offsets.advance_local(offset));
         Ok(self.log_start_offset())
     }
 
@@ -235,10 +235,7 @@ impl Log {
         let Some((old, kept @ [first, ..])) = segments.split_at_checked(count) else {
             return Ok(0);
         };
-        let is_tiered = self.is_tiered();
-        self.move_start(&mut writer, |offsets| {
-            offsets.remove_segments_before(first.base_offset(), is_tiered);
-        });
+        self.move_start(&mut writer, |offsets| offsets.advance_local(first.base_offset()));
         self.segments.store(Arc::new(kept.to_vec()));
         // An unflushed segment could reappear with a hole after a power failure, and hide the records after it. The
         // next commit must then wait for the renames and fsync them.
@@ -405,7 +402,7 @@ impl Log {
         if !config.remote_storage_enable && remote.is_none() {
             let limit = |limit| if config.cleanup_policy.delete { limit } else { -1 };
             return Ok(RetentionLimits {
-                size: self.size_for_retention(config)?,
+                size: self.size(),
                 start_offset: self.log_start_offset(),
                 end_offset: Offset::MAX,
                 bytes: limit(config.retention_bytes),
@@ -434,17 +431,6 @@ impl Log {
             limits.end_offset = range.end_offset;
         }
         Ok(limits)
-    }
-
-    /// Returns the size that counts against `retention.bytes`. A replicated log omits its uncommitted records, because
-    /// a follower that does not have them yet would conclude that the deleted records are missing by mistake.
-    fn size_for_retention(&self, config: &LogConfig) -> Result<u64, SegmentError> {
-        let size = self.size();
-        let is_above_limit = u64::try_from(config.retention_bytes).is_ok_and(|limit| size > limit);
-        if !is_above_limit || !self.view().is_replicated {
-            return Ok(size);
-        }
-        Ok(size.saturating_sub(self.size_from(self.high_watermark())?))
     }
 
     fn deletable_of(

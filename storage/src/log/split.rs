@@ -117,8 +117,7 @@ impl Log {
         drop(tail.indexes(fs).map_err(io::Error::other)?);
 
         let mut writer = self.lock_writer();
-        let is_tiered = self.is_tiered();
-        self.move_start(&mut writer, |offsets| offsets.remove_segments_before(base, is_tiered));
+        self.move_start(&mut writer, |offsets| offsets.advance_local(base));
         let segments = self.segment_list();
         let later = segments.iter().skip(1).cloned();
         self.segments.store(Arc::new([Arc::clone(&tail)].into_iter().chain(later).collect()));

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 
-pub(super) use self::offsets::StartOffsets;
+use self::offsets::StartOffsets;
 use super::Log;
 use super::atomic_offset::AtomicOffset;
 use super::tiering::RemoteRange;
@@ -25,7 +25,6 @@ pub(super) struct LogStart {
     offsets: Mutex<StartOffsets>,
     log_start: AtomicOffset,
     local_log_start: AtomicOffset,
-    confirmed_start: AtomicOffset,
     durable_start: AtomicOffset,
     removal: AtomicOffset,
     has_remote: AtomicBool,
@@ -38,7 +37,6 @@ impl LogStart {
         Self {
             log_start: AtomicOffset::new(offsets.log_start()),
             local_log_start: AtomicOffset::new(offsets.local_log_start()),
-            confirmed_start: AtomicOffset::new(offsets.confirmed_start()),
             durable_start: AtomicOffset::new(offsets.durable_start()),
             removal: AtomicOffset::new(offsets.stored().removal),
             has_remote: AtomicBool::new(offsets.remote().is_some()),
@@ -62,8 +60,6 @@ impl LogStart {
         offsets.assert_invariants();
         self.has_remote.store(offsets.remote().is_some(), Ordering::Release);
         self.removal.store(offsets.stored().removal, Ordering::Release);
-        // This precedes the log start offset, so that a confirmed deletion never looks unconfirmed.
-        self.confirmed_start.store(offsets.confirmed_start(), Ordering::Release);
         self.durable_start.store(offsets.durable_start(), Ordering::Release);
         self.local_log_start.store(offsets.local_log_start(), Ordering::Release);
         self.log_start.store(offsets.log_start(), Ordering::Release);
@@ -81,12 +77,6 @@ impl Log {
     #[inline]
     pub fn local_log_start_offset(&self) -> Offset {
         self.limited_to_end(&self.start.local_log_start)
-    }
-
-    /// Returns the offset below which all replicas may delete their records. It is at most the log start offset.
-    #[inline]
-    pub fn confirmed_start_offset(&self) -> Offset {
-        self.log_start_offset().min(self.start.confirmed_start.load(Ordering::Acquire))
     }
 
     /// Returns the offset below which no record reappears after a crash. It is at most the log start offset, and reaches
@@ -125,17 +115,6 @@ impl Log {
         self.start.offsets.lock().remote()
     }
 
-    /// Returns whether retention has deleted the records before the log start offset, in this process and with the
-    /// current limits. It would delete a new copy of them too.
-    pub fn is_start_expired(&self) -> bool {
-        self.start.get().is_expired()
-    }
-
-    /// Returns whether another replica may have undeleted records below `offset`.
-    pub fn may_others_retain_before(&self, offset: Offset) -> bool {
-        self.view().is_replicated && self.confirmed_start_offset() < offset
-    }
-
     /// Returns the start offset of the local data regardless of the remote range. Checkpoints store this offset.
     pub(crate) fn stored_start_offset(&self) -> Offset {
         self.log_end_offset().min(self.start.get().local())
@@ -158,21 +137,6 @@ impl Log {
         if self.durable_start_offset() > before {
             self.notify_start_listener();
         }
-    }
-
-    /// Returns the confirmed start offset regardless of the remote range. The checkpoint stores this offset.
-    pub(crate) fn stored_confirmed_start(&self) -> Offset {
-        self.start.get().confirmed()
-    }
-
-    /// Raises the confirmed start offset to `offset`, but not above the log start offset. It deletes no record.
-    pub fn confirm_start(&self, offset: Offset) {
-        self.start.update(|offsets| offsets.confirm(offset));
-    }
-
-    /// Lowers the confirmed start offset to `offset`, because later offsets belong to records that are not deleted.
-    pub fn limit_confirmed_start(&self, offset: Offset) {
-        self.start.update(|offsets| offsets.limit_confirmed(offset));
     }
 
     /// Applies a `change` that may delete local records.

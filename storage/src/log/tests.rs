@@ -99,7 +99,6 @@ impl TestDisk {
             path: Self::path().to_owned(),
             config: Arc::new(self.config.clone()),
             log_start_offset: self.log_start_offset,
-            confirmed_start: Offset::ZERO,
             recovery_point: self.recovery_point,
             durable_end: self.durable_end,
             first_dirty_offset: None,

@@ -21,9 +21,7 @@ use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, retry_with_reserve};
-use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
-};
+use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -138,7 +136,7 @@ impl LogJob<'_> {
 
     /// After a crash, entries above `offset` would hide the records that follow a truncation, or declare them compacted.
     fn lower_checkpoints(&self, offset: Offset) -> Result<(), TruncateError> {
-        for name in [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT, CLEANER_CHECKPOINT] {
+        for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
             self.dir().write_checkpoint(self.fs(), name, |current| {
                 let mut offsets = current.clone();
                 if let Some(entry) = offsets.get_mut(&self.topic_partition) {

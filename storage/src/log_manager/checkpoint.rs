@@ -7,8 +7,8 @@ use protocol_codec::Offset;
 
 use super::{LogManager, LogTable, ManagedDir};
 use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT, OffsetEntry, Offsets,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetEntry, Offsets, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_CHECKPOINT,
 };
 use crate::{Log, TopicPartition};
 
@@ -26,7 +26,7 @@ impl LogManager {
         }
     }
 
-    /// Writes the log start offsets that lie inside the first segment of their log, and the confirmed start offsets.
+    /// Writes the log start offsets that lie inside the first segment of their log.
     pub fn checkpoint_log_start_offsets(&self) {
         for (index, dir) in self.dirs.iter().enumerate() {
             self.write_log_start_offsets(index, dir);
@@ -138,13 +138,10 @@ impl LogManager {
             );
             offsets
         });
-        if !is_written {
-            return false;
+        if is_written {
+            listed.iter().for_each(|(log, start)| log.on_start_checkpointed(*start));
         }
-        listed.iter().for_each(|(log, start)| log.on_start_checkpointed(*start));
-        dir.write_checkpoint(CONFIRMED_START_CHECKPOINT, |previous| {
-            self.logs.read().confirmed_starts(index, previous)
-        })
+        is_written
     }
 
     /// Writes the first dirty offsets in `dir`, if the cleaner checkpoint was loaded. The log start offsets are written
@@ -192,7 +189,6 @@ impl ManagedDir {
         [
             RECOVERY_POINT_CHECKPOINT,
             LOG_START_CHECKPOINT,
-            CONFIRMED_START_CHECKPOINT,
             CLEANER_CHECKPOINT,
             REPLICATION_CHECKPOINT,
         ]
@@ -250,18 +246,6 @@ impl LogTable {
         logs.filter(|log| log.needs_start_checkpoint() || is_closed && log.has_remote_epochs())
             .map(|log| (Arc::clone(log), log.stored_start_offset()))
             .collect()
-    }
-
-    /// Returns the confirmed start offsets above zero in the log directory at `index`.
-    fn confirmed_starts(&self, index: usize, previous: &Offsets) -> Offsets {
-        let mut offsets = self.kept_entries(index, previous);
-        for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
-            let confirmed = entry.log.stored_confirmed_start();
-            if confirmed > Offset::ZERO {
-                offsets.insert(partition.clone(), entry_of(&entry.log, confirmed));
-            }
-        }
-        offsets
     }
 
     /// Returns the first dirty offsets in the log directory at `index`.

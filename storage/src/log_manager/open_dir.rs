@@ -20,8 +20,8 @@ use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::checkpoint::offsets::{
-    self, CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT, Offsets,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, ReadCheckpointError,
+    self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, Offsets, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_CHECKPOINT, ReadCheckpointError,
 };
 use crate::files::clean_shutdown;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
@@ -42,7 +42,6 @@ pub(super) struct DirLoader<'a> {
     sync_later: bool,
     recovery_points: Offsets,
     log_start_offsets: Offsets,
-    confirmed_starts: Offsets,
     cleaner_offsets: Offsets,
     high_watermarks: Offsets,
     partition_dirs: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
@@ -89,7 +88,6 @@ impl ManagedDir {
         }
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
         let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
-        let confirmed_starts = self.read_checkpoint(CONFIRMED_START_CHECKPOINT)?;
         let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
         let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
         let checkpoints = [
@@ -113,7 +111,6 @@ impl ManagedDir {
             sync_later: !is_clean && self.should_sync_filesystem(partition_dirs.len()),
             recovery_points,
             log_start_offsets: log_starts,
-            confirmed_starts,
             cleaner_offsets: clean_points,
             high_watermarks,
             total: partition_dirs.len(),
@@ -143,7 +140,7 @@ impl ManagedDir {
         lost
     }
 
-    /// Treats a corrupt checkpoint as empty. That makes recovery scan more, or use the confirmed start offsets.
+    /// Treats a corrupt checkpoint as empty. Recovery then scans more, and followers take their start offsets from the leader.
     fn read_checkpoint(&self, name: &'static str) -> Option<Offsets> {
         let path = self.log_dir().path();
         let offsets = match offsets::read_entries(self.fs(), path, name) {
@@ -261,7 +258,6 @@ impl DirLoader<'_> {
             path: path.to_owned(),
             config: config.clone(),
             log_start_offset: offset(&self.log_start_offsets).unwrap_or_default(),
-            confirmed_start: offset(&self.confirmed_starts).unwrap_or_default(),
             recovery_point,
             durable_end: self.durable_end(partition, topic_id).max(recovery_point),
             first_dirty_offset: offset(&self.cleaner_offsets),

@@ -16,8 +16,7 @@ use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::damaged::{self, JOURNAL_LOST_FILE};
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
@@ -261,7 +260,6 @@ impl ManagedDir {
             path: self.log_dir().path().join(partition.dir_name()),
             config: Arc::clone(&request.config),
             log_start_offset: offset(LOG_START_CHECKPOINT),
-            confirmed_start: offset(CONFIRMED_START_CHECKPOINT),
             recovery_point: offset(RECOVERY_POINT_CHECKPOINT),
             durable_end: self.durable_ends.get(&key).copied().unwrap_or_default(),
             first_dirty_offset: self.checkpointed(CLEANER_CHECKPOINT, request),

@@ -336,12 +336,6 @@ pub fn unclean_elections(out: &mut Exposition, count: u64) {
     out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", help, &[], count);
 }
 
-/// Writes the number of partitions in which another replica lacks records that this broker retains.
-pub fn incomplete_partitions(out: &mut Exposition, count: usize) {
-    let help = "Partitions in which another replica lacks old records that this broker retains.";
-    out.gauge("barnabas_partitions_with_incomplete_replicas", help, &[], count as f64);
-}
-
 /// Writes the number of repairs of each kind, and the number of replicas that are `damaged` now.
 pub fn repairs(out: &mut Exposition, counts: &[(&str, u64)], damaged: usize) {
     let help = "Damaged files or incomplete logs that this node has repaired.";

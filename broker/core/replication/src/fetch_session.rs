@@ -99,8 +99,6 @@ pub struct FetchPosition {
 pub struct SentOffsets {
     pub high_watermark: Offset,
     pub log_start_offset: Offset,
-    /// For a consumer, this is the log start offset.
-    pub confirmed_start: Offset,
 }
 
 impl FetchSessionCache {

@@ -11,8 +11,8 @@ pub enum IsrReason {
     CaughtUp { broker_id: BrokerId, end: Offset },
     /// The replica has not been caught up for `replica.lag.time.max.ms`. `end` is `None` if it has not fetched.
     Lags { broker_id: BrokerId, end: Option<Offset>, leader_end: Offset, since_ms: i64 },
-    /// The replica lacks the beginning of the log, and is about to copy the log again.
-    Incomplete { broker_id: BrokerId },
+    /// The replica is damaged, and is about to copy the log again.
+    Damaged { broker_id: BrokerId },
 }
 
 impl IsrReason {
@@ -24,7 +24,7 @@ impl IsrReason {
                 format!("broker {broker_id} has not fetched")
             }
             IsrReason::Lags { broker_id, .. } => format!("broker {broker_id} lags"),
-            IsrReason::Incomplete { broker_id } => format!("broker {broker_id} lacks old records"),
+            IsrReason::Damaged { broker_id } => format!("broker {broker_id} is damaged"),
         }
     }
 }
@@ -34,7 +34,7 @@ impl fmt::Display for IsrReason {
         f.write_str(&self.cause())?;
         match self {
             IsrReason::CaughtUp { end, .. } => write!(f, " at offset {end}"),
-            IsrReason::Incomplete { .. } => f.write_str(" and copies the log again"),
+            IsrReason::Damaged { .. } => f.write_str(" and copies the log again"),
             IsrReason::Lags { end: None, since_ms, .. } => write!(f, " for {since_ms} ms"),
             IsrReason::Lags { end: Some(end), leader_end, since_ms, .. } => {
                 write!(f, " for {since_ms} ms, at offset {end} of {leader_end}")

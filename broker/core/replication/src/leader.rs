@@ -41,8 +41,6 @@ mod view;
 
 pub use idle_fetch::{IdleFetch, LastFetch};
 use incomplete::IncompleteReplicas;
-pub(crate) use incomplete::OwnStart;
-pub(crate) use recopy::FollowerStart;
 use recopy::Recopy;
 pub use view::ReadableReplica;
 
@@ -105,8 +103,6 @@ struct FollowerState {
     end: Option<Offset>,
     /// The follower's log start offset, if known.
     log_start: Option<Offset>,
-    /// See [`FollowerTags::is_start_expired`].
-    is_start_expired: bool,
     health: Health,
     recopy: Recopy,
     is_isr_eligible: bool,
@@ -131,7 +127,7 @@ pub(crate) struct RegisteredState<'a> {
     pub has_elr: bool,
     /// The replica whose fsync a reassignment waits for.
     pub last_remaining: Option<BrokerId>,
-    /// The replicas that are damaged or lack old records.
+    /// The replicas that are damaged.
     pub incomplete: &'a [BrokerId],
 }
 
@@ -182,7 +178,7 @@ pub(crate) struct IsrProposal {
     pub resign: bool,
     /// An earlier attempt has an unknown outcome.
     pub is_repeated: bool,
-    /// The replicas that are damaged or lack old records.
+    /// The replicas that are damaged.
     pub incomplete: Vec<BrokerId>,
 }
 
@@ -228,7 +224,6 @@ impl FollowerState {
             broker_epoch: -1,
             end: None,
             log_start: None,
-            is_start_expired: false,
             health: Health::Intact,
             recopy: Recopy::None,
             is_isr_eligible: false,
@@ -256,7 +251,6 @@ impl FollowerState {
         self.is_isr_eligible = fetch.is_isr_eligible;
         self.is_disk_full = fetch.is_disk_full;
         self.log_start = fetch.log_start;
-        self.is_start_expired = fetch.tags.is_start_expired;
         self.health = fetch.tags.health;
         (self.end, self.fetched_ms) = (Some(fetch.offset), now_ms);
     }
@@ -424,7 +418,7 @@ impl LeaderState {
         for follower in &self.followers {
             let was_in = self.isr.contains(&follower.id);
             let reason = if follower.recopy == Recopy::LeavingIsr {
-                Some(IsrReason::Incomplete { broker_id: follower.id })
+                Some(IsrReason::Damaged { broker_id: follower.id })
             } else if was_in {
                 self.lagging(follower, log, now_ms)
             } else {

@@ -5,13 +5,11 @@
 //! | [`partition`] | one replica: its log, leadership and delayed requests |
 //! | [`replica_manager`] | all replicas of this broker, updated from metadata deltas |
 //! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
-//! | `completeness` | the decisions about replicas that lack old records, without I/O |
 //! | [`isr_reason`] | the reasons for ISR changes, for the log |
 //! | `changes` | logs leader and ISR changes with their causes |
 //! | [`partition::copying`] | a read-only partition whose leader copies a log of another cluster |
 //! | [`partition::isr_changes`] | sends ISR changes to the controller |
 //! | [`partition::isr_checks`] | the periodic check for lagging followers |
-//! | [`partition::start_checks`] | finds and repairs replicas that lack old records |
 //! | [`repair`] | the state and the counters of the repairs of damaged replicas |
 //! | [`fetch_tags`] | the tagged fields of a follower's fetch |
 //! | [`replica_manager::log_reports`] | reports the logs of leaderless partitions for unclean recovery |
@@ -33,7 +31,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod changes;
-mod completeness;
 pub mod connectivity;
 pub mod connectivity_monitor;
 pub mod deletion;

@@ -7,7 +7,6 @@
 //! [`crate::connectivity::Connectivity::lock_roles`], so only one of them changes the role at a time.
 
 mod access;
-mod completeness;
 pub mod copying;
 #[cfg(test)]
 mod fixture;
@@ -19,9 +18,9 @@ pub mod isr_checks;
 pub mod readers;
 mod remote;
 mod replica_summary;
-pub mod start_checks;
 mod state;
 mod suspension;
+mod tags;
 #[cfg(test)]
 mod tests;
 
@@ -51,15 +50,12 @@ use self::initial_copy::FollowerProgress;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::{IsrChecks, ScheduledCheck};
 use self::readers::Readers;
-use self::start_checks::StartChecks;
 use self::state::{Role, SharedState};
-use crate::completeness::Completeness;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
 use crate::repair::Repairs;
 
-pub(crate) use completeness::StartComparison;
 pub(crate) use remote::LeaderBootstrap;
 pub use replica_summary::ReplicaSummary;
 pub use state::Leadership;
@@ -74,7 +70,8 @@ pub struct ReplicaContext {
     pub lag_time_max_ms: i64,
     pub isr_changes: IsrChangeQueue,
     pub isr_checks: IsrChecks,
-    pub start_checks: StartChecks,
+    /// Starts a checkpoint of the log start offsets.
+    pub start_checkpoint: Notify,
     pub repairs: Repairs,
     pub isr_counters: IsrCounters,
 }
@@ -116,8 +113,8 @@ pub struct Partition {
     isr_check: ScheduledCheck,
     /// See [`WriteMode::common_end`].
     common_end: Mutex<Option<CutoverPoint>>,
-    /// No other lock is taken while this one is held.
-    completeness: Mutex<Completeness>,
+    /// See [`Partition::is_copy_of`].
+    copy_epoch: Mutex<Option<LeaderEpoch>>,
     /// See [`Partition::health`].
     health: AtomicI8,
     this: Weak<Self>,
@@ -187,7 +184,7 @@ impl Partition {
             progress: Mutex::new(FollowerProgress::new(is_in_sync)),
             isr_check: ScheduledCheck::default(),
             common_end: Mutex::default(),
-            completeness: Mutex::default(),
+            copy_epoch: Mutex::default(),
             health: AtomicI8::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
@@ -201,10 +198,7 @@ impl Partition {
                 if let Some(partition) = Weak::upgrade(&weak) {
                     partition.waiters.wake(match advanced {
                         AdvancedOffset::HighWatermark => OffsetKind::HighWatermark,
-                        AdvancedOffset::LogStart => {
-                            partition.schedule_start_check();
-                            OffsetKind::All
-                        }
+                        AdvancedOffset::LogStart => OffsetKind::All,
                     });
                 }
             }));
@@ -307,7 +301,6 @@ impl Partition {
         let Some(log) = &self.log else {
             return if is_leader { Role::Leader } else { Role::Follower };
         };
-        self.completeness.lock().on_new_epoch(self.shared.clock.monotonic_ms());
         let epoch = registration.leader_epoch;
         if is_leader {
             // This precedes the check, because it stops the truncations of a fetcher.
@@ -332,8 +325,17 @@ impl Partition {
                 log.accept_jump_for_lower_retention(&config, jump_ms);
             }
             log.update_config(config);
-            self.schedule_start_check();
             self.schedule_isr_check();
+        }
+    }
+
+    /// Makes the log start offset durable soon. On a full disk, the log manager tries that every second anyway.
+    pub(crate) fn request_start_checkpoint(&self) {
+        if let Some(log) = self.log()
+            && log.durable_start_offset() < log.log_start_offset()
+            && !log.dir().is_full()
+        {
+            self.shared.start_checkpoint.notify_one();
         }
     }
 

@@ -11,7 +11,6 @@ mod moved;
 mod remote;
 mod repairs;
 mod start_checkpoints;
-mod start_checks;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};

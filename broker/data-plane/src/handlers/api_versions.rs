@@ -92,7 +92,6 @@ fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Resp
             RepairKind::ALL.iter().map(|kind| it.repairs.count(*kind)).sum()
         }),
         barnabas_damaged_replicas: state(|it| it.repairs.damaged_replicas() as u64),
-        barnabas_incomplete_partitions: state(|it| it.start_checks.incomplete_count() as u64),
         barnabas_unreachable_brokers: replicas
             .map_or(-1, |_| (broker.connectivity().unreachable_count() as u64).cast_signed()),
         api_keys: api_keys(context),

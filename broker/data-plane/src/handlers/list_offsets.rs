@@ -238,7 +238,6 @@ fn find(
     let query = match requested.timestamp {
         LATEST if is_behind => return Err(not_available),
         LATEST => return Ok(Lookup::Done((-1, Some(end), Some(leadership.epoch)))),
-        EARLIEST | 0.. if partition.awaits_takeover(log) => return Err(not_available),
         EARLIEST => return Ok(Lookup::Done(at(log.log_start_offset()))),
         EARLIEST_LOCAL => return Ok(Lookup::Done(at(log.local_log_start_offset()))),
         special @ (LATEST_TIERED | EARLIEST_PENDING_UPLOAD) => {

@@ -419,7 +419,7 @@ impl ShareLeader {
         let end = log.high_watermark();
         match offset_reset {
             OffsetReset::Latest => Ok(end),
-            OffsetReset::Earliest => Ok(self.partition.deleted_end(log)),
+            OffsetReset::Earliest => Ok(log.log_start_offset()),
             OffsetReset::ByDuration(ago_ms) => {
                 let since_ms = context.node.clock.wall_ms().saturating_sub(ago_ms);
                 let key = (self.key.topic_id, self.key.partition);

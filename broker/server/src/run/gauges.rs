@@ -148,7 +148,6 @@ fn replica_activity(broker: &Broker, out: &mut Exposition) {
         kafka::group_commits(out, dir.path(), totals);
     }
     kafka::directory_moves(out, broker.log_manager().move_status());
-    kafka::incomplete_partitions(out, broker.replicas().context().start_checks.incomplete_count());
     let repairs = &broker.replicas().context().repairs;
     let counts = RepairKind::ALL.map(|kind| (kind.label(), repairs.count(kind)));
     kafka::repairs(out, &counts, repairs.damaged_replicas());

@@ -198,7 +198,6 @@ async fn reassigned_replica_is_removed() {
         partition_epoch: state.partition_epoch,
         isr: vec![InSyncReplica { broker_id, broker_epoch }],
         flushed: true,
-        take_over: false,
         resign: false,
         is_repeated: false,
         incomplete: Vec::new(),

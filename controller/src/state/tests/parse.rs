@@ -442,14 +442,12 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
         partition_epoch: partition.map_or(0, |partition| partition.partition_epoch),
         isr: words[1].split(',').map(replica).collect(),
         flushed: words.contains(&"flushed"),
-        take_over: words.contains(&"take-over"),
         resign: words.contains(&"resign"),
         is_repeated: words.contains(&"repeated"),
         incomplete: Vec::new(),
     };
-    for word in words[2..]
-        .iter()
-        .filter(|word| !["stale", "flushed", "take-over", "resign", "repeated"].contains(word))
+    for word in
+        words[2..].iter().filter(|word| !["stale", "flushed", "resign", "repeated"].contains(word))
     {
         match word.split_once('=').unwrap() {
             ("incomplete", ids) => change.incomplete = ids.split(',').map(number).collect(),

@@ -74,11 +74,6 @@ pub struct LogConfig {
 }
 
 impl LogConfig {
-    /// Returns whether `retention.ms` or `retention.bytes` deletes records.
-    pub fn has_retention_limit(&self) -> bool {
-        self.cleanup_policy.delete && (self.retention_ms >= 0 || self.retention_bytes >= 0)
-    }
-
     /// Returns the codec and the level of `compression.type`, or `None` if batches keep the codec of their writer.
     #[inline]
     pub fn compression(&self) -> Option<(Compression, Option<i32>)> {

@@ -23,8 +23,6 @@ pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
 pub const REPLICATION_CHECKPOINT: &str = "replication-offset-checkpoint";
 /// The log start offsets that lie inside a log's first segment.
 pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
-/// The offsets below which all replicas may delete their records. Kafka has no such file.
-pub const CONFIRMED_START_CHECKPOINT: &str = "barnabas-confirmed-start-checkpoint";
 /// The first dirty offset of each compacted log.
 pub const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 

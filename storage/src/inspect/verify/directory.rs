@@ -13,8 +13,8 @@ use super::{
 use crate::TopicPartition;
 use crate::data_dirs::{META_COPY_FILE, meta_copy};
 use crate::files::checkpoint::offsets::{
-    self, CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, ReadCheckpointError,
+    self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
+    REPLICATION_CHECKPOINT, ReadCheckpointError,
 };
 use crate::files::clean_shutdown::{self, CLEAN_SHUTDOWN_FILE};
 use crate::files::meta_properties::{META_PROPERTIES_FILE, MetaProperties};
@@ -46,7 +46,6 @@ impl Checkpoints {
                 HashMap::new()
             }
         };
-        read(CONFIRMED_START_CHECKPOINT, Remedy::DeleteCheckpoint);
         Self {
             recovery_points: read(RECOVERY_POINT_CHECKPOINT, Remedy::DeleteCheckpoint),
             log_starts: read(LOG_START_CHECKPOINT, Remedy::DeleteLogStarts),

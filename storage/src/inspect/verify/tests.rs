@@ -254,14 +254,6 @@ fn an_interrupted_compaction_is_a_note() {
 }
 
 #[test]
-fn a_corrupt_checkpoint_of_the_confirmed_start_offsets_is_found() {
-    let fs = directory(true);
-    let path = Path::new(DIR).join("barnabas-confirmed-start-checkpoint");
-    replace_file(&fs, &path, b"0\n1\norders 0 x\n").unwrap();
-    assert!(only_corruption(&fs).contains("malformed line 3"));
-}
-
-#[test]
 fn a_plausible_change_of_meta_properties_is_found() {
     let fs = directory(true);
     let path = Path::new(DIR).join("meta.properties");

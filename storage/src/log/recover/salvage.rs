@@ -76,7 +76,7 @@ impl Log {
         let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
         if open.log_start_offset > open.recovery_point || bases.is_empty() {
             // The checkpoint may be the damaged file. A log without segments has lost its producer state, and gets it from
-            // tiered storage only if it starts like a new replica. The leader sends the confirmed start offset again.
+            // tiered storage only if it starts like a new replica. The leader sends its log start offset again.
             open.log_start_offset = Offset::ZERO;
         }
         // Recovery truncates only after the recovery point, and reads the whole log from there on.

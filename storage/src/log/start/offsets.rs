@@ -2,8 +2,7 @@
 //!
 //! Invariants:
 //!
-//! - `confirmed_start() <= log_start() <= local_log_start()`, and `local() <= local_log_start()`.
-//! - Only records that this replica no longer serves from its own files are confirmed or count as expired.
+//! - `log_start() <= local_log_start()`, and `local() <= local_log_start()`.
 //! - The log has no hole: if the log starts before its local part, the remote range covers the offsets between them.
 //! - A truncation lowers every offset to the new log end offset, so none of them applies to the records that follow.
 //!   The remote range is exempt, because it describes the bucket.
@@ -19,10 +18,6 @@ use crate::log::tiering::RemoteRange;
 pub(crate) struct StartOffsets {
     /// The first record in the local files that is not deleted.
     local: Offset,
-    /// The offset below which all replicas may delete their records. Losing it never deletes a record.
-    confirmed: Offset,
-    /// The end of the records that retention has deleted, in this process and with the current limits.
-    expired_end: Offset,
     /// The base offset of the first segment that a crash can leave.
     durable_base: Offset,
     /// The value of `local` that a checkpoint has made durable.
@@ -36,8 +31,6 @@ impl StartOffsets {
     pub(crate) fn new(base_offset: Offset) -> Self {
         Self {
             local: base_offset,
-            confirmed: Offset::ZERO,
-            expired_end: Offset::ZERO,
             durable_base: base_offset,
             checkpointed: Offset::ZERO,
             stored: StoredOffsets::NONE,
@@ -54,12 +47,6 @@ impl StartOffsets {
     pub(crate) fn local_log_start(&self) -> Offset {
         let read_from_bucket = |range| self.min_local_offset(&range).max(range.start_offset);
         self.local.max(self.adjoining_remote().map_or(Offset::ZERO, read_from_bucket))
-    }
-
-    /// Returns the offset below which all replicas may delete their records.
-    pub(crate) fn confirmed_start(&self) -> Offset {
-        let committed = self.remote.map_or(Offset::ZERO, |range| range.start_offset);
-        self.confirmed.max(committed).min(self.log_start())
     }
 
     /// Returns the lowest log start offset that this replica can have after a crash.
@@ -83,17 +70,8 @@ impl StartOffsets {
         self.remote.filter(|range| range.end_offset >= self.local)
     }
 
-    /// Returns whether this replica's own retention explains the log start offset.
-    pub(crate) fn is_expired(&self) -> bool {
-        self.expired_end >= self.log_start()
-    }
-
     pub(crate) fn local(&self) -> Offset {
         self.local
-    }
-
-    pub(crate) fn confirmed(&self) -> Offset {
-        self.confirmed
     }
 
     pub(crate) fn stored(&self) -> StoredOffsets {
@@ -121,23 +99,9 @@ impl StartOffsets {
         self.stored.removal = self.stored.removal.max(offset);
     }
 
-    /// Hides the local records before `offset`, for a reason that need not hold for other replicas.
+    /// Deletes the local records before `offset`.
     pub(crate) fn advance_local(&mut self, offset: Offset) {
         self.local = self.local.max(offset);
-    }
-
-    /// Deletes the records before `offset`, for a reason that holds for all replicas.
-    pub(crate) fn delete_before(&mut self, offset: Offset) {
-        self.advance_local(offset);
-        self.confirmed = self.confirmed.max(offset);
-    }
-
-    /// Records that retention has removed the segments before `offset`. In a tiered log, their records have only moved.
-    pub(crate) fn remove_segments_before(&mut self, offset: Offset, is_tiered: bool) {
-        if offset > self.log_start() && !is_tiered {
-            self.expired_end = offset;
-        }
-        self.advance_local(offset);
     }
 
     /// Records that the removal of the segments before `offset` is durable.
@@ -148,22 +112,6 @@ impl StartOffsets {
     /// Records that the checkpoint hides the records before `offset`.
     pub(crate) fn on_checkpointed(&mut self, offset: Offset) {
         self.checkpointed = self.checkpointed.max(offset.min(self.local));
-    }
-
-    /// Records that the retention limits have changed, so that they may keep a new copy of the deleted records.
-    pub(crate) fn forget_expiry(&mut self) {
-        self.expired_end = Offset::ZERO;
-    }
-
-    /// Raises the confirmed start offset to `offset`, as far as this replica has deleted its records.
-    pub(crate) fn confirm(&mut self, offset: Offset) {
-        let deleted_end = self.log_start().min(self.local);
-        self.confirmed = self.confirmed.max(offset.min(deleted_end));
-    }
-
-    /// Lowers the confirmed start offset to `offset`. The deleted records stay deleted on this replica.
-    pub(crate) fn limit_confirmed(&mut self, offset: Offset) {
-        self.confirmed = self.confirmed.min(offset);
     }
 
     pub(crate) fn set_remote(&mut self, range: Option<RemoteRange>) {
@@ -180,8 +128,6 @@ impl StartOffsets {
     /// Records that the log now ends at `log_end`.
     pub(crate) fn truncate_to(&mut self, log_end: Offset) {
         self.local = self.local.min(log_end);
-        self.confirmed = self.confirmed.min(log_end);
-        self.expired_end = self.expired_end.min(log_end);
         self.durable_base = self.durable_base.min(log_end);
         self.checkpointed = self.checkpointed.min(log_end);
         self.stored.removal = self.stored.removal.min(log_end);
@@ -198,13 +144,8 @@ impl StartOffsets {
     /// Panics in a debug build if an invariant is violated.
     pub(super) fn assert_invariants(&self) {
         debug_assert!(
-            self.confirmed_start() <= self.log_start()
-                && self.log_start().max(self.local) <= self.local_log_start(),
+            self.log_start().max(self.local) <= self.local_log_start(),
             "the start offsets must be in order: {self:?}"
-        );
-        debug_assert!(
-            self.confirmed <= self.local && self.expired_end <= self.local,
-            "only deleted records may be confirmed or expired: {self:?}"
         );
         debug_assert!(
             self.log_start() == self.local_log_start()

@@ -147,25 +147,6 @@ fn appends_continue_during_retention_fsyncs() {
     assert_eq!(log.active_producers().unwrap()[0].last_sequence(), 3);
 }
 
-#[test]
-fn the_retention_of_a_prefix_ignores_segment_boundaries() {
-    use crate::log::prefix_retention::PrefixRetention::{Expired, Retained, Undecided};
-    for (timestamps, now_ms, expected) in [
-        ([100, 5_000], Some(1_001), Some(Expired)),
-        ([100, 5_000], Some(1_000), None),
-        ([100, 5_000], None, Some(Undecided)),
-        ([-1, -1], Some(9_000), Some(Undecided)),
-    ] {
-        let disk = TestDisk::with(|config| config.retention_ms = 1_000);
-        let log = disk.create();
-        for timestamp in timestamps {
-            append(&log, &batch(1, timestamp));
-        }
-        let expected = expected.unwrap_or(Retained { bytes: log.size() / 2 });
-        assert_eq!(log.retention_before(Offset(1), now_ms).unwrap(), expected, "{now_ms:?}");
-    }
-}
-
 /// Returns a leader with 40 committed records of producer 7 and two uncommitted ones of producer 8, all expired.
 fn with_uncommitted_tail(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();

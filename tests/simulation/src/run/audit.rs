@@ -63,9 +63,6 @@ async fn audit_partition(
     }
     let leader = replicas.get(&partition.leader_id).ok_or(format!("{id} has no leader"))?;
     let ledger = world.ledger.borrow();
-    // A replica that lacks old records is repaired only if the ISR can spare it.
-    let may_be_incomplete = ledger.was_tiering_disabled(id.topic)
-        && replicas.len() <= world.plan.min_insync_replicas.max(2);
     for (&broker, replica) in &replicas {
         let start = replica.start.max(leader.start);
         let common = start..replica.last_stable_offset.min(leader.last_stable_offset).max(start);
@@ -81,8 +78,9 @@ async fn audit_partition(
         if world.plan.has(Feature::DataLoss) {
             continue;
         }
-        if broker == partition.leader_id || !may_be_incomplete {
-            ledger.check_start(id, replica.start, broker)?;
+        ledger.check_start(id, replica.start, broker)?;
+        if replica.start < leader.start {
+            return Err(format!("{id} on broker {broker} has records that its leader has deleted"));
         }
         check_replica(&ledger, id, replica)
             .map_err(|reason| format!("{id} on broker {broker} {reason}"))?;

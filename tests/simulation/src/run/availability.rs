@@ -91,19 +91,16 @@ impl Trial {
         }
     }
 
-    /// Returns the topic, the index and both states of each partition that is in both images. It omits topics with
-    /// deletions, because the repair of a replica that lacks old records also changes the leader and the ISR.
+    /// Returns the topic, the index and both states of each partition that is in both images.
     fn compare<'a>(
         &self,
         old: &'a MetadataImage,
         new: &'a MetadataImage,
     ) -> Vec<(&'a str, i32, [&'a PartitionRegistration; 2])> {
-        let (ledger, mut found) = (self.world.ledger.borrow(), Vec::new());
+        let mut found = Vec::new();
         for topic in old.topics.iter() {
             let name = &*topic.name;
-            if let Some(later) = new.topics.by_id(&topic.id)
-                && !ledger.deletions.keys().any(|it| it.name() == name)
-            {
+            if let Some(later) = new.topics.by_id(&topic.id) {
                 let states = topic.numbered_partitions().zip(later.partitions());
                 found.extend(states.map(|((index, old), new)| (name, index, [&**old, &**new])));
             }

@@ -37,11 +37,10 @@ const LOSSES: [Fault; 3] = [Fault::Truncation, Fault::Deletion, Fault::OldVersio
 
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
 
-const DIRECTORY_FILES: [&str; 5] = [
+const DIRECTORY_FILES: [&str; 4] = [
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
     "cleaner-offset-checkpoint",
-    "barnabas-confirmed-start-checkpoint",
     "barnabas-clock",
 ];
 

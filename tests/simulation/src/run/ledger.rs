@@ -62,7 +62,7 @@ pub(super) struct Partition {
     high_watermark: i64,
     /// The last acknowledged sequence number of each idempotent producer.
     pub(super) sequences: BTreeMap<i64, i32>,
-    /// The first replicas that have never lost data or been removed, and thus have never skipped uploaded records.
+    /// The first replicas. It is empty once one of them has lost data or been replaced, and may have skipped uploaded records.
     pub(super) original_replicas: Option<Vec<MachineId>>,
 }
 
@@ -180,16 +180,18 @@ impl Ledger {
     pub(super) fn observe_replicas(&mut self, id: PartitionId, replicas: &[MachineId]) {
         let original =
             self.partition(id).original_replicas.get_or_insert_with(|| replicas.to_vec());
-        original.retain(|replica| replicas.contains(replica));
+        if !replicas.iter().all(|replica| original.contains(replica)) {
+            original.clear();
+        }
     }
 
     /// Notes that a broker may have lost its local copies of uploaded records.
     pub(super) fn discount_replicas_of(&mut self, broker: MachineId) {
         let originals = self.partitions.values_mut().filter_map(|it| it.original_replicas.as_mut());
-        originals.for_each(|replicas| replicas.retain(|replica| *replica != broker));
+        originals.filter(|replicas| replicas.contains(&broker)).for_each(Vec::clear);
     }
 
-    /// Returns whether replicas may lack different amounts of old records.
+    /// Returns whether the operator has requested to disable tiering, which deletes the uploaded records.
     pub(super) fn was_tiering_disabled(&self, topic: Topic) -> bool {
         self.deletions.get(&topic).is_some_and(|deletions| deletions.was_tiering_disabled)
     }

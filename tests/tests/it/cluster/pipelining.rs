@@ -12,8 +12,8 @@ use tests::reassignment::replica_size;
 use tests::topics::create_topic_on;
 use tests::transactions::produce_request;
 
-use super::incomplete_replicas::trim;
 use super::rate_limit::reassign;
+use super::start_offsets::trim;
 
 const LONG_FETCHES: &[(&str, &str)] = &[
     ("replica.fetch.wait.max.ms", "600000"),

@@ -1,9 +1,9 @@
-//! The steps with which a leader makes an incomplete or damaged follower copy the log again.
+//! The steps with which a leader makes a damaged follower copy the log again.
 //!
 //! Invariant: a follower is instructed to discard its log only after the metadata has shown it outside the ISR and the
 //! ELR, with two other replicas in sync. It cannot rejoin until a fetch shows that it has done so.
 
-use protocol_codec::{BrokerId, Offset};
+use protocol_codec::BrokerId;
 
 use super::{FollowerState, LeaderState, PendingIsr};
 use crate::repair::Health;
@@ -16,19 +16,6 @@ pub(super) enum Recopy {
     LeavingIsr,
     /// Each response instructs the follower to discard its log.
     Discarding,
-    Copying,
-}
-
-/// The log start offset of an in-sync follower.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerStart {
-    pub broker_id: BrokerId,
-    pub broker_epoch: i64,
-    pub offset: Offset,
-    /// The follower's own retention has deleted the earlier records.
-    pub is_expired: bool,
-    /// The follower has damage that only a new copy can repair.
-    pub needs_copy: bool,
 }
 
 impl Recopy {
@@ -44,41 +31,11 @@ impl Recopy {
 }
 
 impl LeaderState {
-    /// Returns the lowest log start offset of all followers, or `None` if one of them has not fetched.
-    pub(crate) fn lowest_follower_start(&self) -> Option<Offset> {
-        self.followers.iter().map(|follower| follower.log_start).min().flatten()
-    }
-
-    /// Returns whether each replica that the controller could elect has fetched in this leader epoch.
-    pub(crate) fn have_successors_fetched(&self) -> bool {
-        let is_electable = |id| self.has_elr || self.is_in_maximal_isr(id);
-        self.followers.iter().all(|follower| follower.end.is_some() || !is_electable(follower.id))
-    }
-
-    /// Returns the in-sync followers whose logs start after `offset`, or need a new copy.
-    pub(crate) fn incomplete_followers(&self, offset: Offset) -> Vec<FollowerStart> {
-        let start = |follower: &FollowerState| {
-            let needs_copy = follower.health == Health::NeedsCopy;
-            Some(FollowerStart {
-                broker_id: follower.id,
-                broker_epoch: follower.broker_epoch,
-                offset: follower.log_start.filter(|start| *start > offset || needs_copy)?,
-                needs_copy,
-                is_expired: follower.is_start_expired,
-            })
-        };
-        self.followers
-            .iter()
-            .filter(|follower| self.is_in_sync(follower.id))
-            .filter_map(start)
-            .collect()
-    }
-
-    /// Returns whether a follower that still fetches is copying the log again.
-    pub(crate) fn has_active_recopy(&self, now_ms: i64) -> bool {
-        self.followers.iter().any(|follower| {
-            follower.recopy != Recopy::None && now_ms - follower.fetched_ms <= self.lag_time_max_ms
-        })
+    /// Returns an in-sync follower whose damage only a new copy can repair.
+    #[inline]
+    pub(crate) fn follower_to_recopy(&self) -> Option<BrokerId> {
+        let damaged = self.followers.iter().filter(|it| it.health == Health::NeedsCopy);
+        damaged.map(|follower| follower.id).find(|id| self.is_in_sync(*id))
     }
 
     /// Starts a new copy for an in-sync follower. Returns `false` if the ISR cannot spare the follower now.
@@ -110,7 +67,7 @@ impl LeaderState {
     /// Records that a follower has discarded its log, so that it may rejoin the ISR.
     pub(crate) fn discarded(&mut self, id: BrokerId) {
         for follower in self.followers.iter_mut().filter(|follower| follower.id == id) {
-            follower.recopy = Recopy::Copying;
+            follower.recopy = Recopy::None;
         }
     }
 }

@@ -544,13 +544,11 @@ fn a_resignation_reports_no_fsync_and_is_repeated_after_a_backoff() {
 }
 
 #[test]
-fn a_later_start_offset_changes_the_metadata_only_once_a_check_has_confirmed_it() {
+fn a_damaged_follower_is_listed_until_it_reports_its_repair() {
     let mut scenario = Scenario::with_isr(&[0, 1, 2]);
     scenario.fetch(1, 10, 0);
     scenario.fetch(2, 10, 0);
-    scenario.leader.followers[1].log_start = Some(Offset(4));
-    assert_eq!(scenario.proposed(1), None, "retention may just have run");
-    scenario.leader.set_has_incomplete_follower(true);
+    scenario.leader.followers[1].health = Health::Damaged;
     assert_eq!(scenario.leader.propose(scenario.log, 1).unwrap().incomplete, [BrokerId(2)]);
 
     let listed = RegisteredState { incomplete: &[BrokerId(2)], ..registered(2, &REPLICAS, &[]) };

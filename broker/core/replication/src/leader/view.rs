@@ -56,14 +56,14 @@ impl LeaderState {
         self.isr.contains(&broker_id)
     }
 
-    /// Returns the lowest log start offset of the in-sync followers: `None` if one is unknown, `Offset::MAX` if there
-    /// are none.
-    pub(crate) fn low_watermark(&self) -> Option<Offset> {
-        let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
-        in_sync.map(|follower| follower.log_start).min().unwrap_or(Some(Offset::MAX))
+    /// Returns whether each replica that the controller could elect has fetched in this leader epoch.
+    pub(crate) fn have_successors_fetched(&self) -> bool {
+        let is_electable = |id| self.has_elr || self.is_in_maximal_isr(id);
+        self.followers.iter().all(|follower| follower.end.is_some() || !is_electable(follower.id))
     }
 
-    /// Like [`LeaderState::low_watermark`], for all followers that the controller could elect.
+    /// Returns the lowest log start offset of the followers that the controller could elect: `None` if one is unknown,
+    /// and `Offset::MAX` if there are none.
     pub(crate) fn lowest_successor_start(&self) -> Option<Offset> {
         let is_electable =
             |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);

@@ -180,7 +180,7 @@ impl Partition {
         // Read this first, so that it cannot cover the local records of a later epoch.
         let start_offset = offset.min(self.log().map_or(Offset::ZERO, |log| log.high_watermark()));
         let (log, _) = self.leader_log(Some(epoch))?;
-        if start_offset <= log.confirmed_start_offset() {
+        if start_offset <= log.log_start_offset() {
             return Ok(None);
         }
         if log.is_tiered() {

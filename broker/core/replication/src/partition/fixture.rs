@@ -26,20 +26,16 @@ pub(super) fn open_logs() -> Arc<LogManager> {
 
 /// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
 pub(super) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
-    lead_with_clock(logs, Clock::new())
-}
-
-pub(super) fn lead_with_clock(logs: &Arc<LogManager>, clock: Clock) -> Arc<Partition> {
     let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
     let shared = ReplicaContext {
         node_id: BrokerId(0),
         epoch: BrokerEpoch::default(),
-        clock,
+        clock: Clock::new(),
         lag_time_max_ms: 30_000,
         isr_changes: Default::default(),
         isr_checks: Default::default(),
-        start_checks: Default::default(),
+        start_checkpoint: Default::default(),
         repairs: Default::default(),
         isr_counters: Default::default(),
     };

@@ -8,7 +8,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic};
 
 use super::Partition;
-use super::completeness::{has_deleted_records, lacks_remote_tombstones};
+use super::tags::{apply_follower_tags, lacks_remote_tombstones};
 use crate::leader::{
     self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
     LeaderState, ProposalResult, ReadableReplica, RegisteredState,
@@ -99,16 +99,15 @@ impl Partition {
         let (has_deleted, idle) = match &mut *self.followers.lock() {
             None => return Err(FollowerFetchError::NotAReplica),
             Some(state) => {
-                let starts = |it: &LeaderState| (it.low_watermark(), it.lowest_successor_start());
-                let before = starts(state);
+                let start = state.lowest_successor_start();
                 let log_end = log.log_end_offset();
                 state.apply_idle_fetches();
                 fetch.is_isr_eligible &= !fetch.is_disk_full
                     || state.needs_full_follower(fetch.broker_id, self.min_isr(log));
                 state.fetched(fetch, log_end, now_ms)?;
-                let has_confirmed = self.compare_follower(log, state, &fetch);
+                apply_follower_tags(log, state, &fetch);
                 let idle = state.start_idle_fetch(fetch.broker_id, log_end, session);
-                (has_confirmed || starts(state) != before, idle)
+                (state.lowest_successor_start() != start, idle)
             }
         };
         if has_deleted {
@@ -150,17 +149,6 @@ impl Partition {
         let lowest =
             followers.as_deref().map_or(Some(Offset::MAX), LeaderState::lowest_successor_start);
         Some(lowest?.min(log.durable_start_offset()))
-    }
-
-    /// Returns the lowest log start offset in the ISR. `log` must be this partition's log. Returns `None` if an in-sync
-    /// follower has not reported its log start offset.
-    pub fn low_watermark(&self, log: &Log) -> Option<Offset> {
-        let followers = self
-            .followers
-            .lock()
-            .as_deref()
-            .map_or(Some(Offset::MAX), LeaderState::low_watermark)?;
-        Some(followers.min(log.log_start_offset()))
     }
 
     /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change.
@@ -213,7 +201,10 @@ impl Partition {
         }
         let before = offsets(log);
         let is_damaged = self.health() != Health::Intact;
-        state.set_own_start(self.own_start(log, is_damaged));
+        state.set_damaged(is_damaged);
+        if let Some(follower) = state.follower_to_recopy().filter(|_| !log.is_under_repair()) {
+            state.start_recopy(follower, min_isr);
+        }
         if (log.has_failed() || is_damaged && state.has_intact_successors(before))
             && let Some(proposal) = state.resign(before, min_isr, now_ms)
         {
@@ -254,11 +245,7 @@ impl Partition {
 
     /// Requests the fsync that the controller waits for, if any, and records its completion.
     fn flush_if_awaited(self: &Arc<Self>, log: &Arc<Log>, state: &mut LeaderState, min_isr: usize) {
-        // The fsync completes a reassignment, which must not remove a follower that is about to take over.
-        if let Some(target) = state.flush_target(offsets(log), min_isr)
-            && !(self.may_be_incomplete(log)
-                && state.low_watermark() < Some(log.log_start_offset()))
-        {
+        if let Some(target) = state.flush_target(offsets(log), min_isr) {
             let partition = Arc::downgrade(self);
             log.after_next_sync(move || {
                 if let Some(partition) = partition.upgrade() {
@@ -303,6 +290,12 @@ impl Partition {
         }
         self.update_hwm_and_isr();
     }
+}
+
+/// Returns whether a follower still has records that the leader has deleted. It must then stay outside the ISR, because
+/// its election would bring them back. A tiered log takes its start offset from the metadata instead.
+fn has_deleted_records(log: &Log, fetch: &FollowerFetch) -> bool {
+    fetch.log_start.unwrap_or_default() < log.log_start_offset() && !log.is_tiered()
 }
 
 fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {

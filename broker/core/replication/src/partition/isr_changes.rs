@@ -100,7 +100,6 @@ impl QueuedProposal {
             partition_epoch: self.proposal.partition_epoch,
             isr: isr.collect(),
             flushed: self.proposal.flushed,
-            take_over: false,
             resign: self.proposal.resign,
             is_repeated: self.proposal.is_repeated,
             incomplete: self.proposal.incomplete.clone(),

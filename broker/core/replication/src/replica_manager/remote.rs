@@ -44,13 +44,12 @@ impl ReplicaManager {
             if let Some(partition) = partition
                 && let Some(log) = partition.log()
             {
-                // Without the remote range, each replica starts at its own first local record.
-                partition.allow_takeover();
                 let start = log.log_start_offset();
                 let activity = format_args!("applying the pointer of {}", log.topic_partition());
                 catch_panic(activity, || log.set_remote(remote_range(image, *id)));
-                if log.log_start_offset() != start {
-                    partition.schedule_start_check();
+                if log.log_start_offset() != start || !log.is_tiered() {
+                    // The replicas of an idle partition would not exchange their new start offsets.
+                    self.follow(partition);
                 }
             }
         }

@@ -121,7 +121,6 @@ impl FetchParams<'_> {
         matches!(self.reader, FetchReader::Follower(_))
             && cached.zip(read.offsets()).is_some_and(|(cached, now)| {
                 now.log_start_offset > cached.log_start_offset
-                    || now.confirmed_start > cached.confirmed_start
                     || self.fetch_from_follower && now.high_watermark > cached.high_watermark
             })
     }
@@ -160,7 +159,7 @@ pub(super) fn read_all(
         } else {
             read_partition(entry, &wanted, params, (remaining, held_bytes), bytes == 0)
         };
-        compare_replicas(entry, wanted.fetch_offset, params.reader, &mut read);
+        add_tags(entry, wanted.fetch_offset, params.reader, &mut read);
         match read.source {
             Source::Local => {}
             Source::Remote { held_bytes: held } => held_bytes += held,
@@ -191,9 +190,8 @@ pub(super) fn read_all(
     (reads, enough)
 }
 
-/// Adds the tagged fields for a follower or a mirror, and keeps a consumer from skipping records that only other
-/// replicas have.
-fn compare_replicas(
+/// Adds the tagged fields for a follower or a mirror.
+fn add_tags(
     entry: &CachedPartition,
     offset: Offset,
     reader: FetchReader,
@@ -203,15 +201,11 @@ fn compare_replicas(
     else {
         return;
     };
-    if let Some((follower, start)) = reader.follower().zip(read.log_start_offset) {
-        read.tags = partition.leader_tags(follower.broker_id(), offset, start);
+    if let Some(follower) = reader.follower().filter(|_| read.log_start_offset.is_some()) {
+        read.tags = partition.leader_tags(follower.broker_id(), offset);
         if read.tags.must_recopy {
             (read.error, read.data) = (ErrorCode::OffsetOutOfRange, PartitionData::default());
         }
-    } else if read.error == ErrorCode::OffsetOutOfRange
-        && partition.log().is_some_and(|log| partition.awaits_takeover(log))
-    {
-        read.error = ErrorCode::NotLeaderOrFollower;
     } else if entry.position.tags.removal_offset.is_some() && read.error == ErrorCode::None {
         read.tags.removal_offset =
             partition.log().map(|log| log.removal_offset()).filter(|end| *end > offset);
@@ -373,12 +367,7 @@ impl PartitionRead {
         let log_start_offset = self
             .log_start_offset
             .filter(|_| self.error == ErrorCode::None && self.diverging.is_none())?;
-        let confirmed_start = self.tags.confirmed_start.unwrap_or(log_start_offset);
-        Some(SentOffsets {
-            high_watermark: self.data.high_watermark,
-            log_start_offset,
-            confirmed_start,
-        })
+        Some(SentOffsets { high_watermark: self.data.high_watermark, log_start_offset })
     }
 
     /// Returns where the stream of `entry` continues after this read has been sent.

@@ -194,17 +194,16 @@ impl ShareLeader {
         limits.run(&self.partition, log, tier, &self.principal)
     }
 
-    /// Returns the first acquirable offset, or `None` if there is none, only a follower has its record, or the state is
-    /// still loading.
+    /// Returns the first acquirable offset, or `None` if there is none or the state is still loading.
     pub(super) fn next_offset(&self, now_ms: i64, log: &Log) -> Result<Option<Offset>, ErrorCode> {
         if matches!(*self.stage.lock(), super::LeaderStage::New | super::LeaderStage::Loading) {
             return Ok(None);
         }
-        let (log_start, deleted_end) = (log.log_start_offset(), self.partition.deleted_end(log));
+        let log_start = log.log_start_offset();
         self.serving(|serving| {
             serving.partition.is_memory_short = !self.has_room(serving, 1);
-            serving.partition.log_starts_at(deleted_end.0);
-            Ok(serving.partition.next_offset(now_ms).map(Offset).filter(|next| *next >= log_start))
+            serving.partition.log_starts_at(log_start.0);
+            Ok(serving.partition.next_offset(now_ms).map(Offset))
         })
     }
 }

@@ -285,7 +285,6 @@ impl World {
             partition_epoch: state.partition_epoch,
             isr: isr.iter().map(member).collect(),
             flushed: true,
-            take_over: false,
             resign: false,
             is_repeated: false,
             incomplete: Vec::new(),

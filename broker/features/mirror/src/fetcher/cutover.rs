@@ -82,7 +82,7 @@ async fn stop(
 /// Waits until the in-sync replicas have durably deleted the records that the source has, because nothing repeats that
 /// after the cutover. A failover must not depend on free disk space, so the wait is limited.
 async fn wait_for_durable_start(leader: &Leader) {
-    let start = leader.log.confirmed_start_offset();
+    let start = leader.log.log_start_offset();
     if start > Offset::ZERO && !leader.log.is_tiered() {
         let mut deletion = DelayedDeleteRecords::new(leader.partition.clone(), start);
         await_deletions(&[&mut deletion], Instant::now() + DURABLE_START_TIMEOUT).await;

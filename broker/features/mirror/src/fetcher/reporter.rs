@@ -73,7 +73,7 @@ fn advance_start(leader: &Leader) -> Option<StartAdvance> {
     let status = leader.status.lock();
     let start = status.source.as_ref().filter(|_| status.phase == Phase::Fetch)?.start;
     drop(status);
-    if start <= leader.log.confirmed_start_offset() || leader.partition.is_hung() {
+    if start <= leader.log.log_start_offset() || leader.partition.is_hung() {
         return None;
     }
     let result = blocking::allow(|| leader.partition.advance_start(leader.epoch, start));

@@ -36,11 +36,9 @@ pub(super) fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
     pointer.end_offset.max(log.local_log_start_offset())
 }
 
-/// Returns whether an upload that begins at `from` depends on the state of other replicas.
-pub(super) fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
-    // All replicas delete the offsets that a commit skips. A follower that has them takes over and uploads them.
-    from > pointer.end_offset && log.may_others_retain_before(from)
-        || pointer.manifest.is_none() && log.view().awaits_followers
+/// Returns whether the first upload must wait until the followers have reported whether their logs were compacted.
+pub(super) fn must_await_followers(log: &Log, pointer: &ManifestPointer) -> bool {
+    pointer.manifest.is_none() && log.view().awaits_followers
 }
 
 impl JobState {
@@ -144,7 +142,7 @@ pub(super) async fn prepare(
     }
     let (old, log) = (*writer.pointer(), writer.partition().log.clone());
     let from = next_offset(&log, &old);
-    if must_await_followers(&log, &old, from) {
+    if must_await_followers(&log, &old) {
         return Ok(None);
     }
     // A gap that appears only because the pointer is outdated is harmless, because the controller rejects the commit.

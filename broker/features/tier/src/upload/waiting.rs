@@ -65,9 +65,9 @@ fn cause(
     let is_delayed = config.effective_copy_lag_ms() != 0 && config.effective_copy_lag_bytes() != 0;
     if !partition.is_active() {
         Some("its log directory is hung, or its log has yet to be reset")
-    } else if must_await_followers(log, pointer, from) {
+    } else if must_await_followers(log, pointer) {
         Some(
-            "another replica may have records that the leader lacks. Start its broker, or remove it from the partition",
+            "a follower has not fetched from the leader yet. Start its broker, or remove it from the partition",
         )
     } else if log.uploadable_end() <= from || !(is_busy || is_delayed) {
         Some("a transaction is open, or the records are not yet replicated and fsynced")

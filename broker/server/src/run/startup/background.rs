@@ -14,7 +14,6 @@ use broker_metrics::RATE_INTERVAL;
 use broker_replication::ReplicaManager;
 use broker_replication::partition::isr_changes::IsrChangeQueue;
 use broker_replication::partition::isr_checks::IsrChecks;
-use broker_replication::partition::start_checks::StartChecks;
 use broker_replication::partition::{IsrCounters, ReplicaContext};
 use broker_replication::repair::{RepairKind, Repairs};
 use broker_security::tls::NodeTls;
@@ -52,7 +51,7 @@ pub(super) fn replica_manager(
         lag_time_max_ms: config.replication.replica_lag_time_max_ms,
         isr_changes: IsrChangeQueue::default(),
         isr_checks: IsrChecks::default(),
-        start_checks: StartChecks::default(),
+        start_checkpoint: Notify::new(),
         repairs: Repairs::default(),
         isr_counters: IsrCounters::default(),
     };
@@ -115,8 +114,6 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     spawn(async move {
         isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
     });
-    let (replicas, controller) = (broker.replicas().clone(), broker.controller().clone());
-    spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     spawn(async move { replicas.context().repairs.run(&node, &replicas).await });
     let replicas = broker.replicas().clone();

@@ -1,4 +1,4 @@
-//! Checks for damaged and incomplete replicas and for broken links, which Barnabas brokers report in tagged
+//! Checks for damaged replicas and for broken links, which Barnabas brokers report in tagged
 //! fields of ApiVersions.
 
 use protocol_codec::messages::api_versions::Response;
@@ -13,14 +13,6 @@ pub(super) fn evaluate(id: i32, state: &Response) -> Vec<Finding> {
             "broker {id} has {} damaged replica(s), which it repairs as soon as another replica has \
              the records; if this persists, see docs/operate/recovery.md#a-file-is-damaged",
             state.barnabas_damaged_replicas
-        );
-        findings.push(Finding::problem(Check::Repairs, message));
-    }
-    if state.barnabas_incomplete_partitions > 0 {
-        let message = format!(
-            "broker {id} has records that another replica lacks in {} partition(s); do not remove \
-             this broker, and see docs/operate/recovery.md#a-replica-lacks-old-records",
-            state.barnabas_incomplete_partitions
         );
         findings.push(Finding::problem(Check::Repairs, message));
     }
@@ -56,11 +48,7 @@ mod tests {
             levels(Response { barnabas_repairs: 2, ..Response::default() }),
             [Level::Advice]
         );
-        let damaged = Response {
-            barnabas_damaged_replicas: 1,
-            barnabas_incomplete_partitions: 1,
-            ..Response::default()
-        };
-        assert_eq!(levels(damaged), [Level::Problem, Level::Problem]);
+        let damaged = Response { barnabas_damaged_replicas: 1, ..Response::default() };
+        assert_eq!(levels(damaged), [Level::Problem]);
     }
 }

@@ -13,52 +13,24 @@ fn range(start: i64, end: i64) -> Option<RemoteRange> {
     })
 }
 
-/// Returns the confirmed start offset, the log start offset and the local log start offset.
-fn starts(offsets: &StartOffsets) -> [i64; 3] {
-    [offsets.confirmed_start(), offsets.log_start(), offsets.local_log_start()].map(|it| it.0)
-}
-
-#[test]
-fn retention_confirms_nothing_and_a_confirmation_deletes_nothing() {
-    let mut offsets = StartOffsets::new(Offset::ZERO);
-    offsets.remove_segments_before(Offset(400), false);
-    assert_eq!(starts(&offsets), [0, 400, 400]);
-    offsets.confirm(Offset(900));
-    assert_eq!(starts(&offsets), [400, 400, 400]);
-    offsets.delete_before(Offset(950));
-    assert_eq!(starts(&offsets), [950, 950, 950]);
-    offsets.limit_confirmed(Offset(500));
-    assert_eq!(starts(&offsets), [500, 950, 950]);
-}
-
-#[test]
-fn only_retention_with_the_current_limits_explains_a_late_start() {
-    let mut offsets = StartOffsets::new(Offset(100));
-    assert!(!offsets.is_expired(), "the first segments may be lost");
-    offsets.remove_segments_before(Offset(200), true);
-    assert!(!offsets.is_expired(), "the records were uploaded");
-    offsets.remove_segments_before(Offset(300), false);
-    assert!(offsets.is_expired());
-    offsets.forget_expiry();
-    assert!(!offsets.is_expired());
+/// Returns the log start offset and the local log start offset.
+fn starts(offsets: &StartOffsets) -> [i64; 2] {
+    [offsets.log_start(), offsets.local_log_start()].map(|it| it.0)
 }
 
 #[test]
 fn the_bucket_extends_a_log_only_without_a_gap() {
     let mut offsets = StartOffsets::new(Offset(100));
     offsets.set_remote(range(10, 100));
-    assert_eq!(starts(&offsets), [10, 10, 100]);
+    assert_eq!(starts(&offsets), [10, 100]);
     offsets.set_remote(range(10, 99));
-    assert_eq!(starts(&offsets), [10, 100, 100]);
+    assert_eq!(starts(&offsets), [100, 100]);
 }
 
 #[test]
 fn every_reachable_state_keeps_the_invariants() {
-    let transitions: [fn(&mut StartOffsets, i64); 11] = [
-        |offsets, at| offsets.delete_before(Offset(at)),
-        |offsets, at| offsets.remove_segments_before(Offset(at), false),
-        |offsets, at| offsets.confirm(Offset(at)),
-        |offsets, at| offsets.limit_confirmed(Offset(at)),
+    let transitions: [fn(&mut StartOffsets, i64); 8] = [
+        |offsets, at| offsets.advance_local(Offset(at)),
         |offsets, at| offsets.set_remote(range(0, at)),
         |offsets, at| offsets.set_remote(range(at, 2)),
         |offsets, _| offsets.set_remote(None),

@@ -17,7 +17,7 @@ use super::leaders::Leader;
 use crate::run::client::Client;
 use crate::run::metadata_log::{partitions, registration};
 use crate::run::plan::Feature;
-use crate::run::random::{one_in, pick, sample};
+use crate::run::random::{one_in, sample};
 use crate::run::report::{count, fail};
 use crate::run::topics::Topic;
 use crate::run::world::Phase;
@@ -72,11 +72,7 @@ fn stale_isr_change(image: &MetadataImage) -> Option<AlterPartition> {
     match (fastrand::u8(..5), state.replicas.iter().copied().find(is_stopping)) {
         (0, _) => sender.broker_epoch = STALE_BROKER_EPOCH,
         (1, _) => change.isr.last_mut()?.broker_epoch = STALE_BROKER_EPOCH,
-        (2, _) => {
-            // A new leader epoch is also a new partition epoch, which only a request for the leadership ignores.
-            change.leader_epoch = LeaderEpoch::from_wire(state.leader_epoch.0 - 1)?;
-            (change.take_over, sender) = (true, member(pick(&state.isr))?);
-        }
+        (2, _) => change.leader_epoch = LeaderEpoch::from_wire(state.leader_epoch.0 - 1)?,
         (3, Some(stopping)) => change.isr.push(member(stopping)?),
         _ => change.partition_epoch -= 1,
     }

@@ -149,9 +149,7 @@ impl Consumer {
                 let ledger = &mut *self.world.ledger.borrow_mut();
                 consume(ledger, (id, broker), position, data);
                 ledger.observe_high_watermark(id, data.high_watermark);
-                if !ledger.was_tiering_disabled(id.topic)
-                    && let Err(reason) = ledger.check_start(id, data.log_start_offset, broker)
-                {
+                if let Err(reason) = ledger.check_start(id, data.log_start_offset, broker) {
                     ledger.violation(reason);
                 }
                 return Ok(());

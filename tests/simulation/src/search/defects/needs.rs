@@ -52,6 +52,7 @@ const NEEDS: &[Needs] = &[
     (spare, &[NetworkPartition, Kill], "IgnoresProposedIsr ForgetsUnconfirmedIsr ShrinksBeforeCommit
         JoinsBelowHighWatermark JoinsBeforeEpochStart"),
     (redundant, &[Kill], "CommitsBelowMinIsr ForgetsElr"),
+    (replicated, &[DeleteRecords], "IgnoresLeaderStart"),
     (|it| it.replication_factor == 3, &[FollowerReads, NetworkPartition, Kill], "FollowerCommitsAlone"),
     (replicated, &[IdlePartitions], "ForgetsProducers IdlePartitionSleeps"),
     (redundant, &[Compaction, RestoreNode], "IgnoresRemovalOffset"),
@@ -113,8 +114,6 @@ const NEEDS: &[Needs] = &[
     (|it| unreplicated(it) && keeps_local_records(it), &[Tiering, DataLoss, RestoreNode], "LeaderIgnoresBucket"),
     (any, &[Tiering, Transactions, DataLoss, RestoreNode], "LeaderKeepsLostMarkers"),
     (|it| redundant(it) && !it.mixes_tiering, &[Tiering, ReplaceNode], "BootstrapForgetsProducers"),
-    (|it| redundant(it) && keeps_local_records(it), &[Tiering, ToggleTiering, ReplaceNode],
-        "KeepsIncompleteReplica FollowsUnconfirmedStart"),
     (any, &[Restores], "RestoresOnlyBackedUpUploads ReusesLeaderEpochs"),
 
     // Other features.

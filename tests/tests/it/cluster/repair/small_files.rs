@@ -5,7 +5,7 @@ use std::fs;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::coordinator::{TRANSACTION_KEY_TYPE, retry_transient, wait_for_coordinator};
-use tests::replica::{has_removed, start_offset};
+use tests::replica::{has_removed, wait_for_start};
 use tests::runbook::{assign, read_all};
 use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::topics::create_topic_on;
@@ -15,8 +15,8 @@ use super::{
     FAULTS, FOLLOWER, Fault, LEADER, SCRUB_OFTEN, batches, copy, create, dir_of, each_fault,
     elect_preferred_leaders, verify, wait_for_batches, write,
 };
-use crate::cluster::incomplete_replicas::trim;
 use crate::cluster::missed_tombstones::EAGER_COMPACTION;
+use crate::cluster::start_offsets::trim;
 
 type Topics<'a> = [(String, &'a [i32])];
 
@@ -126,7 +126,6 @@ fn damage_to_the_files_of_a_log_directory_revives_no_record() {
             "keys-2-0/barnabas-start-offsets",
         ],
         &[
-            "barnabas-confirmed-start-checkpoint",
             "replication-offset-checkpoint",
             ".kafka_cleanshutdown",
             "barnabas-reserve",
@@ -159,10 +158,7 @@ fn damage_to_the_files_of_a_log_directory_revives_no_record() {
         files.iter().for_each(|file| fault.apply(&data, &old, file));
         Fault::Deletion.apply(&data, &old, ".lock");
         cluster.start_all();
-        for (topic, _) in &trimmed {
-            let start = wait_until("node 1 responds", || start_offset(&cluster, 1, topic));
-            assert_eq!(start, 2, "{topic} after {fault:?} of {files:?}");
-        }
+        trimmed.iter().for_each(|(topic, _)| wait_for_start(&cluster, 1, topic, 2));
         for ((topic, _), before) in compacted.iter().zip(before) {
             let after = removal_offsets(&cluster, topic);
             assert!(after.iter().all(|it| *it >= before), "{fault:?}: {after:?} after {before:?}");

@@ -1,20 +1,6 @@
-//! Tests of the rules for replicas that are damaged, lack old records or have a full disk.
+//! Tests of the rules for replicas that are damaged or have a full disk.
 
 use super::*;
-
-/// A leader whose own retention has deleted the offsets 2 and 3.
-const EXPIRED: OwnStart = OwnStart {
-    log_start: Offset(4),
-    confirmed_start: Offset(2),
-    is_unexplained: false,
-    awaits_takeover: false,
-    is_damaged: false,
-};
-
-/// A leader that lacks the offsets 2 and 3 for an unknown reason.
-const UNEXPLAINED: OwnStart = OwnStart { is_unexplained: true, ..EXPIRED };
-
-const AWAITS_TAKEOVER: OwnStart = OwnStart { awaits_takeover: true, ..UNEXPLAINED };
 
 /// Returns a leader whose followers have both fetched all records.
 fn caught_up(isr: &[i32]) -> Scenario {
@@ -25,47 +11,28 @@ fn caught_up(isr: &[i32]) -> Scenario {
 }
 
 #[test]
-fn a_replica_is_incomplete_if_another_one_may_have_earlier_records() {
-    // Broker 1 is in sync, and broker 2 is not. A start offset of -1 means that the follower has not fetched.
-    for (own, listed, starts, expected) in [
-        (EXPIRED, &[][..], [4, 5], &[2][..]),
-        (EXPIRED, &[0, 1, 2], [3, 4], &[]),
-        (EXPIRED, &[1], [-1, -1], &[1]),
-        (UNEXPLAINED, &[], [3, 4], &[]),
-        (UNEXPLAINED, &[0], [3, 4], &[0, 2]),
-        (UNEXPLAINED, &[0, 1, 2], [2, 3], &[0, 2]),
-        (AWAITS_TAKEOVER, &[], [3, 4], &[0, 2]),
-        (AWAITS_TAKEOVER, &[], [4, 3], &[]),
-    ] {
-        let mut leader = caught_up(&[0, 1]).leader;
-        let incomplete = &BrokerId::list_from_wire(listed);
-        leader.apply_metadata(
-            RegisteredState { incomplete, ..registered(2, &REPLICAS[..2], &[]) },
-            0,
-        );
-        leader.set_own_start(own);
-        for (follower, start) in leader.followers.iter_mut().zip(starts) {
-            follower.log_start = Offset::from_wire(start);
-        }
-        let expected = BrokerId::list_from_wire(expected);
-        assert_eq!(leader.incomplete_replicas(), expected, "{own:?} {listed:?} {starts:?}");
-    }
+fn a_new_leader_keeps_a_follower_listed_until_it_has_fetched() {
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    let incomplete = &BrokerId::list_from_wire(&[0, 1, 2]);
+    let listed = RegisteredState { incomplete, ..registered(2, &REPLICAS[..2], &[]) };
+    scenario.leader.apply_metadata(listed, 0);
+    scenario.fetch(1, 10, 0);
+    assert_eq!(scenario.leader.incomplete_replicas(), [BrokerId(2)]);
 }
 
 #[test]
-fn damage_and_an_incomplete_leader_are_reported_without_an_isr_change() {
-    for (own, health, expected) in [
-        (EXPIRED, [Health::Intact; 2], None),
-        (AWAITS_TAKEOVER, [Health::Intact; 2], Some(&[0][..])),
-        (OwnStart { is_damaged: true, ..EXPIRED }, [Health::Intact; 2], Some(&[0])),
-        (EXPIRED, [Health::Intact, Health::Damaged], Some(&[2])),
-        (EXPIRED, [Health::NeedsCopy, Health::Damaged], Some(&[1, 2])),
+fn damage_is_reported_without_an_isr_change() {
+    for (is_damaged, health, expected) in [
+        (false, [Health::Intact; 2], None),
+        (true, [Health::Intact; 2], Some(&[0][..])),
+        (false, [Health::Intact, Health::Damaged], Some(&[2])),
+        (false, [Health::NeedsCopy, Health::Damaged], Some(&[1, 2])),
     ] {
         let Scenario { mut leader, log, .. } = caught_up(&[0, 1, 2]);
-        leader.set_own_start(own);
+        leader.set_damaged(is_damaged);
         [leader.followers[0].health, leader.followers[1].health] = health;
         let reported = leader.propose(log, 0).map(|proposal| proposal.incomplete);
-        assert_eq!(reported, expected.map(BrokerId::list_from_wire), "{own:?} {health:?}");
+        assert_eq!(reported, expected.map(BrokerId::list_from_wire), "{is_damaged} {health:?}");
     }
 }
 

@@ -3,8 +3,6 @@
 
 mod copying;
 
-use node_common::clock::trust::PeerClock;
-use node_common::clock::{Clock, boot_ms};
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use storage::{LogConfig, RequiredAcks};
 
@@ -161,14 +159,14 @@ async fn a_follower_that_has_missed_a_deletion_does_not_join() {
     append_one_record(log);
     log.set_committed(CommitLimit::UpTo(Offset(1)));
     log.delete_records_before(Offset(1)).unwrap();
-    for (confirmed, joins) in [(0, false), (1, true)] {
+    for (start, joins) in [(0, false), (1, true)] {
         let fetch = FollowerFetch {
             has_records_in_flight: false,
             broker_id: BrokerId(2),
             broker_epoch: 1,
             offset: Offset(1),
-            log_start: Some(Offset::ZERO),
-            tags: FollowerTags { confirmed_start: Offset(confirmed), ..FollowerTags::default() },
+            log_start: Some(Offset(start)),
+            tags: FollowerTags::default(),
             is_disk_full: false,
             is_isr_eligible: true,
         };
@@ -178,24 +176,18 @@ async fn a_follower_that_has_missed_a_deletion_does_not_join() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_deleted() {
-    for (confirmed, retention_bytes, losses) in [(-1, -1, 0), (0, -1, 1), (0, 500, 0), (0, 501, 1)]
-    {
-        let logs = open_logs();
-        let partition = lead(&logs);
-        let log = partition.log().unwrap();
-        log.update_config(LogConfig { retention_bytes, ..LogConfig::clone(&log.config()) });
-        receive(&partition, 1, 0, LeaderTags::default());
-        let data = protocol_codec::messages::fetch::PartitionData {
-            error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
-            log_start_offset: 10,
-            barnabas_confirmed_start: confirmed,
-            barnabas_log_bytes: 500,
-            ..Default::default()
-        };
-        assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
-        assert_eq!(logs.truncations_below_high_watermark(), losses);
-    }
+async fn a_follower_that_ends_before_the_leaders_start_keeps_no_files() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    receive(&partition, 1, 0, LeaderTags::default());
+    let data = protocol_codec::messages::fetch::PartitionData {
+        error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+        log_start_offset: 10,
+        ..Default::default()
+    };
+    assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
+    assert_eq!(partition.log().unwrap().log_start_offset(), Offset(10));
+    assert_eq!(logs.truncations_below_high_watermark(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,57 +214,6 @@ async fn only_a_follower_outside_the_isr_discards_its_log() {
         );
         partition.follow(LeaderEpoch(1), &data, 0);
         assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end), "ISR {isr:?}");
-    }
-}
-
-/// Truncates a follower fully, whose record is expired by its own clock. `peers` are the clocks of the other brokers.
-/// Returns how often the log was kept as the last copy of its records.
-fn truncate_old_record(peers: &[Option<PeerClock>]) -> u64 {
-    let logs = open_logs();
-    let unconfirmed = Clock::checked(None, 3_600_000);
-    let partition = lead_with_clock(&logs, unconfirmed);
-    let log = partition.log().unwrap();
-    append_one_record(log);
-    log.set_committed(CommitLimit::UpTo(Offset(1)));
-    log.become_follower(LeaderEpoch(1));
-    assert_eq!(log.high_watermark(), Offset(1));
-    let data = protocol_codec::messages::fetch::PartitionData {
-        error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
-        log_start_offset: 10,
-        barnabas_confirmed_start: 0,
-        ..Default::default()
-    };
-    assert!(matches!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Backoff(_)));
-    unconfirmed.with_trust(|trust| trust.update(peers, 3_600_000));
-    assert!(unconfirmed.problem().is_some());
-    assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
-    logs.truncations_below_high_watermark()
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_returning_follower_reports_no_loss_of_expired_records_while_its_clock_is_suspect() {
-    assert_eq!(truncate_old_record(&[None]), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_follower_keeps_records_that_only_its_own_clock_expires() {
-    // The other brokers' clocks show a minute after the record's timestamp.
-    let offset = 60_000 - boot_ms();
-    let peer = Some(PeerClock { system: offset, earliest: Some(offset) });
-    assert_eq!(truncate_old_record(&[peer, peer]), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn records_that_an_in_sync_follower_lacks_do_not_count_against_retention_bytes() {
-    let logs = open_logs();
-    let partition = lead(&logs);
-    let log = partition.log().unwrap();
-    log.update_config(LogConfig { retention_bytes: 1, segment_bytes: 100, ..LogConfig::default() });
-    (0..2).for_each(|_| append_one_record(log));
-    for (committed, start) in [(1, 0), (2, 1)] {
-        log.set_committed(CommitLimit::UpTo(Offset(committed)));
-        log.delete_old_segments(0).unwrap();
-        assert_eq!(log.log_start_offset(), Offset(start), "high watermark {committed}");
     }
 }
 

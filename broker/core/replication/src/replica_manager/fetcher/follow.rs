@@ -7,7 +7,6 @@ use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::log::leader_epoch_cache::EpochEndOffset;
-use storage::log::prefix_retention::PrefixRetention;
 use storage::log::truncate::TruncateError;
 use storage::{CommitLimit, Log, LogJob};
 
@@ -17,7 +16,6 @@ use crate::Partition;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
 use crate::follower::{FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action};
 use crate::remote_log::{Bootstrap, RemoteLog};
-use crate::repair::Health;
 
 /// The backoff before fetching a partition again after a local write failure.
 pub(super) const WRITE_FAILURE_BACKOFF: Duration = Duration::from_secs(1);
@@ -55,7 +53,7 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
         leader_epoch,
         offset: end,
         last_fetched_epoch: log.epoch_for_offset(end - 1),
-        // The leader relies on this offset for DeleteRecords and for confirmations.
+        // The leader relies on this offset for DeleteRecords.
         log_start_offset: log.durable_start_offset(),
         tags: FollowerTags::of(log, partition.health()),
     })
@@ -103,12 +101,12 @@ impl Partition {
                         && self.leadership().epoch == epoch
                 {
                     log.set_committed(CommitLimit::UpTo(high_watermark));
-                    self.follow_log_start(log, log_start_offset, leader.tags);
+                    follow_log_start(log, log_start_offset);
                 }
                 followup
             }
             FollowerAction::Truncate { to } if self.must_recopy_instead(log, to) => {
-                self.restart(log, &leader, to, "compaction may have applied the removed records")
+                restart(log, &leader, to, "compaction may have applied the removed records")
             }
             FollowerAction::Truncate { to } => {
                 let (end, committed) = (own.end.0, log.high_watermark().0);
@@ -118,7 +116,7 @@ impl Partition {
                 );
                 if log.dir().is_full() {
                     // The truncation may have to wait for the space that this frees.
-                    self.follow_log_start(log, leader.start, leader.tags);
+                    follow_log_start(log, leader.start);
                 }
                 Followup::Truncate { to }
             }
@@ -127,12 +125,9 @@ impl Partition {
                 Followup::Backoff(RETRY_BACKOFF)
             }
             FollowerAction::StartAt(_) if leader.tags.must_recopy => self.recopy(log, &leader),
-            FollowerAction::StartAt(offset) => self.restart(
-                log,
-                &leader,
-                offset,
-                "no local record is known to match the leader's log",
-            ),
+            FollowerAction::StartAt(offset) => {
+                restart(log, &leader, offset, "no local record is known to match the leader's log")
+            }
             FollowerAction::Bootstrap => leader
                 .tags
                 .local_start
@@ -143,57 +138,13 @@ impl Partition {
         }
     }
 
-    /// Discards a log that is incomplete or damaged, at the request of the leader.
+    /// Discards a damaged log at the request of the leader.
     fn recopy(&self, log: &Arc<Log>, leader: &LeaderLog) -> Followup {
-        let cause = match self.health() {
-            Health::Intact => "the leader has earlier records than this replica",
-            Health::Damaged | Health::NeedsCopy => "a segment is damaged",
-        };
-        let followup = self.restart(log, leader, Offset::MAX, cause);
+        let followup = restart(log, leader, Offset::MAX, "a segment is damaged");
         if followup == Followup::Advanced {
             self.note_recopy();
         }
         followup
-    }
-
-    /// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
-    /// committed records from `lost_from` on, or unexpired records before the leader's first one.
-    fn restart(
-        &self,
-        log: &Arc<Log>,
-        leader: &LeaderLog,
-        lost_from: Offset,
-        cause: &str,
-    ) -> Followup {
-        // Only the other brokers' clocks distinguish a long downtime from a wrong clock.
-        let Some(now_ms) = self.surveyed_ms() else { return Followup::Backoff(RETRY_BACKOFF) };
-        let leader = *leader;
-        let offset = leader.start.unwrap_or_default();
-        tracing::warn!(
-            partition = %log.topic_partition(), epoch = leader.epoch.0, end = log.log_end_offset().0,
-            "Truncating the log fully and starting at offset {offset}: {cause}"
-        );
-        let job = move |log: LogJob<'_>| {
-            // This log lacks the newer records, so its `retention.bytes` applies to the size of the leader's log.
-            let limit = u64::try_from(log.config().retention_bytes);
-            let unexpired_from = leader.tags.confirmed_start.filter(|_| {
-                !limit.is_ok_and(|limit| leader.tags.log_bytes >= limit)
-                    && !matches!(
-                        log.retention_before(offset, Some(now_ms)),
-                        Ok(PrefixRetention::Expired)
-                    )
-            });
-            log.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
-        };
-        if run_job(log, "truncate the log fully", job) {
-            return Followup::Advanced;
-        }
-        if log.dir().is_full() {
-            // Unlike the truncation, this needs no free space.
-            let confirmed = leader.tags.confirmed_start.unwrap_or(offset).min(log.high_watermark());
-            self.follow_log_start(log, Some(confirmed), LeaderTags::default());
-        }
-        Followup::Backoff(WRITE_FAILURE_BACKOFF)
     }
 
     /// Keeps this log from missing tombstones or markers. Returns `None` if the records of the response may be appended.
@@ -220,7 +171,7 @@ impl Partition {
             let cause = format!(
                 "the leader has removed tombstones or transaction markers below offset {removal_offset}"
             );
-            return Some(self.restart(log, leader, Offset::MAX, &cause));
+            return Some(restart(log, leader, Offset::MAX, &cause));
         }
         let is_empty = log.size() == 0;
         let inherit = move |log: LogJob<'_>| log.inherit_removal_offset(removal_offset, epoch);
@@ -231,25 +182,6 @@ impl Partition {
             self.begin_copy(epoch);
         }
         None
-    }
-
-    /// Deletes the records below the leader's confirmed start offset, once the local high watermark has reached it. A
-    /// tiered log takes its start offset from the metadata image instead.
-    fn follow_log_start(&self, log: &Log, leader_start: Option<Offset>, tags: LeaderTags) {
-        let Some(start) = leader_start else { return };
-        let confirmed = tags.confirmed_start.unwrap_or(start);
-        let own = log.confirmed_start_offset();
-        self.note_leader_start(start, confirmed);
-        if start < own {
-            // After an unclean election, these offsets can belong to other records than the deleted ones.
-            log.limit_confirmed_start(confirmed);
-        } else if confirmed > own
-            && confirmed <= log.high_watermark()
-            && !log.is_tiered()
-            && let Err(error) = log.delete_records_before(confirmed)
-        {
-            tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
-        }
     }
 
     fn append_from_leader(
@@ -273,6 +205,37 @@ impl Partition {
                 Followup::Backoff(WRITE_FAILURE_BACKOFF)
             }
         }
+    }
+}
+
+/// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
+/// committed records from `lost_from` on.
+fn restart(log: &Arc<Log>, leader: &LeaderLog, lost_from: Offset, cause: &str) -> Followup {
+    let (offset, epoch) = (leader.start.unwrap_or_default(), leader.epoch);
+    tracing::warn!(
+        partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
+        "Truncating the log fully and starting at offset {offset}: {cause}"
+    );
+    let job = move |log: LogJob<'_>| log.restart_copy(offset, lost_from, epoch);
+    if run_job(log, "truncate the log fully", job) {
+        return Followup::Advanced;
+    }
+    if log.dir().is_full() {
+        // Unlike the truncation, this needs no free space.
+        follow_log_start(log, leader.start);
+    }
+    Followup::Backoff(WRITE_FAILURE_BACKOFF)
+}
+
+/// Deletes the committed records below the leader's log start offset. A tiered log takes its start offset from the
+/// metadata image instead.
+fn follow_log_start(log: &Log, leader_start: Option<Offset>) {
+    let start = leader_start.unwrap_or_default().min(log.high_watermark());
+    if start > log.log_start_offset()
+        && !log.is_tiered()
+        && let Err(error) = log.delete_records_before(start)
+    {
+        tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
     }
 }
 

@@ -134,9 +134,7 @@ mod tests {
         log_start_offset: Offset::ZERO,
         tags: FollowerTags {
             is_disk_full: false,
-            confirmed_start: Offset::ZERO,
             removal_offset: None,
-            is_start_expired: false,
             health: crate::repair::Health::Intact,
             is_repair: false,
             stream: 0,

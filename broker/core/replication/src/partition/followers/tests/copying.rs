@@ -230,7 +230,7 @@ async fn a_leader_follows_the_start_offset_of_its_source_up_to_the_high_watermar
         assert!(partition.advance_start(LEADER_EPOCH, Offset(source_start)).is_err());
         let advance = partition.advance_start(LeaderEpoch(9), Offset(source_start)).unwrap();
         assert_eq!(advance.map(|it| it.start_offset.0), requested);
-        assert_eq!(log.confirmed_start_offset(), Offset(start));
+        assert_eq!(log.log_start_offset(), Offset(start));
     }
 }
 
