@@ -175,6 +175,9 @@ impl Segment {
     /// Returns the `.log` file, opening it if necessary. The handle stays valid even if the segment is deleted.
     pub(crate) fn file(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, SegmentError> {
         if let Some(file) = self.log.get() {
+            if file.take_read_failure() {
+                self.suspect();
+            }
             return Ok(file);
         }
         // The inode of an old segment may have to be read from the disk.

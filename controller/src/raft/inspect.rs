@@ -88,7 +88,8 @@ fn copy_store(from: &Path, to: &Path) -> Result<(), InspectError> {
                     .checked_sub(bytes)
                     .ok_or_else(|| InspectError::TooLarge { path: path.clone(), bytes })?;
                 let target = target_dir.join(entry.file_name());
-                fs::copy(&path, target).map_err(files::io("copy", &path))?;
+                let copied = files::read(&path).and_then(|bytes| fs::write(target, bytes));
+                copied.map_err(files::io("copy", &path))?;
             }
         }
     }

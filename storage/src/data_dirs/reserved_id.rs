@@ -5,6 +5,7 @@
 //! a line with its version and a line with the ID. It is ignored once `meta.properties` has a directory ID.
 
 use std::io;
+use std::io::ErrorKind::{InvalidData, NotFound};
 use std::path::Path;
 
 use protocol_codec::Uuid;
@@ -28,7 +29,7 @@ const FILE_BYTES_MAX: u64 = 4096;
 pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Uuid>> {
     match read_file(fs, &dir.join(RESERVED_ID_FILE), FILE_BYTES_MAX) {
         Ok(bytes) => decode(&String::from_utf8_lossy(&bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if matches!(error.kind(), NotFound | InvalidData) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -3,11 +3,12 @@
 //! A repair gives such a file the suffix `.damaged`. Once the repair is complete, [`expire`] appends the current time,
 //! and deletes the file when that time is old enough. A repair that takes long therefore never loses its evidence.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::clock_reading::ClockReading;
-use crate::fs::Fs;
+use crate::files::sealed_checksums::checksum_file;
+use crate::fs::{Fs, OpenMode, WINDOW_BYTES, ensure_len, read_salvaged, write_all_at};
 
 const DAMAGED_SUFFIX: &str = ".damaged";
 
@@ -23,6 +24,37 @@ pub(crate) fn is_set_aside(name: &str) -> bool {
 pub(crate) fn set_aside(fs: &dyn Fs, path: &Path) -> io::Result<PathBuf> {
     let renamed = with_suffix(path, DAMAGED_SUFFIX);
     fs.rename(path, &renamed).map(|()| renamed)
+}
+
+/// Replaces a file that has bad blocks with a durable copy, which has zeros in their place. Overwriting them could fail,
+/// because the disk may have no spare sector, and a partial write reads the block first.
+///
+/// # Errors
+/// `StorageFull` if the copy would take more than half of the free space, or any other I/O error.
+pub(crate) fn remove_bad_blocks(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+    match checksum_file(fs, path) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(path = %path.display(), %error, "Copying a file without its bad blocks");
+        }
+        checked => return checked.map(drop),
+    }
+    let (dir, temporary) = (path.parent().unwrap_or(path), with_suffix(path, ".tmp"));
+    let original = fs.open(path, OpenMode::Read)?;
+    let len = original.len()?;
+    if len > fs.space(dir)?.usable / 2 {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    let copy = fs.open(&temporary, OpenMode::Create)?;
+    let mut buffer = vec![0; WINDOW_BYTES];
+    for position in (0..len).step_by(WINDOW_BYTES) {
+        let read = read_salvaged(&*original, &mut buffer, position)?;
+        write_all_at(&*copy, &mut [IoSlice::new(&buffer[..read])], position)?;
+        copy.write_back()?;
+    }
+    ensure_len(&*copy, len)?;
+    copy.sync_data()?;
+    fs.rename(&temporary, path)?;
+    fs.sync_dir(dir)
 }
 
 /// Deletes the files in `dir` that an earlier call has found at least `retention_ms` ago. Returns whether any remain.

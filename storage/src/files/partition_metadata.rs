@@ -13,7 +13,7 @@ use std::path::Path;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
-use crate::fs::{Fs, OpenMode, read_at_most, read_file, replace_file, rewrite_at, write_whole};
+use crate::fs::{Fs, OpenMode, read_salvaged, read_file, replace_file, rewrite_at, write_whole};
 
 /// The name of the file.
 pub const PARTITION_METADATA_FILE: &str = "partition.metadata";
@@ -119,7 +119,7 @@ pub fn sync(fs: &dyn Fs, dir: &Path, topic_id: Option<Uuid>) -> io::Result<()> {
     };
     if let Some(topic_id) = topic_id {
         let mut first = [0];
-        read_at_most(&*file, &mut first, 0)?;
+        read_salvaged(&*file, &mut first, 0)?;
         if first == [0] {
             write_whole(&*file, encode(topic_id).as_bytes())?;
         }

@@ -30,7 +30,7 @@ use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};
-use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, rewrite_at, write_all_at};
+use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, read_salvaged, rewrite_at, write_all_at};
 
 /// From this many segments on, one `syncfs` replaces the individual fsyncs.
 const SYNC_ALL_SEGMENTS_MIN: usize = 32;
@@ -101,7 +101,7 @@ pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<JournalHead
         Err(error) => return Err(failed(error)),
     };
     let mut block = vec![0; BLOCK_BYTES as usize];
-    let read = read_at_most(&*file, &mut block, 0).map_err(failed)?;
+    let read = read_at_most(&*file, &mut block, 0).map_err(|error| read_error(path, 0, error))?;
     block.truncate(read);
     match JournalHeader::decode(&block) {
         Ok(header) => Ok(Some(header)),
@@ -112,6 +112,14 @@ pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<JournalHead
         Err(JournalHeaderError::UnsupportedVersion(version)) => {
             Err(JournalError::UnsupportedVersion { path: path.to_owned(), version })
         }
+    }
+}
+
+/// Returns the error for a failed read of the journal. A bad block counts as corruption.
+fn read_error(path: &Path, position: u64, source: io::Error) -> JournalError {
+    match source.kind() {
+        io::ErrorKind::InvalidData => JournalError::Corrupt { path: path.to_owned(), position },
+        _ => JournalError::Io { path: path.to_owned(), source },
     }
 }
 
@@ -271,8 +279,9 @@ impl<'a> JournalReader<'a> {
         frame: &mut Vec<u8>,
     ) -> Result<Option<FrameHead>, JournalError> {
         let mut bytes = [0; FRAME_HEAD_BYTES];
-        let read = read_at_most(&*self.file, &mut bytes, position);
-        if read.map_err(|error| self.io_error(error))? < FRAME_HEAD_BYTES {
+        // A bad block may hold the newest frame, so it must not look like a torn write.
+        let failed = |error| read_error(self.path, position, error);
+        if read_at_most(&*self.file, &mut bytes, position).map_err(failed)? < FRAME_HEAD_BYTES {
             return Ok(None);
         }
         let head = FrameHead::decode(&bytes).filter(|head| head.generation == generation);
@@ -280,7 +289,7 @@ impl<'a> JournalReader<'a> {
             return Ok(None);
         };
         frame.resize(head.bytes, 0);
-        read_exact_at(&*self.file, frame, position).map_err(|error| self.io_error(error))?;
+        read_exact_at(&*self.file, frame, position).map_err(failed)?;
         Ok(head.is_intact(frame).then_some(head))
     }
 
@@ -409,7 +418,7 @@ impl<'a> JournalReader<'a> {
             expected_bytes.resize(piece.bytes, 0);
             existing.resize(piece.bytes, 0);
             read_exact_at(&*self.file, &mut expected_bytes, piece.at)?;
-            let read = read_at_most(&*file, &mut existing, piece.position)?;
+            let read = read_salvaged(&*file, &mut existing, piece.position)?;
             if read < piece.bytes || expected_bytes != existing {
                 retry_with_reserve(self.fs, dir, || {
                     write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)

@@ -400,7 +400,7 @@ fn replay_fails_on_unreadable_partition_metadata_but_skips_an_invalid_file() {
         fixture.append(&mut b, 100);
         fixture.commit(&mut [&mut a, &mut b]).unwrap();
         fixture.mem.crash();
-        let rule = FaultRule::next(Op::Read, 1, Fault::Io);
+        let rule = FaultRule::next(Op::Open, 1, Fault::Io);
         fixture.faulty.add(FaultRule { path_contains: "partition.metadata".to_owned(), ..rule });
         assert!(matches!(fixture.try_start(false), Err(JournalError::Io { .. })));
 

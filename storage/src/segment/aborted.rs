@@ -107,8 +107,9 @@ impl TxnIndexFile {
     }
 }
 
-fn is_lost(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+pub(super) fn is_lost(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+    matches!(error.kind(), NotFound | UnexpectedEof | InvalidData)
 }
 
 fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
@@ -176,7 +177,10 @@ impl Segment {
         };
         // Each entry is smaller than its marker.
         let mut bytes = vec![0; len.min(self.size()) as usize];
-        read_exact_at(&*file, &mut bytes, 0)?;
+        match read_exact_at(&*file, &mut bytes, 0) {
+            Err(error) if is_lost(&error) => return Ok(self.on_damaged_aborted()),
+            read => read?,
+        }
         let entries = decode(&bytes);
         let mut before = None;
         let is_valid = len == (entries.len() * AbortedTxn::BYTES) as u64

@@ -8,7 +8,7 @@ use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
 
 use super::relative;
 use super::scan::BatchAt;
-use crate::fs::{File, read_at_most};
+use crate::fs::{File, read_salvaged};
 
 /// The minimum size of a read.
 const WINDOW_BYTES: usize = 1 << 20;
@@ -94,7 +94,7 @@ impl<'a> IntactBatches<'a> {
         let window_end = self.window_start + self.window.len() as u64;
         if position < self.window_start || position + len as u64 > window_end {
             self.window.resize(remaining.min(len.max(WINDOW_BYTES) as u64) as usize, 0);
-            let read = read_at_most(self.file, &mut self.window, position)?;
+            let read = read_salvaged(self.file, &mut self.window, position)?;
             self.window.truncate(read);
             self.window_start = position;
         }

@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 
 use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
 use crate::fs::watch::{IoMutex, IoWatch};
-use crate::fs::{File, WritebackMode};
+use crate::fs::{File, WritebackMode, is_bad_block};
 use clock::ClockRing;
 use dir_sync::{DirSync, SyncAll};
 
@@ -93,6 +93,8 @@ pub(crate) struct OpenFile {
     slot: Arc<Slot>,
     /// Held during an fsync or a writeback.
     has_sync_failed: IoMutex<bool>,
+    /// A read has hit a bad block. The connection that sends a region of the file does not know its segment.
+    has_read_failed: AtomicBool,
 }
 
 impl Default for OpenFiles {
@@ -337,7 +339,18 @@ impl Slot {
 impl OpenFile {
     fn new(file: Arc<dyn File>, slot: &Arc<Slot>) -> Arc<Self> {
         slot.files.open.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Self { file, slot: Arc::clone(slot), has_sync_failed: IoMutex::new(false) })
+        let (has_sync_failed, has_read_failed) = (IoMutex::new(false), AtomicBool::new(false));
+        Arc::new(Self { file, slot: Arc::clone(slot), has_sync_failed, has_read_failed })
+    }
+
+    /// Returns whether a read has hit a bad block since the last call.
+    pub(crate) fn take_read_failure(&self) -> bool {
+        self.has_read_failed.load(Ordering::Relaxed)
+            && self.has_read_failed.swap(false, Ordering::Relaxed)
+    }
+
+    fn note_read_error(&self, error: &io::Error) {
+        self.has_read_failed.fetch_or(is_bad_block(error), Ordering::Relaxed);
     }
 
     fn sync_locked(&self, has_failed: &mut bool) -> io::Result<()> {
@@ -376,11 +389,11 @@ impl File for OpenFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.file.read_at(buf, position)
+        self.file.read_at(buf, position).inspect_err(|error| self.note_read_error(error))
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.file.read_cached_at(buf, position)
+        self.file.read_cached_at(buf, position).inspect_err(|error| self.note_read_error(error))
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -94,6 +94,14 @@ impl Segment {
     }
 
     pub(crate) fn io_error(&self, source: io::Error) -> SegmentError {
+        self.read_error(0, source)
+    }
+
+    /// Returns the error for a failed read of the batch at `position`. A bad block counts as corruption.
+    pub(crate) fn read_error(&self, position: u64, source: io::Error) -> SegmentError {
+        if source.kind() == io::ErrorKind::InvalidData {
+            return self.corrupt(position, source);
+        }
         SegmentError::Io { path: self.log_path(), source }
     }
 
@@ -172,7 +180,7 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         } else {
             buffer.resize(size, 0);
             read_exact_at(&*self.file, buffer, batch.position)
-                .map_err(|error| segment.io_error(error))?;
+                .map_err(|error| segment.read_error(batch.position, error))?;
             buffer
         };
         BatchView::read(bytes)
@@ -193,11 +201,15 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         let inside = start.is_some_and(|start| start + wanted <= self.window_len as u64);
         if !inside {
             let window = self.window.as_mut();
-            let len = window.len().min(remaining);
-            self.window_len = window
-                .get_mut(..len)
-                .map_or(Ok(0), |window| read_at_most(&*self.file, window, position))
-                .map_err(|error| self.segment.io_error(error))?;
+            let mut read = |len: usize| {
+                let len = len.min(window.len());
+                read_at_most(&*self.file, &mut window[..len], position)
+            };
+            self.window_len = 0;
+            // A bad block may lie after the wanted bytes.
+            self.window_len = read(remaining)
+                .or_else(|_| read(wanted as usize))
+                .map_err(|error| self.segment.read_error(position, error))?;
             self.window_start = position;
         }
         let start = (position - self.window_start) as usize;

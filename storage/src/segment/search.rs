@@ -113,7 +113,7 @@ impl Segment {
     pub(crate) fn read_batch(&self, fs: &dyn Fs, at: &BatchAt) -> Result<Batch, SegmentError> {
         let mut bytes = vec![0; at.header.size()];
         read_exact_at(&*self.file(fs)?, &mut bytes, at.position)
-            .map_err(|error| self.io_error(error))?;
+            .map_err(|error| self.read_error(at.position, error))?;
         let batch =
             Batch::read(&Bytes::from(bytes)).map_err(|error| self.corrupt(at.position, error))?;
         batch.view().verify_checksum().map_err(|error| self.corrupt(at.position, error))?;

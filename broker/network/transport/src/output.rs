@@ -400,7 +400,12 @@ fn send_region(
             Some(watch) => watch.call(fs::watch::Latency::Short, send),
             None => send(),
         }
-    })?;
+    });
+    if sent.as_ref().is_err_and(fs::is_bad_block) {
+        // The log learns of the error only from its own reads.
+        fs::read_exact_at(&*region.file, &mut [0], region.position)?;
+    }
+    let sent = sent?;
     if sent == 0 {
         // The file is shorter than its index indicates, so the response cannot be completed.
         return Err(io::ErrorKind::UnexpectedEof.into());

@@ -76,7 +76,7 @@ impl CopyContents {
     /// Reads the copy of the store in `dir`. A missing file is empty.
     pub(super) fn read(dir: &Path) -> Result<Self, StoreError> {
         let path = dir.join(COPY);
-        let mut rest = match fs::read(&path) {
+        let mut rest = match super::files::read(&path) {
             Ok(bytes) => Bytes::from(bytes),
             Err(error) if error.kind() == ErrorKind::NotFound => Bytes::new(),
             Err(error) => return Err(io("read", &path)(error)),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use storage_fs::fs::{Fs, OpenMode, RealFs, read_at_most, rewrite_at};
+use storage_fs::fs::{Fs, OpenMode, RealFs, is_bad_block, read_salvaged, rewrite_at};
 
 use super::damaged::DAMAGED;
 use super::reserve::RESERVE;
@@ -65,7 +65,7 @@ impl SnapshotFiles {
     pub(super) fn read_newest(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError> {
         let Some(at) = self.newest() else { return Ok(None) };
         let path = self.path(at);
-        let bytes = fs::read(&path).map_err(io("read", &path))?;
+        let bytes = read(&path).map_err(io("read", &path))?;
         let corrupt = |reason: String| StoreError::Corrupt { path: path.clone(), reason };
         match snapshot::check(&bytes) {
             Ok(position) if position == at => Ok(Some((at, bytes))),
@@ -158,6 +158,12 @@ impl DurableMark {
                 (Some(0), true)
             }),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => (None, true),
+            Err(error) if is_bad_block(&error) => {
+                // A partial write would read the block first.
+                let replaced = file.set_len(0).and_then(|()| file.set_len(MARK_SIZE as u64));
+                replaced.map_err(io("write", &path))?;
+                (Some(0), true)
+            }
             Err(error) => return Err(io("read", &path)(error)),
         };
         Ok(DurableMark { file, path, sequence, is_writing })
@@ -208,6 +214,15 @@ fn decode_mark(bytes: &[u8; MARK_SIZE]) -> Option<(Option<u64>, bool)> {
     (u32::from_le_bytes(*crc) == snapshot::checksum(body)).then_some(mark)
 }
 
+/// Reads a whole file that has checksums. A bad block reads as zeros, so that it counts as corruption.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let file = RealFs.open(path, OpenMode::Read)?;
+    let mut bytes = vec![0; file.len()? as usize];
+    let len = read_salvaged(&*file, &mut bytes, 0)?;
+    bytes.truncate(len);
+    Ok(bytes)
+}
+
 /// Writes a file again and fsyncs it, if it exists. See [`rewrite_at`].
 pub(super) fn rewrite(path: &Path) -> Result<(), StoreError> {
     let file = match RealFs.open(path, OpenMode::ReadWrite) {
@@ -220,7 +235,7 @@ pub(super) fn rewrite(path: &Path) -> Result<(), StoreError> {
     }
     let mut buffer = vec![0; REWRITE_BYTES];
     for position in (0..file.len().map_err(io("stat", path))?).step_by(REWRITE_BYTES) {
-        let read = read_at_most(&*file, &mut buffer, position).map_err(io("read", path))?;
+        let read = read_salvaged(&*file, &mut buffer, position).map_err(io("read", path))?;
         rewrite_at(&*file, &buffer[..read], position).map_err(io("write", path))?;
     }
     file.sync_data().map_err(io("sync", path))
@@ -260,7 +275,7 @@ pub(super) fn create_private(path: &Path) -> io::Result<()> {
 /// has lines of text, followed by a checksum of four bytes.
 pub(super) fn remove_torn_sled_config(sled_dir: &Path) {
     let path = sled_dir.join("conf");
-    let Ok(bytes) = fs::read(&path) else { return };
+    let Ok(bytes) = read(&path) else { return };
     let text = bytes.split_last_chunk::<4>().map_or(&[][..], |(text, _checksum)| text);
     if !text.starts_with(b"segment_size: ") || !text.ends_with(b"\n") {
         // If this fails, sled reports the invalid file.

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::eraftpb::HardState;
+use storage_fs::fs::is_bad_block;
 
 use super::copy::{COPY, CopyContents, CopyWriter};
 use super::files::{self, DURABLE_MARK, DurableMark, SnapshotFiles, sync_dir};
@@ -191,7 +192,8 @@ impl SledStore {
         empty.read_state()
     }
 
-    /// Opens and validates the primary copy. sled asserts on corrupt data, so a panic counts as corruption.
+    /// Opens and validates the primary copy. sled asserts on corrupt data, so a panic counts as corruption, like a
+    /// bad block.
     fn load(path: &Path, may_be_empty: bool) -> Result<Self, StoreError> {
         let load = || {
             let store = Self::open_database(path)?;
@@ -203,10 +205,12 @@ impl SledStore {
             }
             store.read_state()
         };
-        catch_unwind(AssertUnwindSafe(load)).unwrap_or_else(|_| {
-            let reason = "sled panicked while reading the database".to_owned();
-            Err(StoreError::Corrupt { path: path.to_owned(), reason })
-        })
+        let reason = match catch_unwind(AssertUnwindSafe(load)) {
+            Ok(Err(StoreError::Io { source, .. })) if is_bad_block(&source) => source.to_string(),
+            Ok(loaded) => return loaded,
+            Err(_) => "sled panicked while reading the database".to_owned(),
+        };
+        Err(StoreError::Corrupt { path: path.to_owned(), reason })
     }
 
     /// Opens the files of the primary copy, without reading the state.

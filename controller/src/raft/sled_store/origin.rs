@@ -13,6 +13,8 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use storage_fs::fs::is_bad_block;
+
 use super::files::{DURABLE_MARK, io, rewrite};
 use super::snapshot::checksum;
 use super::temporary::sync_data;
@@ -52,6 +54,10 @@ pub(super) fn read(dir: &Path) -> Result<StoreOrigin, StoreError> {
         Ok(stored) if stored == content(dir, RolledBack)? => Ok(RolledBack),
         // The previous process may have written this only to the page cache.
         Ok(stored) if stored.iter().any(|byte| *byte != 0) => rewrite(&path).map(|()| Restored),
+        Err(error) if is_bad_block(&error) => {
+            fs::remove_file(&path).map_err(io("remove", &path))?;
+            write(dir, Restored).map(|()| Restored)
+        }
         Err(error) if error.kind() != ErrorKind::NotFound => Err(io("read", &path)(error)),
         Ok(_) | Err(_) => {
             fs::write(&path, content(dir, Original)?).map_err(io("write", &path))?;

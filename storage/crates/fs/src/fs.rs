@@ -19,6 +19,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::io::Errno;
+
 mod dir_syncs;
 #[cfg(any(test, feature = "testing"))]
 mod faulty;
@@ -44,6 +46,12 @@ pub use rewrite::{Rewriter, rewrite_at};
 pub use throttled::ThrottledFs;
 pub use watched::WatchedFs;
 pub use window::{Crc, WINDOW_BYTES, WindowReader};
+
+/// The smallest unit in which the page cache reads a disk.
+const PAGE_BYTES: u64 = 4096;
+
+/// The number of failed reads after which a block counts as bad.
+const READ_ATTEMPTS: u32 = 3;
 
 /// How a file is opened. Every mode but `Read` allows reading and writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,7 +222,18 @@ pub fn write_all_at(
 
 /// Replaces the contents of the file with `bytes`.
 pub fn write_whole(file: &dyn File, bytes: &[u8]) -> io::Result<()> {
-    write_all_at(file, &mut [IoSlice::new(bytes)], 0)?;
+    let write = || write_all_at(file, &mut [IoSlice::new(bytes)], 0);
+    let is_unreadable = || {
+        let read = read_at_most(file, &mut vec![0; bytes.len()], 0);
+        read.is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+    };
+    match write() {
+        // The kernel reads a block before it overwrites a part of it.
+        Err(error) if is_bad_block(&error) && is_unreadable() => {
+            file.set_len(0).and_then(|()| write())?;
+        }
+        written => written?,
+    }
     ensure_len(file, bytes.len() as u64)
 }
 
@@ -227,43 +246,69 @@ pub fn ensure_len(file: &dyn File, len: u64) -> io::Result<()> {
 /// Fills `buf` from `position`.
 ///
 /// # Errors
-/// `UnexpectedEof` if the file is too short, or any other I/O error.
-pub fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> io::Result<()> {
-    while !buf.is_empty() {
-        match file.read_at(buf, position) {
-            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(read) => {
-                buf = buf.get_mut(read..).unwrap_or_default();
-                position += read as u64;
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
+/// `UnexpectedEof` if the file is too short, or an error of [`read_at_most`].
+pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<()> {
+    let is_complete = read_at_most(file, buf, position)? == buf.len();
+    if is_complete { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }
 
 /// Reads from `position` until `buf` is full or the file ends. Returns the number of bytes read.
 ///
 /// # Errors
-/// Returns any I/O error.
+/// `InvalidData` if a [bad block](is_bad_block) keeps failing, so that callers treat it like other corruption. Any other
+/// I/O error is returned unchanged.
 pub fn read_at_most(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
-    let mut filled = 0;
+    let (mut filled, mut attempts) = (0, 1);
     while let Some(rest) = buf.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(rest, position + filled as u64) {
+        let at = position + filled as u64;
+        match file.read_at(rest, at) {
             Ok(0) => break,
             Ok(read) => filled += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+            Err(error) if !is_bad_block(&error) => return Err(error),
+            Err(error) if attempts == READ_ATTEMPTS => {
+                let text = format!("the disk cannot read the bytes at position {at}: {error}");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+            }
+            Err(_) => attempts += 1,
         }
     }
     Ok(filled)
 }
 
+/// Like [`read_at_most`], but returns zeros for each block that the disk cannot read.
+///
+/// # Errors
+/// Returns any other I/O error.
+pub fn read_salvaged(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
+    match read_at_most(file, buf, position) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
+        read => return read,
+    }
+    let len = file.len()?.saturating_sub(position).min(buf.len() as u64) as usize;
+    let first_len = (PAGE_BYTES - position % PAGE_BYTES) as usize;
+    let (first, rest) = buf[..len].split_at_mut(first_len.min(len));
+    let mut at = position;
+    for block in [first].into_iter().chain(rest.chunks_mut(PAGE_BYTES as usize)) {
+        match read_exact_at(file, block, at) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => block.fill(0),
+            read => read?,
+        }
+        at += block.len() as u64;
+    }
+    Ok(len)
+}
+
+/// Returns whether a read has failed because of a bad sector, or a checksum of the file system. ext4 and XFS report the
+/// checksums of their own structures as EBADMSG.
+pub fn is_bad_block(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
+}
+
 /// Reads a whole small file.
 ///
 /// # Errors
-/// `InvalidData` if it is larger than `limit` bytes, or any other I/O error.
+/// `InvalidData` if it is larger than `limit` bytes or has a bad block, or any other I/O error.
 pub fn read_file(fs: &dyn Fs, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = fs.open(path, OpenMode::Read)?;
     let len = file.len()?;

@@ -8,7 +8,7 @@ use protocol_codec::Offset;
 use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
-use crate::files::clean_shutdown;
+use crate::files::{clean_shutdown, damaged};
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
@@ -127,6 +127,7 @@ fn truncate(
         let path = path.to_owned();
         move |source| RepairError::Io { path, source }
     };
+    damaged::remove_bad_blocks(fs, &truncation.segment).map_err(at(&truncation.segment))?;
     let file =
         fs.open(&truncation.segment, OpenMode::ReadWrite).map_err(at(&truncation.segment))?;
     let end = file.len().map_err(at(&truncation.segment))?;

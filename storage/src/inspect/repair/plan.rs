@@ -1,6 +1,7 @@
 //! Computes a repair plan without modifying anything.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -251,6 +252,7 @@ fn walk(fs: &dyn Fs, log: &Path, start: u64, end: u64) -> Result<Option<Offset>,
                 next_offset = next_offset.max(Some(Offset(header.next_offset())))
             }
             Ok(None) | Err(BatchReadError::Torn(_) | BatchReadError::Corrupt(_)) => break,
+            Err(BatchReadError::Io(source)) if source.kind() == ErrorKind::InvalidData => break,
             Err(BatchReadError::Io(source)) => return Err(failed(source)),
         }
     }

@@ -72,6 +72,13 @@ impl Log {
         for name in [JOURNAL_LOST_FILE, INDEX_CHECKPOINT_FILE] {
             remove_if_exists(fs, &open.path.join(name)).map_err(failed)?;
         }
+        for base in segment_bases(&before).into_iter().rev() {
+            damaged::remove_bad_blocks(fs, &names::path(&open.path, base, LOG_SUFFIX))
+                .map_err(failed)?;
+            if base < open.recovery_point {
+                break;
+            }
+        }
         let bases = remove_untrusted_tail(context, &open.path, &before)?;
         let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
         if open.log_start_offset > open.recovery_point || bases.is_empty() {

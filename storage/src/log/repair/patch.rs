@@ -13,6 +13,7 @@ use protocol_codec::records::{Batch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::RepairLogError;
+use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::{File, Fs, OpenMode, read_at_most, write_all_at};
@@ -57,7 +58,7 @@ impl LogJob<'_> {
     /// # Errors
     /// Fails on an I/O error or a full disk, or if the log is not writable.
     pub fn patch(&self, offset: Offset, records: &Bytes) -> Result<bool, RepairLogError> {
-        let _maintenance = self.maintenance_lock.lock();
+        let maintenance = self.maintenance_lock.lock();
         drop(self.lock_to_write()?);
         let segments = self.segment_list();
         let mut damaged = segments.iter().filter_map(|it| Some((it, it.damage()?)));
@@ -74,7 +75,13 @@ impl LogJob<'_> {
             epochs: &epochs,
             is_ambiguous: self.may_be_compacted(),
         };
-        let patch = target.select_batches(records).map_err(|error| segment.io_error(error))?;
+        let patch = match target.select_batches(records) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                drop(maintenance);
+                return self.remove_bad_blocks(segment);
+            }
+            patch => patch.map_err(|error| segment.io_error(error))?,
+        };
         if patch.bytes.is_empty() {
             return Ok(false);
         }
@@ -83,7 +90,8 @@ impl LogJob<'_> {
         } else if damage.kind == DamageKind::Epoch {
             return self.accept_epochs(segment).map(|()| true);
         } else if damage.next.0 == damage.positions.start {
-            // The other replica has the same bytes, so another inspection would find the same damage.
+            // The other replica has the same bytes. Only a read error that has ended can change the next inspection.
+            segment.request_inspection();
             return Ok(false);
         }
         damage.next = (damage.next.0 + patch.bytes.len() as u64, patch.next_offset);
@@ -172,6 +180,30 @@ pub(super) fn overwrite_file(
 }
 
 impl Log {
+    /// Turns the bad blocks of `segment` into invalid batches, which the next inspection finds. Returns `false` if the
+    /// disk has no space for that.
+    fn remove_bad_blocks(self: &Arc<Self>, segment: &Arc<Segment>) -> Result<bool, RepairLogError> {
+        // Only a sealed file can be replaced.
+        if Arc::ptr_eq(&self.lock_to_write()?.active, segment) {
+            self.roll()?;
+        }
+        self.flush().map_err(|_| RepairLogError::DiskUnavailable)?;
+        let _maintenance = self.maintenance_lock.lock();
+        let is_sealed = self.lock_to_write()?.durability.is_sealed(segment.base_offset());
+        if !is_sealed || self.position_of_segment(segment).is_none() {
+            return Ok(true);
+        }
+        match damaged::remove_bad_blocks(self.fs(), &segment.path(LOG_SUFFIX)) {
+            Err(error) if is_out_of_space(&error) => return Ok(false),
+            removed => self.check_write(removed)?,
+        }
+        segment.reopen();
+        segment.note_rewritten(0);
+        self.lock_writer().replacements += 1;
+        segment.request_inspection();
+        Ok(true)
+    }
+
     fn overwrite(&self, segment: &Segment, start: u64, bytes: &[u8]) -> Result<(), RepairLogError> {
         let end = start + bytes.len() as u64;
         if end > segment.size() && self.dir().is_full() {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use protocol_codec::Offset;
 
 use super::patch::{PatchTarget, overwrite_file};
-use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
+use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside, remove_bad_blocks};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::fs::{FileRegion, Fs, OpenMode, read_file};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
@@ -66,7 +66,12 @@ impl Hole {
                 || open.first_dirty_offset.is_some()
                 || self.offset() >= open.recovery_point,
         };
-        let patch = target.select_batches(records)?;
+        let patch = match target.select_batches(records) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return remove_bad_blocks(fs, &self.path).map(|()| true);
+            }
+            patch => patch?,
+        };
         if patch.has_changes {
             overwrite_file(fs, (&self.path, &*file), self.damage.positions.start, &patch.bytes)?;
             file.sync_data()?;

@@ -178,7 +178,9 @@ fn a_failed_read_names_the_file_and_fails_nothing_else() {
         append(&log, &batch(2, 0));
     }
     disk.faulty.add(FaultRule::next(Op::Read, 1, Fault::Io));
-    let error = log.read(Offset(0), 1000, Offset::MAX, true).unwrap_err();
+    assert_eq!(batches(&log, 0), [0, 2, 4], "a single error is retried");
+    disk.faulty.add(FaultRule::next(Op::Read, 6, Fault::Io));
+    let error = log.read(Offset(0), 1000, Offset::MAX, true).err().unwrap();
     assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
     assert!(log.failure().is_none());
     assert_eq!(batches(&log, 0), [0, 2, 4]);

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, PAGE_BYTES};
 use dir::{MemDir, Node};
 use file::MemFile;
 
@@ -88,6 +88,16 @@ impl MemFs {
         self.root.lock().visit_files(Path::new("/"), &mut |path, file| {
             if select(path) {
                 file.fail_writeback();
+            }
+        });
+    }
+
+    /// Makes the block of `path` that contains `position` fail all reads with EIO, until it is written again.
+    pub fn break_block(&self, path: &Path, position: u64) {
+        let start = (position - position % PAGE_BYTES) as usize;
+        self.root.lock().visit_files(Path::new("/"), &mut |found, file| {
+            if found == path {
+                file.break_block(start..start + PAGE_BYTES as usize);
             }
         });
     }

@@ -68,10 +68,16 @@ impl WindowReader {
         self.window_start += dropped as u64;
         let kept = self.window.len();
         let read_size = len.saturating_sub(kept).max(WINDOW_BYTES) as u64;
-        let more = read_size.min(self.end.saturating_sub(window_end)) as usize;
+        let mut more = read_size.min(self.end.saturating_sub(window_end)) as usize;
         self.window.resize(kept + more, 0);
         let fresh = &mut self.window[kept..];
-        let read = read_at_most(&*self.file, fresh, window_end);
+        let mut read = read_at_most(&*self.file, fresh, window_end);
+        let needed = (keep_from + len as u64).saturating_sub(window_end) as usize;
+        if read.is_err() && (1..more).contains(&needed) {
+            // The bad block may lie after the requested bytes.
+            more = needed;
+            read = read_at_most(&*self.file, &mut fresh[..needed], window_end);
+        }
         self.window.truncate(kept + read.as_ref().copied().unwrap_or(0));
         let read = read?;
         if let (Some(checksum), Some(fresh)) = (&mut self.checksum, self.window.get(kept..)) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
@@ -27,6 +28,8 @@ struct Content {
     changes: Vec<FileChange>,
     /// A writeback has failed, and no fsync has reported that yet.
     has_write_error: bool,
+    /// The bytes that cannot be read until one of them is written or truncated.
+    bad_block: Option<Range<usize>>,
 }
 
 /// One write or length change.
@@ -58,6 +61,10 @@ impl MemFile {
         }
     }
 
+    pub(super) fn break_block(&self, block: Range<usize>) {
+        self.content.lock().bad_block = Some(block);
+    }
+
     pub(super) fn discard_write_error(&self) {
         self.content.lock().has_write_error = false;
     }
@@ -70,13 +77,17 @@ impl MemFile {
     /// Returns a copy of the file as a power failure would leave it.
     pub(super) fn after_power_failure(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
         let surviving = self.content.lock().after_power_failure(path, survivors);
-        let content = Content { live: surviving.clone(), synced: surviving, ..Content::default() };
+        let bad_block = self.content.lock().bad_block.clone();
+        let content =
+            Content { live: surviving.clone(), synced: surviving, bad_block, ..Content::default() };
         Self { clock: self.clock.clone(), content: Mutex::new(content) }
     }
 }
 
 impl Content {
     fn change(&mut self, change: FileChange) {
+        let end = change.position + change.bytes.len();
+        self.bad_block.take_if(|bad| change.position < bad.end && bad.start < end);
         self.live.resize(self.live.len().max(change.len_after), 0);
         change.apply(&mut self.live, 0..usize::MAX);
         self.live.truncate(change.len_after);
@@ -137,7 +148,7 @@ impl Content {
 
 impl FileChange {
     /// Applies the part of the change that lies within both `range` and `target`.
-    fn apply(&self, target: &mut [u8], range: std::ops::Range<usize>) {
+    fn apply(&self, target: &mut [u8], range: Range<usize>) {
         let start = self.position.max(range.start);
         let end = (self.position + self.bytes.len()).min(range.end).min(target.len());
         if start >= end {
@@ -167,7 +178,15 @@ impl File for MemFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let content = self.content.lock();
         let rest = content.live.get(position as usize..).unwrap_or_default();
-        let len = rest.len().min(buf.len());
+        let (start, mut len) = (position as usize, rest.len().min(buf.len()));
+        // Like Linux, return the bytes before a bad block, and fail only at the block itself.
+        match &content.bad_block {
+            Some(bad) if len > 0 && bad.contains(&start) => {
+                return Err(rustix::io::Errno::IO.into());
+            }
+            Some(bad) if start < bad.start => len = len.min(bad.start - start),
+            _ => {}
+        }
         if let Some((to, from)) = buf.get_mut(..len).zip(rest.get(..len)) {
             to.copy_from_slice(from);
         }
