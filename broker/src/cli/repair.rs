@@ -92,12 +92,7 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
         None => None,
         Some(LogRepair::Truncate(truncation)) => Some(truncation_text(truncation)),
         Some(LogRepair::AcceptLoss { end, lost }) => Some(format!(
-            "end the log at offset {end}, where its last segment ends; {}",
-            lost_text(lost)
-        )),
-        Some(LogRepair::Recreate { lost }) => Some(format!(
-            "restart the log at offset {}, because it has no segments; {}",
-            lost.end,
+            "end the log at offset {end}, where its files end; {}",
             lost_text(lost)
         )),
         Some(LogRepair::RemoveFromCheckpoints { checkpoint, end }) => Some(format!(

@@ -19,8 +19,8 @@
 //! - Code that changes or replaces a sealed file first durably removes its entry ([`SealedFiles::invalidate`]),
 //!   and holds the guard until the log's segment list is updated.
 //! - An entry is added under the same lock, and only if the segment is still in the log and still sealed.
-//! - Retention removes the entries first too, because an entry between two segments reveals a lost file. On a full disk
-//!   it fsyncs each deletion instead. Entries before the first segment are ignored.
+//! - Retention removes the entries first too, because an entry without a file reveals a lost segment. On a full disk it
+//!   removes all entries instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -33,6 +33,7 @@ use protocol_codec::records::crc32c;
 use thiserror::Error;
 
 use crate::TopicPartition;
+use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::WindowReader;
 use crate::fs::watch::IoMutex;
@@ -109,6 +110,16 @@ impl SealedChecksums {
         self.files.get(name).copied()
     }
 
+    /// Returns the recorded size of the `.log` file of the segment at `base`.
+    pub(crate) fn log_bytes(&self, base: Offset) -> Option<u64> {
+        self.get(&format!("{base:020}{LOG_SUFFIX}")).map(|checksum| checksum.bytes)
+    }
+
+    /// Returns the base offsets of the recorded segments that have records, in ascending order.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = Offset> {
+        self.iter().filter(|(_, it)| it.bytes > 0).filter_map(|(name, _)| base_offset(name, LOG_SUFFIX))
+    }
+
     /// Returns whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty()
@@ -153,11 +164,9 @@ impl SealedChecksums {
                 previous_bytes: size_of(index)?,
             })
         };
-        let recorded = self.iter().filter(|(_, it)| it.bytes > 0).filter_map(|(name, _)| {
-            let lost = locate(base_offset(name, LOG_SUFFIX)?)?;
-            let previous = self.get(&format!("{:020}{LOG_SUFFIX}", lost.previous))?;
-            (previous.bytes == lost.previous_bytes).then_some(lost)
-        });
+        let is_unmerged =
+            |lost: &LostSegment| self.log_bytes(lost.previous) == Some(lost.previous_bytes);
+        let recorded = self.segments().filter_map(locate).filter(is_unmerged);
         let indexed = names.iter().filter_map(|name| locate(segment_of(name.as_ref())?));
         recorded.chain(indexed).min_by_key(|lost| lost.base)
     }
@@ -336,21 +345,26 @@ pub(crate) fn invalidate(
     dir: &Path,
     is_changed: impl Fn(Offset) -> bool,
 ) -> io::Result<()> {
-    match SealedChecksums::read(fs, dir) {
-        Ok(mut checksums) => {
-            if checksums.retain(|base| !is_changed(base)) {
-                checksums.write(fs, dir)?;
-            }
-            Ok(())
-        }
+    let path = dir.join(SEALED_CHECKSUMS_FILE);
+    let remaining = match SealedChecksums::read(fs, dir) {
+        Ok(mut checksums) => checksums.retain(|base| !is_changed(base)).then_some(checksums),
         Err(SealedChecksumsError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {
-            Err(error)
+            return Err(error);
         }
         Err(error) => {
-            let path = dir.join(SEALED_CHECKSUMS_FILE);
             tracing::warn!(path = %path.display(), %error, "Rebuilding the checksums of sealed files");
-            SealedChecksums::default().write(fs, dir)
+            Some(SealedChecksums::default())
         }
+    };
+    match remaining.map_or(Ok(()), |checksums| checksums.write(fs, dir)) {
+        Err(error) if is_out_of_space(&error) => {
+            tracing::warn!(
+                path = %path.display(),
+                "Removing the checksums of sealed files because the disk is full: a later scrub recreates them"
+            );
+            fs.remove_file(&path).and_then(|()| fs.sync_dir(dir))
+        }
+        written => written,
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! - A corrupt log is truncated at the first corruption. The removed bytes are saved as
 //!   `<segment>.log.cut-<position>`; if there is no space for them, nothing is truncated.
-//! - A log that lost all segments restarts at its recovery point, so that no offset is reused.
+//! - A log that lost all segments restarts at offset 0. As a leader, a later start would delete the other copies.
 //! - A partition whose directory is missing is removed from the checkpoints.
 //! - A corrupt derived file (index, snapshot, leader epochs, checksums, checkpoint) is deleted and rebuilt at the
 //!   next startup.
@@ -87,8 +87,6 @@ pub enum LogRepair {
     Truncate(PlannedTruncation),
     /// The log ends at `end`, below its recovery point. The offsets in `lost` are written off.
     AcceptLoss { end: Offset, lost: Range<Offset> },
-    /// The log has no segments and restarts at the end of `lost`.
-    Recreate { lost: Range<Offset> },
     /// The partition directory is missing, so its checkpoint entries are removed. If the topic still exists, the log
     /// restarts at offset 0.
     RemoveFromCheckpoints { checkpoint: &'static str, end: Offset },

@@ -39,12 +39,12 @@ use thiserror::Error;
 use super::start::file as start_file;
 use super::writer::durability::DirState;
 use super::{Log, LogContext, Writer, leftovers, producers, repair, transactions};
-use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
+use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
-use crate::fs::{Fs, read_file};
+use crate::fs::{Fs, OpenMode, read_file};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 use crate::segment::lazy_files::SegmentDir;
@@ -115,7 +115,7 @@ pub enum OpenLogError {
     #[error(
         "{} holds no segments, but all records before offset {durable_end} were durable: if no other \
          replica repairs it, restore its files, or run `barnabas storage repair {}` to restart \
-         the log at that offset",
+         the log at offset 0",
         path.display(),
         log_dir.display()
     )]
@@ -177,19 +177,25 @@ impl Log {
         // This rejects a newer format, so it precedes every change.
         let (stored_offsets, needs_rewrite) = start_file::load(&*fs, open, &names)?;
         let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
-        loader.find_segments(&names)?;
-        let checksums = loader.check_no_file_is_lost(&names)?;
+        let checksums = loader.read_checksums(&names);
+        loader.find_segments(&names, &checksums)?;
+        loader.check_no_file_is_lost(&names, &checksums)?;
         loader.verify_last_indexes(&names)?;
         loader.read_epochs()?;
         let next_offset = loader.next_offset(stored_offsets.compacted)?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
         let epochs_written = loader.write_epochs(next_offset, &names)?;
-        loader.check_sealed_files(&checksums, &names)?;
-        let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
-        let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
+        loader.check_no_state_is_lost(&checksums)?;
+        let start_offset = loader.segments.first().map_or(Offset::ZERO, |it| it.base_offset());
 
         let snapshots = producers::snapshot_offsets(&names);
-        let mut producers = producers::load(&*fs, &path, snapshots, &segments, next_offset)?;
+        let mut producers = producers::load(&*fs, &path, snapshots, &loader.segments, next_offset)?;
+        loader.add_lost_start(&checksums, start_offset)?;
+        let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
+        repair::compare_with_checksums(&segments, &checksums, &names);
+        if recovery.bytes_saved > 0 || names.iter().any(|name| is_set_aside(name)) {
+            log_dir.report_suspect(open.topic_partition.clone());
+        }
         if context.producer_count.exceeds_max(producers.len()) {
             producers.evict_stale(open.now_ms.into(), &context.producer_count);
         }
@@ -286,55 +292,77 @@ impl<'a> LogLoader<'a> {
         OpenLogError::Io { path: path.to_owned(), source }
     }
 
-    /// Opens the segments among the sorted `names`.
-    fn find_segments(&mut self, names: &[String]) -> Result<(), OpenLogError> {
+    /// Returns the checksums of the sealed files. Their invalidation reports an unreadable or invalid file.
+    fn read_checksums(&self, names: &[String]) -> SealedChecksums {
+        let exists = names.iter().any(|name| name == SEALED_CHECKSUMS_FILE);
+        exists.then(|| SealedChecksums::read(self.fs, &self.path).ok()).flatten().unwrap_or_default()
+    }
+
+    /// Opens the segments among the sorted `names`, except the empty files of [`Self::add_lost_start`].
+    fn find_segments(
+        &mut self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
         for base in names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)) {
-            let segment = Segment::existing(self.fs, Arc::clone(&self.segment_dir), base)
-                .map_err(|error| self.io_error(&self.path, error))?;
-            self.segments.push(Arc::new(segment));
+            if let [first] = &self.segments[..]
+                && first.size() == 0
+                && checksums.log_bytes(first.base_offset()) > Some(0)
+            {
+                self.segments.clear();
+            }
+            self.segments.push(self.existing_segment(base)?);
         }
         debug_assert!(self.segments.is_sorted_by_key(|segment| segment.base_offset()));
         Ok(())
     }
 
-    /// Fails if the journal or a segment is lost. Returns the checksums of the sealed files.
-    fn check_no_file_is_lost(&self, names: &[String]) -> Result<SealedChecksums, OpenLogError> {
+    fn existing_segment(&self, base: Offset) -> Result<Arc<Segment>, OpenLogError> {
+        let segment = Segment::existing(self.fs, Arc::clone(&self.segment_dir), base);
+        segment.map(Arc::new).map_err(|error| self.io_error(&self.path, error))
+    }
+
+    /// Creates an empty file for each recorded segment before `start`, which makes these segments damaged. The log would
+    /// otherwise start after them, and delete them on all replicas when it becomes the leader.
+    fn add_lost_start(
+        &mut self,
+        checksums: &SealedChecksums,
+        start: Offset,
+    ) -> Result<(), OpenLogError> {
+        let lost: Vec<_> = checksums.segments().take_while(|base| *base < start).collect();
+        for base in lost.into_iter().rev() {
+            let path = names::path(&self.path, base, LOG_SUFFIX);
+            let create = || self.fs.open(&path, OpenMode::Create);
+            retry_with_reserve(self.fs, self.log_dir, create).map_err(|it| self.io_error(&path, it))?;
+            self.segments.insert(0, self.existing_segment(base)?);
+        }
+        Ok(())
+    }
+
+    /// Fails if the journal or a segment after the first one is lost.
+    fn check_no_file_is_lost(
+        &self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
         if names.iter().any(|name| name == JOURNAL_LOST_FILE) {
             let path = self.open.path.clone();
             return Err(OpenLogError::JournalLost { path, log_dir: self.open.log_dir() });
         }
-        if !names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
-            let none = SealedChecksums::default();
-            return self.check_no_segment_is_lost(names, &none).map(|()| none);
-        }
-        // The invalidation reports an unreadable or invalid file.
-        let checksums = SealedChecksums::read(self.fs, &self.path).unwrap_or_default();
-        self.check_no_segment_is_lost(names, &checksums)?;
-        // The last segment becomes active, even if it was sealed.
-        self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
-        Ok(checksums)
-    }
-
-    /// Queues the log for a repair if its files differ from their checksums, or if damaged files await their deletion.
-    /// Fails if the producer state depends on lost batches.
-    fn check_sealed_files(
-        &self,
-        checksums: &SealedChecksums,
-        names: &[String],
-    ) -> Result<(), OpenLogError> {
-        if let Some(short) =
-            salvage::first_lost_state(self.fs, &self.path, &self.segments, checksums)
-            && let Some(short) = self.segments.get(short)
-        {
-            let reason =
-                "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
-            return Err(self.durable_data_error(short.corrupt(short.size(), reason)));
-        }
-        repair::compare_with_checksums(&self.segments, checksums, names);
-        if names.iter().any(|name| is_set_aside(name)) {
-            self.log_dir.report_suspect(self.open.topic_partition.clone());
+        self.check_no_segment_is_lost(names, checksums)?;
+        if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
+            // The last segment becomes active, even if it was sealed.
+            self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
         }
         Ok(())
+    }
+
+    /// Fails if the producer state depends on lost batches.
+    fn check_no_state_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
+        let short = salvage::first_lost_state(self.fs, &self.path, &self.segments, checksums);
+        let Some(short) = short.and_then(|index| self.segments.get(index)) else { return Ok(()) };
+        let reason = "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
+        Err(self.durable_data_error(short.corrupt(short.size(), reason)))
     }
 
     /// Fails if a sealed segment is missing from the middle of the log.
@@ -405,22 +433,9 @@ impl<'a> LogLoader<'a> {
 
     /// Invalidates the checksums of the segments from index `number` on, before they change.
     fn invalidate_checksums_from(&self, number: usize) -> Result<(), OpenLogError> {
-        let Some(from) = self.segments.get(number).map(|segment| segment.base_offset()) else {
-            return Ok(());
-        };
-        let path = self.path.join(SEALED_CHECKSUMS_FILE);
-        let invalidate = || sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from);
-        let invalidated = match retry_with_reserve(self.fs, self.log_dir, invalidate) {
-            Err(error) if is_out_of_space(&error) => {
-                tracing::warn!(
-                    path = %path.display(),
-                    "Removing the checksums of sealed files because the disk is full: a later scrub recreates them"
-                );
-                self.fs.remove_file(&path).and_then(|()| self.fs.sync_dir(&self.path))
-            }
-            result => result,
-        };
-        invalidated.map_err(|error| self.io_error(&path, error))
+        let from = self.segments.get(number).map_or(Offset::ZERO, |segment| segment.base_offset());
+        let invalidated = sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from);
+        invalidated.map_err(|error| self.io_error(&self.path.join(SEALED_CHECKSUMS_FILE), error))
     }
 
     /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.

@@ -51,6 +51,8 @@ pub enum RepairLogError {
     Unwritable(#[from] Unwritable),
     #[error(transparent)]
     Segment(#[from] SegmentError),
+    #[error(transparent)]
+    Retention(#[from] super::retention::RetentionError),
     #[error("cannot write the repaired files: {0}")]
     Io(#[from] io::Error),
     #[error("the disk is full or does not respond")]
@@ -116,7 +118,7 @@ impl Log {
             Some(checksum_file(self.fs(), &segment.path(suffix)).is_ok_and(|it| it == recorded))
         };
         let log_matches = matches(LOG_SUFFIX);
-        let recorded_bytes = recorded_checksum(&checksums, segment, LOG_SUFFIX).map(|it| it.bytes);
+        let recorded_bytes = checksums.log_bytes(segment.base_offset());
         let damage = self.find_damage(segment, recorded_bytes, log_matches == Some(false));
         // Wait for a compaction or a truncation that has changed the files, but not yet the segment list.
         drop(self.maintenance_lock.lock());

@@ -163,6 +163,24 @@ impl Log {
         }
     }
 
+    /// Returns the end offset of the first segment if its file was lost, and nothing of it has been repaired.
+    pub fn lost_start_end(&self) -> Option<Offset> {
+        let segments = self.segments.load();
+        let [first, next, ..] = &segments[..] else { return None };
+        (first.size() == 0 && first.is_damaged()).then(|| next.base_offset())
+    }
+
+    /// Advances the log start offset to `end`, if that is still the result of [`Log::lost_start_end`]. Call it in a job.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the log is not writable.
+    pub fn delete_lost_start(self: &Arc<Self>, end: Offset) -> Result<(), RetentionError> {
+        let _maintenance = self.maintenance_lock.lock();
+        let first = self.segments.load().first().cloned();
+        let segments = Vec::from_iter(first.filter(|_| self.lost_start_end() == Some(end)));
+        self.delete(&DeletableSegments { segments, end_offset: end, remote_end: None }, 0, 0).map(drop)
+    }
+
     /// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed
     /// segments are uploaded. Followers roll too, so that they can delete the uploaded records.
     fn roll_for_upload(
@@ -248,21 +266,14 @@ impl Log {
         drop(writer);
         // A power failure may undo only some renames. The checksums would then report the others as lost segments.
         let is_old = |base| base < first.base_offset();
-        let keeps_checksums =
-            match self.dir().sealed().invalidate(self.fs(), self.path(), is_old).map(drop) {
-                Ok(()) => false,
-                Err(error) if is_out_of_space(&error) => true,
-                Err(source) => return Err(self.retention_error(source)),
-            };
+        let invalidated = self.dir().sealed().invalidate(self.fs(), self.path(), is_old).map(drop);
+        invalidated.map_err(|source| self.retention_error(source))?;
         for segment in old {
             tracing::info!(log = %self.topic_partition, %segment, "Deleting segment");
             let paths = deleted_files::retire(self.fs(), segment);
             let deleted =
                 paths.and_then(|paths| self.delete_later(paths, Delay::new(now_ms, delay_ms)));
             deleted.map_err(|source| self.retention_error(source))?;
-            if keeps_checksums {
-                self.fs().sync_dir(self.path()).map_err(|source| self.retention_error(source))?;
-            }
         }
         drop(no_sync);
         if let Err((error, operation)) = self.sync_dir(self.path()) {

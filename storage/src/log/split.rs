@@ -18,7 +18,6 @@ use super::deleted_files::remove_segment;
 use super::recover::saved_tail::copy_range;
 use super::retention::RetentionError;
 use super::{Log, producers};
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, AppendPriority, retry_with_reserve};
 use crate::files::names::{self, LOG_SUFFIX, TAIL_SUFFIX};
 use crate::fs::remove_if_exists;
@@ -101,11 +100,7 @@ impl Log {
     fn switch_to_tail(&self, prefix: &ExpiredPrefix) -> io::Result<()> {
         let (fs, dir) = (self.fs(), self.path());
         let (old, base) = (&prefix.segment, prefix.end_offset);
-        // An entry before the first segment is ignored, so it may stay on a full disk.
-        let _checksums_guard = match self.dir().sealed().invalidate(fs, dir, |it| it < base) {
-            Err(error) if is_out_of_space(&error) => None,
-            guard => Some(guard?),
-        };
+        let _checksums_guard = self.dir().sealed().invalidate(fs, dir, |it| it < base)?;
         fs.remove_file(&old.path(LOG_SUFFIX))?;
         fs.sync_dir(dir)?;
         let (from, to) = (names::path(dir, base, TAIL_SUFFIX), names::path(dir, base, LOG_SUFFIX));

@@ -51,6 +51,7 @@ use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::{IsrChecks, ScheduledCheck};
 use self::readers::Readers;
 use self::state::{Role, SharedState};
+use crate::repair::Health;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
@@ -174,6 +175,9 @@ impl Partition {
         let leadership = Leadership::from_registration(registration);
         let is_in_sync = registration.isr.contains(&shared.node_id);
         let traffic = PartitionTraffic::new(shared.clock.monotonic_ms());
+        // The first fetch must report damage that startup has found, or this replica could be elected.
+        let is_damaged = log.as_ref().is_some_and(|log| !log.damaged_offsets().is_empty());
+        let health = if is_damaged { Health::Damaged } else { Health::Intact };
         let partition = Arc::new_cyclic(|this| Self {
             topic_partition,
             topic_id,
@@ -185,7 +189,7 @@ impl Partition {
             isr_check: ScheduledCheck::default(),
             common_end: Mutex::default(),
             copy_epoch: Mutex::default(),
-            health: AtomicI8::default(),
+            health: AtomicI8::new(health as i8),
             this: this.clone(),
             waiters: Purgatory::default(),
             readers: Readers::default(),

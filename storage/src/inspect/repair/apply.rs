@@ -9,7 +9,7 @@ use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairEr
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::{clean_shutdown, damaged};
-use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
+use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{Fs, OpenMode};
@@ -61,9 +61,7 @@ fn lower_recovery_points(
         let end = match &repair.log {
             Some(LogRepair::Truncate(truncation)) => truncation.offset,
             Some(LogRepair::AcceptLoss { end, .. }) => *end,
-            Some(LogRepair::Recreate { .. } | LogRepair::RemoveFromCheckpoints { .. }) | None => {
-                continue;
-            }
+            Some(LogRepair::RemoveFromCheckpoints { .. }) | None => continue,
         };
         if let Some(recovery_point) = recovery_points.get_mut(&repair.partition) {
             recovery_point.offset = end.min(recovery_point.offset);
@@ -104,10 +102,6 @@ fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf
     let mut saved = Vec::new();
     match &repair.log {
         Some(LogRepair::Truncate(truncation)) => saved = truncate(fs, &repair.path, truncation)?,
-        Some(LogRepair::Recreate { lost }) => {
-            let file = fs.open(&path(&repair.path, lost.end, LOG_SUFFIX), OpenMode::Create);
-            file.and_then(|file| file.sync_data()).map_err(failed)?;
-        }
         Some(LogRepair::RemoveFromCheckpoints { .. }) => return Ok(saved),
         Some(LogRepair::AcceptLoss { .. }) | None => {}
     }

@@ -182,7 +182,7 @@ fn plan_partition(
             recovery_point,
         )?)),
         (None, None) if recovery_point > Offset::ZERO => {
-            Some(LogRepair::Recreate { lost: log_start..recovery_point })
+            Some(LogRepair::AcceptLoss { end: Offset::ZERO, lost: log_start..recovery_point })
         }
         (None, None) => None,
         (None, Some(last)) => {

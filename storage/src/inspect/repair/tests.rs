@@ -198,13 +198,14 @@ fn accepts_loss_in_short_or_empty_log() {
     assert!(report.failed[0].1.reason.contains("holds no segments"), "{report:?}");
     drop(manager);
     let repair = plan(&fs);
-    assert_eq!(repair.partitions[0].log, Some(LogRepair::Recreate { lost: Offset(0)..Offset(24) }));
+    let loss = LogRepair::AcceptLoss { end: Offset(0), lost: Offset(0)..Offset(24) };
+    assert_eq!(repair.partitions[0].log, Some(loss));
     apply(&repair);
     drop(repair);
     mem.crash();
     let (manager, _) = start(&fs);
     let log = log(&manager);
-    assert_eq!((log.log_start_offset().0, append(&log, 1)), (24, 24));
+    assert_eq!((log.log_start_offset().0, append(&log, 1)), (0, 0));
 }
 
 #[test]

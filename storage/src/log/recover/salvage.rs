@@ -43,15 +43,13 @@ pub(crate) fn replace_lost_segments(fs: &dyn Fs, dir: &Path) -> Result<bool, Ope
     // Outdated checksums can list a segment that compaction has merged into the previous one.
     let is_unchanged = |base: &Offset| {
         let size = fs.metadata(&names::path(dir, *base, LOG_SUFFIX)).map(|found| found.len).ok();
-        let recorded = checksums.get(&format!("{base:020}{LOG_SUFFIX}")).map(|it| it.bytes);
-        size == recorded || size == Some(0)
+        size == checksums.log_bytes(*base) || size == Some(0)
     };
     let is_lost = |base: &Offset| {
         let next = bases.binary_search(base).err().filter(|next| *next < bases.len());
         next.and_then(|next| bases.get(next.checked_sub(1)?)).is_some_and(is_unchanged)
     };
-    let recorded = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
-    let lost: Vec<Offset> = recorded.filter(is_lost).collect();
+    let lost: Vec<Offset> = checksums.segments().filter(is_lost).collect();
     for base in &lost {
         let file = fs.open(&names::path(dir, *base, LOG_SUFFIX), OpenMode::Create);
         file.and_then(|file| file.sync_data()).map_err(failed)?;
@@ -116,8 +114,7 @@ pub(super) fn first_lost_state(
     checksums: &SealedChecksums,
 ) -> Option<usize> {
     with_next_base(segments, 0).position(|(segment, next_base)| {
-        let recorded = checksums.get(&format!("{:020}{LOG_SUFFIX}", segment.base_offset()));
-        recorded.is_some_and(|recorded| segment.size() < recorded.bytes)
+        checksums.log_bytes(segment.base_offset()) > Some(segment.size())
             && next_base.is_some_and(|next| !producers::has_snapshot(fs, dir, next))
     })
 }

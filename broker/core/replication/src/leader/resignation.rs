@@ -8,11 +8,10 @@ use controller::command::InSyncReplica;
 use super::{IsrProposal, LeaderOffsets, LeaderState, PendingIsr};
 
 impl LeaderState {
-    /// Returns whether a damaged leader should resign. It stays unless every possible successor is intact, so that
-    /// damaged replicas do not take turns.
-    pub(crate) fn has_intact_successors(&self, log: LeaderOffsets) -> bool {
-        let successors = self.intact_followers().filter(|it| it.end >= Some(log.high_watermark));
-        successors.count() + 1 == self.isr.len()
+    /// Returns whether a damaged leader should resign. It stays without an intact successor, so that damaged replicas do
+    /// not take turns.
+    pub(crate) fn has_intact_successor(&self, log: LeaderOffsets) -> bool {
+        self.intact_followers().any(|it| it.end >= Some(log.high_watermark))
     }
 
     /// Proposes the ISR without this broker, once `min_isr` in-sync followers have fetched after the first call. A lost

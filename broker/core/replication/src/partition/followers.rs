@@ -205,7 +205,7 @@ impl Partition {
         if let Some(follower) = state.follower_to_recopy().filter(|_| !log.is_under_repair()) {
             state.start_recopy(follower, min_isr);
         }
-        if (log.has_failed() || is_damaged && state.has_intact_successors(before))
+        if (log.has_failed() || is_damaged && state.has_intact_successor(before))
             && let Some(proposal) = state.resign(before, min_isr, now_ms)
         {
             drop(followers);

@@ -48,7 +48,7 @@ fn a_damaged_leader_resigns_only_if_every_successor_is_intact_and_has_the_commit
         scenario.fetch(2, end, 1);
         scenario.leader.followers[1].health = health;
         assert_eq!(
-            scenario.leader.has_intact_successors(scenario.log),
+            scenario.leader.has_intact_successor(scenario.log),
             resigns,
             "{isr:?} {end} {health:?}"
         );

@@ -93,12 +93,26 @@ async fn repair(
     let repaired = blocking::allow(inspect).unwrap_or(Err(RepairLogError::DiskUnavailable))?;
     replicas.context().repairs.add(RepairKind::Segment, repaired.segments);
     replicas.context().repairs.add(RepairKind::Index, repaired.indexes);
+    if let Some(end) = log.lost_start_end()
+        && is_gone(node, partition, log, end).await
+    {
+        tracing::warn!(
+            partition = %log.topic_partition(),
+            "The files with the records before offset {end} are missing, so the local log now starts there"
+        );
+        let deleted = blocking::allow(|| log.run_job(move |log| log.delete_lost_start(end)));
+        deleted.ok_or(RepairLogError::DiskUnavailable)??;
+        return Ok(Some(Outcome::Patched));
+    }
     let mut best = None;
     for offset in log.damaged_offsets() {
         if partition.health() == Health::Intact {
             set_health(replicas, partition, Health::Damaged);
         }
-        best = best.max(Some(patch(node, partition, log, offset).await?));
+        // The transaction index of a segment is rebuilt from the earlier ones, so these come first.
+        if best != Some(Outcome::Patched) {
+            best = best.max(Some(patch(node, partition, log, offset).await?));
+        }
     }
     match best {
         Some(Outcome::NoResponse) => {}
@@ -106,6 +120,24 @@ async fn repair(
         Some(Outcome::Patched) | None => work.failures = 0,
     }
     Ok(best)
+}
+
+/// Returns whether the lost records before `end` need no repair or cannot get one. Only a leader decides the latter,
+/// because the followers adopt its start offset.
+async fn is_gone(node: &NodeContext, partition: &Partition, log: &Log, end: Offset) -> bool {
+    if end <= log.log_start_offset().max(log.remote().map_or(Offset::ZERO, |it| it.end_offset)) {
+        return true;
+    }
+    let others = other_replicas(node, partition);
+    if !partition.is_leader() || sources(node, partition) != others {
+        return false;
+    }
+    for other in others {
+        if fetch(node, partition, other, end - 1).await.is_none_or(|records| !records.is_empty()) {
+            return false;
+        }
+    }
+    true
 }
 
 async fn patch(
@@ -129,14 +161,17 @@ async fn patch(
 /// Returns the other replicas that may respond. Even one outside the ISR can have the batches.
 pub(super) fn sources(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
     let image = node.image();
+    let may_respond =
+        |id: &BrokerId| image.brokers.is_active(*id) && !node.connectivity.is_unreachable(*id);
+    other_replicas(node, partition).into_iter().filter(may_respond).collect()
+}
+
+fn other_replicas(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
+    let image = node.image();
     let topic = image.topics.by_id(&partition.topic_id());
     let registration = topic.and_then(|it| it.partition(partition.topic_partition().partition));
-    let may_respond = |id: &BrokerId| {
-        *id != node.node_id
-            && image.brokers.is_active(*id)
-            && !node.connectivity.is_unreachable(*id)
-    };
-    registration.iter().flat_map(|it| it.replicas.iter().copied()).filter(may_respond).collect()
+    let replicas = registration.iter().flat_map(|it| it.replicas.iter().copied());
+    replicas.filter(|id| *id != node.node_id).collect()
 }
 
 /// Returns the verified batches of another replica from `offset` on, or `None` if its broker does not respond. They are
