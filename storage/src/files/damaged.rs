@@ -1,7 +1,6 @@
-//! The files that keep damaged bytes after a repair, for a bounded time.
+//! The files that keep damaged or truncated bytes, for a bounded time.
 //!
-//! A repair gives such a file the suffix `.damaged`. Once the repair is complete, [`expire`] appends the current time,
-//! and deletes the file when that time is old enough. A repair that takes long therefore never loses its evidence.
+//! A repair gives such a file the suffix `.damaged`, and a truncation names it `<segment>.log.cut-<position>`.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -15,9 +14,17 @@ const DAMAGED_SUFFIX: &str = ".damaged";
 /// The empty file in a partition directory whose log may lack records, because the journal was corrupt.
 pub(crate) const JOURNAL_LOST_FILE: &str = "barnabas-journal-lost";
 
+/// The part of the name of a file with truncated bytes between the base offset and the position.
+pub(crate) const CUT_INFIX: &str = ".log.cut-";
+
 /// Returns whether `name` is a file that a repair has set aside.
+pub(crate) fn is_damaged(name: &str) -> bool {
+    name.ends_with(DAMAGED_SUFFIX)
+}
+
+/// Returns whether `name` is a file that a repair or a truncation has set aside.
 pub(crate) fn is_set_aside(name: &str) -> bool {
-    name.ends_with(DAMAGED_SUFFIX) || repaired_ms(name).is_some()
+    is_damaged(name) || name.contains(CUT_INFIX)
 }
 
 /// Renames a file so that it is no longer used, and returns the new path. The caller fsyncs the directory.
@@ -57,38 +64,29 @@ pub(crate) fn remove_bad_blocks(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     fs.sync_dir(dir)
 }
 
-/// Deletes the files in `dir` that an earlier call has found at least `retention_ms` ago. Returns whether any remain.
+/// Deletes the entries of `dir` that `select` accepts, if they were set aside at least `retention_ms` ago. Returns whether
+/// any of them remain.
 pub(crate) fn expire(
     fs: &dyn Fs,
     dir: &Path,
-    now: ClockReading,
-    retention_ms: i64,
+    select: &dyn Fn(&str) -> bool,
+    (now, retention_ms): (ClockReading, i64),
 ) -> io::Result<bool> {
     let entries = match fs.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         entries => entries?,
     };
     let mut has_remaining = false;
-    for entry in entries.iter().filter(|entry| !entry.is_dir && is_set_aside(&entry.name)) {
+    for entry in entries.iter().filter(|entry| select(&entry.name)) {
         let path = dir.join(&entry.name);
-        let repaired_ms = repaired_ms(&entry.name);
-        // A time far in the future must not keep the file forever.
-        let distance_ms = |ms: i64| now.age_ms(ms).max(ms.saturating_sub(now.latest_ms));
-        if repaired_ms.map_or(0, distance_ms).max(0) >= retention_ms {
-            tracing::info!(path = %path.display(), "Deleting a damaged file that has been repaired");
-            fs.remove_file(&path)?;
+        if now.age_ms(fs.metadata(&path)?.changed_ms).max(0) < retention_ms {
+            has_remaining = true;
             continue;
         }
-        if repaired_ms.is_none() {
-            fs.rename(&path, &with_suffix(&path, &format!("-{}", now.latest_ms)))?;
-        }
-        has_remaining = true;
+        tracing::info!(path = %path.display(), "Deleting data that was set aside");
+        if entry.is_dir { fs.remove_dir_all(&path)? } else { fs.remove_file(&path)? }
     }
     Ok(has_remaining)
-}
-
-fn repaired_ms(name: &str) -> Option<i64> {
-    name.rsplit_once(DAMAGED_SUFFIX)?.1.strip_prefix('-')?.parse().ok()
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -103,18 +101,16 @@ mod tests {
     use crate::fs::{MemFs, replace_file};
 
     #[test]
-    fn the_retention_starts_when_the_repair_is_complete() {
+    fn only_the_files_that_were_set_aside_expire() {
         let fs = MemFs::new();
         let dir = Path::new("/logs");
         fs.create_dir_all(dir).unwrap();
-        for name in ["0.log.cut-7", "0.log.cut-9"] {
+        for name in ["0.log", "0.log.cut-7", "9.log.damaged"] {
             replace_file(&fs, &dir.join(name), b"x").unwrap();
         }
-        set_aside(&fs, &dir.join("0.log.cut-7")).unwrap();
-        let remaining =
-            [5_000, 5_099, 5_100].map(|ms| expire(&fs, dir, ClockReading::from(ms), 100).unwrap());
-        assert_eq!(remaining, [true, true, false]);
+        let expire_at = |ms| expire(&fs, dir, &is_set_aside, (ClockReading::from(ms), 100));
+        assert_eq!([99, 100].map(|ms| expire_at(ms).unwrap()), [true, false]);
         let names: Vec<_> = fs.list(dir).unwrap().into_iter().map(|entry| entry.name).collect();
-        assert_eq!(names, ["0.log.cut-9"]);
+        assert_eq!(names, ["0.log"]);
     }
 }

@@ -203,12 +203,12 @@ impl Log {
 }
 
 impl super::job::LogJob<'_> {
-    /// Deletes the damaged files that an earlier call has found at least `retention_ms` ago. Returns whether any remain.
-    /// Call it only while the replica needs no repair.
+    /// Deletes the files that were set aside at least `retention_ms` ago. Returns whether any remain. Call it only while
+    /// the replica needs no repair.
     ///
     /// # Errors
     /// Fails on an I/O error, or if the log is not writable.
-    pub fn expire_damaged_files(
+    pub fn expire_set_aside(
         &self,
         now: ClockReading,
         retention_ms: i64,
@@ -216,7 +216,7 @@ impl super::job::LogJob<'_> {
         let _maintenance = self.maintenance_lock.lock();
         drop(self.lock_to_write()?);
         self.dir().sealed().retain_corrupt(|file| self.fs().exists(file).unwrap_or(true));
-        Ok(damaged::expire(self.fs(), self.path(), now, retention_ms)?)
+        Ok(damaged::expire(self.fs(), self.path(), &damaged::is_set_aside, (now, retention_ms))?)
     }
 }
 

@@ -6,7 +6,7 @@ use crate::TopicPartition;
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 const DELETE_SUFFIX: &str = "-delete";
-const STRAY_SUFFIX: &str = "-stray";
+pub(super) const STRAY_SUFFIX: &str = "-stray";
 const FUTURE_SUFFIX: &str = "-future";
 const MOVED_SUFFIX: &str = "-moved";
 /// Length of the ID in a name, in hexadecimal digits.

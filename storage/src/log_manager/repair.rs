@@ -10,7 +10,7 @@ use bytes::Bytes;
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
-use super::dir_names::{SubdirKind, classify};
+use super::dir_names::{STRAY_SUFFIX, SubdirKind, classify};
 use super::{FailedLog, LogEntry, LogManager, ManagedDir};
 use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
@@ -224,23 +224,36 @@ impl LogManager {
         Ok(true)
     }
 
-    /// Deletes the damaged journals that an earlier call has found at least `retention_ms` ago, unless a log in the same
-    /// log directory is still damaged. Returns whether any may remain.
-    pub fn expire_damaged_journals(&self, now: ClockReading, retention_ms: i64) -> bool {
-        let mut may_remain = false;
+    /// Deletes the journals and the stray logs that were set aside at least `retention_ms` ago, unless a log in the same
+    /// log directory is still damaged. A stray log stays if it may be the only copy, because its topic ID is not `known`.
+    pub fn expire_set_aside(
+        &self,
+        (now, retention_ms): (ClockReading, i64),
+        known: impl Fn(Uuid) -> bool + Clone + Send + 'static,
+    ) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             let is_needed =
                 |it: &FailedLog| it.is_damaged && it.path.starts_with(dir.log_dir().path());
             if self.logs.read().failed.values().any(is_needed) {
-                may_remain = true;
                 continue;
             }
-            let context = Arc::clone(&dir.context);
-            let expire =
-                move || damaged::expire(&*context.fs, context.dir.path(), now, retention_ms);
-            may_remain |= !matches!(dir.log_dir().io().run_job(expire), Some(Ok(false)));
+            let (context, known) = (Arc::clone(&dir.context), known.clone());
+            let expired = dir.log_dir().io().run_job(move || {
+                let (fs, path) = (&*context.fs, context.dir.path());
+                let is_expendable = |name: &str| {
+                    let topic_id = partition_metadata::read(fs, &path.join(name));
+                    topic_id.is_ok_and(|id| id.is_none_or(&known))
+                };
+                let select = |name: &str| {
+                    let is_stray = name.ends_with(STRAY_SUFFIX) && classify(name) == SubdirKind::StrayOrFuture;
+ damaged::is_damaged(name) && name.starts_with(JOURNAL_FILE) || is_stray && is_expendable(name)
+                };
+                damaged::expire(fs, path, &select, (now, retention_ms))
+            });
+            if let Some(Err(error)) = expired {
+                tracing::warn!(dir = %dir.log_dir().path().display(), %error, "Cannot delete data that was set aside");
+            }
         }
-        may_remain
     }
 }
 

@@ -75,13 +75,15 @@ pub struct DirEntry {
     pub is_dir: bool,
 }
 
-/// The size and modification time of a file.
+/// The size and the times of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metadata {
     /// Size in bytes.
     pub len: u64,
     /// Modification time in milliseconds since the Unix epoch.
     pub modified_ms: i64,
+    /// The time of the last change, including a rename, in milliseconds since the Unix epoch.
+    pub changed_ms: i64,
 }
 
 /// The size and free space of a file system, in bytes.
@@ -107,7 +109,7 @@ pub trait Fs: Debug + Send + Sync + 'static {
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
     /// Returns whether a file or directory exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Returns the metadata of a file, or `NotFound`.
+    /// Returns the metadata of a file or a directory, or `NotFound`.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
     /// Sets the modification time, in milliseconds since the Unix epoch. May be a no-op: only the retention of records
     /// without timestamps uses it.

@@ -17,7 +17,7 @@ use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::location::Locations;
 use crate::log::producers::SNAPSHOT_SUFFIX;
-use crate::log::recover::saved_tail::CUT_INFIX;
+use crate::files::damaged::CUT_INFIX;
 use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
 use crate::log::writer::WriterGuard;
 use crate::log::{Log, Unwritable};

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::saved_tail::{SavedTail, is_saved_tail};
+use super::saved_tail::SavedTail;
 use super::{OpenLogError, OpenLogParams};
-use crate::files::damaged::{self, JOURNAL_LOST_FILE};
+use crate::files::damaged::{self, CUT_INFIX, JOURNAL_LOST_FILE};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::SealedChecksums;
 use crate::fs::{Fs, OpenMode, remove_if_exists};
@@ -198,7 +198,7 @@ fn truncate_at_gap(fs: &dyn Fs, segment: &Segment) -> Result<(), SegmentError> {
 /// Sets aside the files of truncated bytes that are not among the sorted names `before`.
 fn set_aside_tails(fs: &dyn Fs, dir: &Path, before: &[String]) -> io::Result<()> {
     for entry in fs.list(dir)? {
-        if is_saved_tail(&entry.name) && before.binary_search(&entry.name).is_err() {
+        if entry.name.contains(CUT_INFIX) && before.binary_search(&entry.name).is_err() {
             damaged::set_aside(fs, &dir.join(&entry.name))?;
         }
     }

@@ -1,22 +1,15 @@
 //! Saves the bytes truncated from a log as `<segment>.log.cut-<position>` in the partition directory. Kafka and
-//! Barnabas ignore these files. They remain until the operator or the partition's deletion removes them.
+//! Barnabas ignore these files. They expire like damaged files (`files/damaged.rs`).
 //!
-//! Automatic truncations keep at most [`FILES_MAX`] files per partition and copy at most [`TAIL_BYTES_MAX`] bytes from
-//! a segment. Trailing zeros are omitted.
+//! Automatic truncations copy at most [`TAIL_BYTES_MAX`] bytes from a segment. Trailing zeros are omitted.
 
-use std::cmp::Reverse;
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::data_dirs::log_dir::is_out_of_space;
-use crate::files::damaged::is_set_aside;
 use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, rewrite_at, write_all_at};
 
-/// The part of the file name between the base offset and the truncation position.
-pub(crate) const CUT_INFIX: &str = ".log.cut-";
-/// Maximum number of saved files per partition. The oldest are deleted first.
-pub(crate) const FILES_MAX: usize = 64;
 /// Maximum number of bytes copied from one segment. Unit tests scale it down.
 const TAIL_BYTES_MAX: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };
 /// Number of trailing zeros that are kept, because they may belong to a record.
@@ -124,32 +117,6 @@ impl fmt::Display for SavedTail {
         }
         Ok(())
     }
-}
-
-/// Deletes the oldest saved files of a partition beyond [`FILES_MAX`].
-pub(super) fn prune(fs: &dyn Fs, dir: &Path) {
-    let Ok(entries) = fs.list(dir) else { return };
-    let mut kept: Vec<(Reverse<i64>, PathBuf)> = entries
-        .into_iter()
-        .filter(|entry| !entry.is_dir && is_saved_tail(&entry.name))
-        .filter(|entry| !is_set_aside(&entry.name))
-        .filter_map(|entry| {
-            let path = dir.join(&entry.name);
-            fs.metadata(&path).ok().map(|metadata| (Reverse(metadata.modified_ms), path))
-        })
-        .collect();
-    kept.sort_by_key(|(age, _)| *age);
-    for (_, path) in kept.into_iter().skip(FILES_MAX) {
-        tracing::warn!(path = %path.display(), "Too many files with truncated bytes; deleting the oldest");
-        if let Err(error) = fs.remove_file(&path) {
-            tracing::warn!(path = %path.display(), %error, "Failed to delete a file with truncated bytes");
-        }
-    }
-}
-
-/// Returns whether `name` is a file of truncated bytes.
-pub(crate) fn is_saved_tail(name: &str) -> bool {
-    name.contains(CUT_INFIX)
 }
 
 /// Returns `<segment>.log.cut-<position>`, with a `-<number>` suffix from the second file on.

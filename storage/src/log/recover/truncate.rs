@@ -7,7 +7,7 @@ use std::io;
 
 use protocol_codec::Offset;
 
-use super::saved_tail::{self, SavedTail};
+use super::saved_tail::SavedTail;
 use super::scan::LogCorruption;
 use super::{LogLoader, OpenLogError};
 use crate::data_dirs::reserve::retry_with_reserve;
@@ -85,7 +85,6 @@ impl LogLoader<'_> {
             moved.map_err(|source| OpenLogError::Io { path, source })?;
         }
         self.fs.sync_dir(&self.path).map_err(|error| self.io_error(&self.path, error))?;
-        saved_tail::prune(self.fs, &self.path);
         self.recovery.bytes_saved = tail.bytes();
         Ok(tail)
     }

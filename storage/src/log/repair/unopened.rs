@@ -8,7 +8,7 @@ use bytes::Bytes;
 use protocol_codec::Offset;
 
 use super::patch::{PatchTarget, overwrite_file};
-use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside, remove_bad_blocks};
+use crate::files::damaged::{JOURNAL_LOST_FILE, is_damaged, remove_bad_blocks};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::fs::{FileRegion, Fs, OpenMode, read_file};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
@@ -120,7 +120,7 @@ pub(crate) fn read_intact(
 ) -> io::Result<Option<FileRegion>> {
     let base_of = |name: &str| match name.split_once(LOG_SUFFIX)? {
         (digits, "") => base_offset(digits, "").filter(|_| is_unopened),
-        (digits, _) => base_offset(digits, "").filter(|_| is_set_aside(name)),
+        (digits, _) => base_offset(digits, "").filter(|_| is_damaged(name)),
     };
     let names = file_names(fs, dir)?;
     let bases = names.iter().filter_map(|name| base_of(name));

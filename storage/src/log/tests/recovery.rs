@@ -5,7 +5,6 @@ use std::io::IoSlice;
 use super::*;
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, OpenMode, write_all_at};
-use crate::log::recover::saved_tail;
 use crate::log::start::file::START_OFFSETS_FILE;
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
@@ -159,10 +158,6 @@ fn does_not_overwrite_earlier_saved_tail() {
     assert!(kept("-3").starts_with(b"third\0") && kept("-3").len() < 100);
     let count = || disk.names().iter().filter(|name| name.contains(".cut-")).count();
     assert_eq!(count(), 3, "a tail of zeros is not saved");
-    for number in 0..2 * saved_tail::FILES_MAX {
-        torn(format!("again {number}").as_bytes());
-    }
-    assert_eq!(count(), saved_tail::FILES_MAX);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::*;
-use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
+use crate::files::damaged::{JOURNAL_LOST_FILE, is_damaged};
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, read_file, replace_file};
@@ -40,7 +40,7 @@ fn flip(disk: &TestDisk, offset: i64, position: usize) {
 /// Opens the log, and returns its end offset and the number of batches that are set aside.
 fn salvage(disk: &TestDisk) -> Result<(i64, i64), OpenLogError> {
     let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log())?;
-    let set_aside = disk.names().into_iter().filter(|name| is_set_aside(name));
+    let set_aside = disk.names().into_iter().filter(|name| is_damaged(name));
     let sizes = set_aside.map(|name| disk.mem.metadata(&TestDisk::path().join(name)).unwrap().len);
     Ok((log.log_end_offset().0, sizes.sum::<u64>().div_ceil(batch(1, 0).size() as u64) as i64))
 }

@@ -101,7 +101,8 @@ impl Log {
         leader_epoch: Option<LeaderEpoch>,
     ) {
         let Some(CommittedLoss { offsets, kept }) = loss else { return };
-        self.context().dir.count_truncation_below_high_watermark();
+        self.dir().count_truncation_below_high_watermark();
+        self.dir().report_suspect(self.topic_partition.clone());
         tracing::error!(
             partition = %self.topic_partition, leader_epoch = LeaderEpoch::to_wire(leader_epoch), kept_in = %kept,
             "Truncated below the high watermark: the leader does not have the committed offsets {} to {}. \

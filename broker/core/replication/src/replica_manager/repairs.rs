@@ -6,7 +6,7 @@
 //! | `repairs/damaged_logs.rs` | reopens a log that has failed to open |
 //! | `repairs/holes.rs` | patches such a log first, if intact batches follow its damage |
 //!
-//! The task sleeps while no replica is damaged.
+//! The task also deletes the files that were set aside.
 
 mod damaged_logs;
 mod holes;
@@ -29,11 +29,14 @@ use crate::repair::Repairs;
 /// The time between two attempts at a repair that makes no progress.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long damaged files are kept after their repair, so that an operator can examine them.
-const DAMAGED_FILES_RETENTION_MS: i64 = 24 * 3_600_000;
+/// How long the files that a repair or a truncation has set aside are kept, so that an operator can examine them.
+const SET_ASIDE_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
-/// The time between two checks of that retention, and of the free space.
+/// The time between two checks of that retention and of the free space, for a log that has such files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The time between two searches of the log directories for such files.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// An open log that needs the attention of the task.
 #[derive(Debug)]
@@ -50,7 +53,7 @@ impl Repairs {
     /// Repairs the damaged replicas until the node shuts down.
     pub async fn run(&self, node: &NodeContext, replicas: &ReplicaManager) {
         let mut logs: BTreeMap<TopicPartition, Work> = BTreeMap::new();
-        let mut journals_due = Some(Instant::now() + EXPIRY_INTERVAL);
+        let mut search_due = Instant::now() + EXPIRY_INTERVAL;
         while !node.is_draining() {
             holes::patch_unopened_logs(node, replicas).await;
             let has_unopened = replicas.reopen_damaged_logs(node);
@@ -66,14 +69,14 @@ impl Repairs {
             }
             let damaged = logs.values().filter(|work| work.is_damaged).count();
             self.damaged_logs.store(damaged, Ordering::Relaxed);
-            if journals_due.is_some_and(|due| due <= Instant::now()) {
-                let now = node.clock.read();
-                let expire =
-                    || replicas.logs().expire_damaged_journals(now, DAMAGED_FILES_RETENTION_MS);
-                journals_due = blocking::allow(expire).then(|| Instant::now() + EXPIRY_INTERVAL);
+            if search_due <= Instant::now() {
+                let (image, age) = (node.image(), (node.clock.read(), SET_ASIDE_RETENTION_MS));
+                let known = move |id| image.topics.by_id(&id).is_some() || image.topics.was_deleted(&id);
+                blocking::allow(|| replicas.logs().expire_set_aside(age, known));
+                search_due = Instant::now() + SEARCH_INTERVAL;
             }
             let retry = has_unopened.then(|| Instant::now() + RETRY_INTERVAL);
-            let due = logs.values().map(|work| work.due).chain(retry).chain(journals_due).min();
+            let due = logs.values().map(|work| work.due).chain(retry).fold(search_due, Instant::min);
             for partition in self.wait(replicas, due).await {
                 let now = Instant::now();
                 let new = Work { due: now, backoff_until: now, is_damaged: false, failures: 0 };
@@ -84,7 +87,7 @@ impl Repairs {
     }
 
     /// Waits until `due`, or until there is new work. Returns the partitions that have become suspect.
-    async fn wait(&self, replicas: &ReplicaManager, due: Option<Instant>) -> Vec<TopicPartition> {
+    async fn wait(&self, replicas: &ReplicaManager, due: Instant) -> Vec<TopicPartition> {
         let suspects = poll_fn(|context| {
             let suspects = replicas.logs().take_suspects(context.waker());
             if suspects.is_empty() { Poll::Pending } else { Poll::Ready(suspects) }
@@ -93,7 +96,7 @@ impl Repairs {
             biased;
             suspects = suspects => suspects,
             () = self.wake.notified() => Vec::new(),
-            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Vec::new(),
+            () = sleep_until(due) => Vec::new(),
         }
     }
 }

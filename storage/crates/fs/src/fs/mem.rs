@@ -246,11 +246,11 @@ impl Fs for MemFs {
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         let (dir, name) = self.parent(path)?;
         let dir = dir.lock();
-        match dir.get(&name) {
-            Some(Node::File(file)) => Ok(Metadata { len: file.size(), modified_ms: 0 }),
-            Some(Node::Dir(_)) => Err(ErrorKind::IsADirectory.into()),
-            None => Err(ErrorKind::NotFound.into()),
-        }
+        let len = match dir.get(&name).ok_or(ErrorKind::NotFound)? {
+            Node::File(file) => file.size(),
+            Node::Dir(_) => 0,
+        };
+        Ok(Metadata { len, modified_ms: 0, changed_ms: 0 })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

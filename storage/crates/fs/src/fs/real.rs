@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -88,7 +88,8 @@ impl Fs for RealFs {
         let metadata = fs::metadata(path)?;
         let modified = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
         let modified_ms = i64::try_from(modified.as_millis()).unwrap_or(i64::MAX);
-        Ok(Metadata { len: metadata.len(), modified_ms })
+        let changed_ms = metadata.ctime().saturating_mul(1000);
+        Ok(Metadata { len: metadata.len(), modified_ms, changed_ms })
     }
 
     fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {

@@ -10,7 +10,7 @@ use protocol_codec::{BrokerId, Offset};
 use storage::{Log, RepairLogError, TopicPartition, catch_panic};
 use tokio::time::{Instant, timeout};
 
-use super::{DAMAGED_FILES_RETENTION_MS, EXPIRY_INTERVAL, RETRY_INTERVAL, Work};
+use super::{SET_ASIDE_RETENTION_MS, EXPIRY_INTERVAL, RETRY_INTERVAL, Work};
 use crate::inter_broker::client_on;
 use crate::node::{Link, NodeContext};
 use crate::repair::{Health, RepairKind};
@@ -216,16 +216,16 @@ fn set_health(replicas: &ReplicaManager, partition: &Arc<Partition>, health: Hea
     partition.update_hwm_and_isr();
 }
 
-/// Deletes the damaged files of a repaired log when they are due. Returns the time until the next check, if any.
+/// Deletes the files that an intact log has set aside when they are due. Returns the time until the next check, if any.
 fn expire_files(node: &NodeContext, partition: &Partition, log: &Arc<Log>) -> Option<Duration> {
     let replication = partition.replication();
     // Until the replica has copied the records again, the files may hold the only intact copy of some of them.
     if !replication.is_in_sync_here {
         return Some(EXPIRY_INTERVAL);
     }
-    let retention_ms = if log.dir().is_full() { 0 } else { DAMAGED_FILES_RETENTION_MS };
+    let retention_ms = if log.dir().is_full() { 0 } else { SET_ASIDE_RETENTION_MS };
     let now = node.clock.read();
     let remains =
-        blocking::allow(|| log.run_job(move |log| log.expire_damaged_files(now, retention_ms)));
+        blocking::allow(|| log.run_job(move |log| log.expire_set_aside(now, retention_ms)));
     (!matches!(remains, Some(Ok(false)))).then_some(EXPIRY_INTERVAL)
 }
