@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use broker_config::BrokerConfig;
-use controller::BoxFuture;
+use controller::{BoxFuture, ControllerState};
 use node_common::logging::LogLevels;
 use node_common::systemd;
 
@@ -141,7 +141,10 @@ fn serve(
             () = &mut stop => Ok(()),
         };
         systemd::stopping();
-        shutdown::stop(node).await;
+        // Without its controller, the node cannot hand over its partitions. The others take them when the process is gone.
+        if !matches!(*node.broker.controller().state().borrow(), ControllerState::Failed(_)) {
+            shutdown::stop(node).await;
+        }
         ended
     });
     // The remaining tasks end with the process. Tokio would stop its timers without waiting for the tasks that are in a

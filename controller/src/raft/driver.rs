@@ -112,7 +112,9 @@ impl RaftDriver {
         drop(publisher);
         snapshots.join();
         // Close the store first, because a caller that waits for the final state may reopen it immediately.
-        drop(node);
+        if catch_unwind(AssertUnwindSafe(|| drop(node))).is_err() {
+            tracing::error!("Failed to close the metadata store");
+        }
         shared.set_state(state);
     }
 

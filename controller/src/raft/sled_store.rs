@@ -233,6 +233,15 @@ impl SledStore {
     }
 }
 
+impl Drop for SledStore {
+    /// sled panics if the fsync in its own `drop` fails, so a database on a failed disk stays open instead.
+    fn drop(&mut self) {
+        if self.tree.flush().is_err() || temporary::sync_data(&self.db_file).is_err() {
+            std::mem::forget(self.tree.clone());
+        }
+    }
+}
+
 impl RaftStore for SledStore {
     fn hard_state(&self) -> HardState {
         self.hard_state.clone()
