@@ -44,6 +44,7 @@ pub mod schedule;
 mod secrets;
 pub mod settings;
 pub mod share_group;
+mod static_retention;
 pub mod table;
 mod tier;
 pub mod tls;

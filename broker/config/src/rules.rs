@@ -289,6 +289,13 @@ impl BrokerConfig {
     pub fn topic_log_config(&self, configs: &ConfigsImage, topic: &str) -> LogConfig {
         self.log_config(overrides(configs, &ConfigResource::topic(topic)))
     }
+
+    /// Like [`Self::topic_log_config`], with the defaults of [`Self::raised_retention`].
+    pub fn replica_log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
+        let raised = self.raised_retention(image);
+        let defaults = raised.iter().map(|(key, value)| (*key, value.as_str()));
+        self.log_config(defaults.chain(overrides(&image.configs, &ConfigResource::topic(topic))))
+    }
 }
 
 /// Returns the dynamic configs of `resource`.

@@ -53,6 +53,8 @@ pub struct BrokerSettings {
     pub inherits_min_isr: bool,
     /// The configured replication factors of the internal topics that the broker uses, by topic name.
     pub replication_factors: BTreeMap<Arc<str>, usize>,
+    /// The static defaults of `retention.ms` and `retention.bytes`, by topic config. -1 is unlimited.
+    pub retention: BTreeMap<Arc<str>, i64>,
 }
 
 impl Default for BrokerRegistration {

@@ -69,7 +69,7 @@ impl BrokerMetadataListener {
                 self.replicas.update_config(topic, &log_config(image, topic));
             });
         };
-        if changed(ConfigResourceType::Broker) {
+        if self.changes_raised_retention(delta, image) || changed(ConfigResourceType::Broker) {
             // Topics without overrides inherit the broker's values.
             image.topics.iter().for_each(|topic| update(&topic.name));
         } else {
@@ -96,7 +96,7 @@ impl BrokerMetadataListener {
 
     /// Returns the config for the logs of a topic. No log is served, compacted or expired with any other config.
     fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
-        let mut log = self.config.load().topic_log_config(&image.configs, topic);
+        let mut log = self.config.load().replica_log_config(image, topic);
         if let Some(configs) = image.configs.get(&ConfigResource::topic(topic)) {
             apply_extensions(&self.extensions, configs, &mut log);
         }
@@ -107,6 +107,23 @@ impl BrokerMetadataListener {
             log.retention_bytes = -1;
         }
         log
+    }
+
+    /// Returns whether the registrations of other brokers have changed the default retention of this one, and logs it.
+    fn changes_raised_retention(&self, delta: &MetadataDelta, image: &MetadataImage) -> bool {
+        if delta.brokers_changed.is_empty() {
+            return false;
+        }
+        let config = self.config.load();
+        let raised = config.raised_retention(image);
+        let has_changed = raised != config.raised_retention(&delta.previous);
+        for (key, value) in raised.iter().filter(|_| has_changed && config.roles.is_broker()) {
+            tracing::warn!(
+                "The static default of {key} is lower on this broker than on at least half of the brokers, so {value} \
+                 applies instead. Set the same value on all brokers, or use barnabas config set --all-brokers"
+            );
+        }
+        has_changed
     }
 
     /// Handles changed broker registrations while this broker is serving.

@@ -523,5 +523,6 @@ fn registered_settings(config: &BrokerConfig) -> BrokerSettings {
         inherits_min_isr: !config.roles.is_controller()
             && !config.is_explicit("min.insync.replicas"),
         replication_factors: topics.into_iter().filter_map(factor).chain(schemas).collect(),
+        retention: config.static_retention().map(|(key, limit)| (key.into(), limit)).collect(),
     }
 }

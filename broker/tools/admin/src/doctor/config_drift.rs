@@ -20,11 +20,12 @@ const GROUPS_CLAIM: &str = "barnabas.oauth.groups.claim";
 const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
 const SSO: &str = "single sign-on depends on the node that the load balancer chooses";
 const DURABILITY: &str = "the durability of a partition changes with its leader";
+const RETENTION: &str = "the brokers disagree about the records that they should delete";
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
 const FOLLOWERS: &str = "follower fetching depends on the leader of a partition";
 
 /// The compared keys, each with the severity and the effect of a difference.
-const KEYS: [(&str, Level, &str); 21] = [
+const KEYS: [(&str, Level, &str); 26] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
@@ -37,6 +38,11 @@ const KEYS: [(&str, Level, &str); 21] = [
     ("barnabas.durability", Level::Problem, DURABILITY),
     ("min.insync.replicas", Level::Problem, DURABILITY),
     ("unclean.leader.election.enable", Level::Problem, DURABILITY),
+    ("log.cleanup.policy", Level::Problem, RETENTION),
+    ("log.retention.bytes", Level::Problem, RETENTION),
+    ("log.retention.hours", Level::Problem, RETENTION),
+    ("log.retention.minutes", Level::Problem, RETENTION),
+    ("log.retention.ms", Level::Problem, RETENTION),
     ("default.replication.factor", Level::Problem, NEW_TOPICS),
     ("offsets.topic.replication.factor", Level::Advice, NEW_TOPICS),
     ("transaction.state.log.replication.factor", Level::Advice, NEW_TOPICS),
