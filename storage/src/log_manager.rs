@@ -55,7 +55,7 @@ mod writeback;
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use protocol_codec::{Offset, Uuid};
@@ -164,6 +164,8 @@ pub struct LogManager {
     mover: Mover,
     flush_timer: FlushTimer,
     flush_thread: Mutex<Option<FlushTimerThread>>,
+    /// The number of calls of [`LogManager::request_scrub`] that no complete scrub has followed.
+    pub(crate) scrub_requests: AtomicUsize,
     closed: AtomicBool,
     /// Released when the manager is dropped.
     _locks: Vec<DirLock>,

@@ -306,6 +306,8 @@ macro_rules! api_table {
         => ClusterAction Cluster;
     DescribeLagCauses            0..=0   admin::describe_lag_causes              Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic, Describe TransactionalId, Describe Cluster];
+    Scrub                        0..=0   admin::scrub                            Clients   Short
+        => Alter Cluster;
     } };
 }
 

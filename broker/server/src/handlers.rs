@@ -49,6 +49,7 @@ pub(crate) mod offset_delete;
 pub(crate) mod push_telemetry;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod renew_delegation_token;
+pub(crate) mod scrub;
 pub(crate) mod share_group_describe;
 mod share_offsets;
 pub(crate) mod streams_group_describe;

@@ -14,6 +14,7 @@ mod plan;
 pub(super) mod query;
 mod quorum;
 mod reassign;
+mod scrub;
 mod stop_check;
 mod text;
 mod tier;
@@ -34,6 +35,7 @@ use self::elect::ElectArgs;
 use self::log_dirs::LogDirsCommand;
 use self::quorum::QuorumArgs;
 use self::reassign::ReassignArgs;
+use self::scrub::ScrubArgs;
 use self::stop_check::StopCheck;
 use self::unregister::UnregisterArgs;
 use self::voters::VoterArgs;
@@ -104,6 +106,11 @@ pub(super) enum ClusterCommand {
         after_help = "Example:\n  barnabas cluster elect\n  barnabas cluster elect --unclean orders:3"
     )]
     Elect(ElectArgs),
+    /// Verify the log files now, instead of at the next weekly scrub.
+    ///
+    /// Each broker reads its files at barnabas.scrub.bytes.per.second, and repairs damaged ones from the other replicas.
+    #[command(after_help = "Example:\n  barnabas cluster scrub --broker 1 --wait")]
+    Scrub(ScrubArgs),
 }
 
 const REASSIGN_EXAMPLES: &str = "Examples:\n  barnabas cluster reassign --brokers all --dry-run\n      Preview a rebalance \
@@ -154,6 +161,7 @@ impl ClusterCommand {
             Self::LogDirs(command) => failure::exit(command.run()),
             Self::Unregister(args) => failure::exit(args.run()),
             Self::Elect(args) => failure::exit(args.run()),
+            Self::Scrub(args) => failure::exit(args.run()),
         }
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! - A newly sealed segment is checksummed within about a second. The appends have computed the checksum of its
 //!   records. After a restart, a truncation or compaction, the records are verified at the rate of a pass instead.
-//! - Every `barnabas.scrub.interval.ms`, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
+//! - Every `barnabas.scrub.interval.ms` and on request, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
 //!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
 //!   is verified with its batch CRCs and gets an entry if it is intact.
 //! - A pass also verifies the batches of the active segment and the leader epochs of a replicated log.
@@ -16,6 +16,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -73,6 +74,19 @@ impl Scrubber {
     }
 }
 
+impl LogManager {
+    /// Makes the [`Scrubber`] start a pass within a second, or after the current one.
+    pub fn request_scrub(&self) {
+        tracing::info!("Starting a scrub on request");
+        self.scrub_requests.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns whether a pass that [`LogManager::request_scrub`] has requested is waiting or running.
+    pub fn is_scrub_requested(&self) -> bool {
+        self.scrub_requests.load(Ordering::Acquire) > 0
+    }
+}
+
 struct ScrubWorker {
     manager: Weak<LogManager>,
     stop: Arc<StopSignal>,
@@ -85,11 +99,14 @@ impl ScrubWorker {
         let mut due = self.config.interval.map(|interval| interval.min(FIRST_PASS_AFTER));
         while self.stop.wait(TICK) {
             waited += TICK;
-            if !self.checksum_pending() {
-                return;
-            }
-            if due.is_some_and(|due| waited >= due) {
+            let Some(manager) = self.manager().filter(|_| self.checksum_pending()) else { return };
+            let requests = manager.scrub_requests.load(Ordering::Acquire);
+            drop(manager);
+            if requests > 0 || due.is_some_and(|due| waited >= due) {
                 self.pass();
+                if let Some(manager) = self.manager() {
+                    manager.scrub_requests.fetch_sub(requests, Ordering::AcqRel);
+                }
                 waited = Duration::ZERO;
                 due = self.config.interval;
             }

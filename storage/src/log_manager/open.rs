@@ -112,6 +112,7 @@ impl LogManager {
             mover: Mover::default(),
             flush_timer,
             flush_thread: Mutex::default(),
+            scrub_requests: 0.into(),
             closed: AtomicBool::new(false),
             _locks: data_dirs.locks,
         };

@@ -83,6 +83,7 @@ mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod schedule;
+mod scrub;
 mod share_acknowledge;
 mod share_delivery;
 mod share_fetch;

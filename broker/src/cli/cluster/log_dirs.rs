@@ -140,7 +140,7 @@ impl LogDirsCommand {
     }
 }
 
-async fn online_brokers(cluster: &Cluster) -> Result<Vec<i32>, Failure> {
+pub(super) async fn online_brokers(cluster: &Cluster) -> Result<Vec<i32>, Failure> {
     cluster.metadata(Some(&[])).await?;
     let mut brokers = cluster.brokers();
     brokers.sort_unstable();
