@@ -36,8 +36,8 @@ pub(super) enum RecoveredLeader {
     Complete(BrokerId),
     /// The replica may lack committed records.
     Incomplete(BrokerId),
-    /// The replica's log directory is gone, and the partition restarts with an empty log.
-    Empty(BrokerId),
+    /// The replica's log is damaged or gone, and the partition restarts with what remains of it.
+    Unopened(BrokerId),
 }
 
 /// A builder for a partition's new state, like Kafka's `PartitionChangeBuilder`. It starts from the current state, and
@@ -262,7 +262,7 @@ impl<'a> PartitionUpdate<'a> {
     fn recover(&mut self, recovery: RecoveredLeader) {
         let (RecoveredLeader::Complete(leader)
         | RecoveredLeader::Incomplete(leader)
-        | RecoveredLeader::Empty(leader)) = recovery;
+        | RecoveredLeader::Unopened(leader)) = recovery;
         self.leader = Some(leader);
         self.isr = vec![leader];
         if recovery == RecoveredLeader::Complete(leader) {
@@ -277,11 +277,12 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// A replica keeps its directory. The broker of a new or empty replica chooses one and registers it later.
+    /// A replica keeps its directory. The broker of a new or unopened replica chooses one and registers it later, which
+    /// also ends its permission to truncate the log.
     fn directories(&self) -> Vec<Uuid> {
         let directory = |id: &BrokerId| {
-            let is_empty = self.recovery == Some(RecoveredLeader::Empty(*id));
-            self.current.directory(*id).filter(|_| !is_empty).unwrap_or(UNASSIGNED_DIRECTORY)
+            let is_unopened = self.recovery == Some(RecoveredLeader::Unopened(*id));
+            self.current.directory(*id).filter(|_| !is_unopened).unwrap_or(UNASSIGNED_DIRECTORY)
         };
         self.replicas.iter().map(directory).collect()
     }

@@ -13,7 +13,8 @@
 //! | all replicas lost their log directory | waits, because the disks may only be unmounted |
 //!
 //! An unclean election, by an operator or by `unclean.leader.election.enable`, does not wait for brokers that are
-//! down. It elects the most complete log among the others, or an empty one if none has a log.
+//! down. It elects the most complete log among the others. If none has opened, the new leader truncates its damaged
+//! log, or starts an empty one.
 
 use std::collections::BTreeSet;
 
@@ -108,7 +109,7 @@ fn change_for_report(
         // The replica repairs its log once it cannot be elected without a comparison of the logs.
         let is_damaged = matches!(log.state, LogState::Damaged { .. });
         update.lost = Some(is_damaged.then_some(broker_id)?);
-    } else if partition.replicas.len() > 1 {
+    } else if partition.replicas.len() > 1 || matches!(log.state, LogState::Damaged { .. }) {
         // The leader cannot open its log, so it must not be elected from the ELR again.
         update.isr.retain(|id| *id != broker_id);
         update.lost = Some(broker_id);
@@ -222,16 +223,16 @@ fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
         .map(|best| RecoveredLeader::Incomplete(best.id))
 }
 
-/// Chooses the most complete log among the active brokers, or else an empty one.
+/// Chooses the most complete log among the active brokers, or else the longest damaged one, or else an empty one.
 fn unclean(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
     let active = replicas.iter().filter(|replica| replica.is_active);
     let best = most_complete(active.clone()).map(|best| RecoveredLeader::Incomplete(best.id));
-    best.or_else(|| {
-        active
-            .clone()
-            .find(|replica| replica.is_absent())
-            .map(|replica| RecoveredLeader::Empty(replica.id))
-    })
+    let unopened = active.rev().filter_map(|replica| match replica.log? {
+        LogState::Damaged { high_watermark } => Some((replica.id, Some(high_watermark))),
+        LogState::Absent => Some((replica.id, None)),
+        LogState::Present(_) | LogState::Offline => None,
+    });
+    best.or_else(|| Some(RecoveredLeader::Unopened(unopened.max_by_key(|(_, end)| *end)?.0)))
 }
 
 /// Returns the replica with the most complete log; the first one in the assignment wins a tie.

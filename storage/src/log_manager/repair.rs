@@ -34,7 +34,8 @@ use crate::log::repair::unopened::{self, Hole};
 pub enum AllowedLoss {
     /// None. Only a log that has been patched, or whose missing segments can be repaired in place, is opened.
     Nothing,
-    /// All records from the first damaged batch on. Another replica must have them, and this one must not be electable.
+    /// All records from the first damaged batch on. Unless an operator accepts that, another replica must have them, and
+    /// this one must not be electable.
     Tail,
 }
 

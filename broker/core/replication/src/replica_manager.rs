@@ -350,13 +350,13 @@ impl ReplicaManager {
         let Some(slot) = replicas.partitions.get_mut(index) else { return };
         let assigned = registration.directory(self.shared.node_id).unwrap_or(UNASSIGNED_DIRECTORY);
         let is_recreated = self.is_recreated(registration, assigned);
-        // Unclean recovery has elected this replica although its log directory is gone.
-        let restarts_empty = assigned == UNASSIGNED_DIRECTORY
+        // An unclean election has chosen this replica although its log is damaged or gone.
+        let accepts_loss = assigned == UNASSIGNED_DIRECTORY
             && registration.leader == Some(self.shared.node_id)
             && registration.leader_recovery_state == LEADER_RECOVERING;
         let is_moved = self.is_moved_to_online_directory(context, assigned);
         if let Some(partition) = slot
-            && (partition.log().is_some() || !(is_recreated || restarts_empty || is_moved))
+            && (partition.log().is_some() || !(is_recreated || accepts_loss || is_moved))
         {
             self.assignments.correct(&self.logs, partition, assigned);
             let isr_changed = partition.update(registration, context.mode);
@@ -379,7 +379,7 @@ impl ReplicaManager {
         };
         let open = || self.open_log(&topic_partition, topic.id, placement, config, context.image);
         let opened = not_lost.and_then(|()| open()).or_else(|error| {
-            self.open_damaged_log(&topic_partition, topic, config, open).ok_or(error)
+            self.open_damaged_log(&topic_partition, topic, config, accepts_loss, open).ok_or(error)
         });
         let found = match &opened {
             Ok(_) => self.logs.directory_id(&topic_partition),

@@ -1,12 +1,15 @@
 //! `barnabas cluster elect`: runs preferred and unclean leader elections.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use broker_admin::placement;
 use broker_admin::placement::{ElectionType, Placement};
+use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
+use tokio::time::{Instant, sleep};
 
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::{Failure, collect_results};
@@ -14,6 +17,9 @@ use crate::cli::partition_selector::{self, PartitionSelector};
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::style::{counted, print_done};
 use crate::cli::table::{heading, table};
+
+/// The time in which an elected replica must have opened its log.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ElectArgs {
@@ -70,7 +76,16 @@ impl ElectArgs {
             let partition = |item: &LeaderChange| TopicPartition::new(&*item.topic, item.partition);
             let partitions = elected.iter().map(partition).collect();
             let results = placement::elect(&cluster, election, &partitions).await?;
-            let attempts = results.into_values().map(|item| item.map_err(Failure::from)).collect();
+            let accepted = results.iter().filter(|(_, result)| result.is_ok());
+            let leaderless = leaderless(&cluster, accepted.map(|(name, _)| name.clone()).collect()).await?;
+            let verify = |(name, result): (TopicPartition, Result<(), _>)| match result {
+                Ok(()) if leaderless.contains(&name) => Err(Failure::new(format!(
+                    "{name} still has no leader, because its replica cannot open the log; the log of its broker \
+                     has the cause and the fix"
+                ))),
+                result => result.map_err(Failure::from),
+            };
+            let attempts = results.into_iter().map(verify).collect();
             let (succeeded, failed) = collect_results(attempts);
             if !succeeded.is_empty() {
                 print_done(&format!("Elected {}.", counted(succeeded.len(), "leader")));
@@ -92,6 +107,22 @@ impl ElectArgs {
             leader,
             new_leader,
         })
+    }
+}
+
+/// Returns the `partitions` that have no working leader after [`LEADER_TIMEOUT`].
+async fn leaderless(
+    cluster: &Cluster,
+    mut partitions: Vec<TopicPartition>,
+) -> Result<Vec<TopicPartition>, Failure> {
+    let deadline = Instant::now() + LEADER_TIMEOUT;
+    loop {
+        let leaders = placement::describe(cluster).await?.leaders;
+        partitions.retain(|partition| !leaders.contains_key(partition));
+        if partitions.is_empty() || Instant::now() >= deadline {
+            return Ok(partitions);
+        }
+        sleep(super::WAIT_INTERVAL).await;
     }
 }
 

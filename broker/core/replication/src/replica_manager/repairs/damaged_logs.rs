@@ -1,8 +1,8 @@
 //! Reopens the logs that were too damaged to open at startup, or were in two log directories. See
 //! docs/internals/repair.md.
 //!
-//! Invariant: a log loses durable records only while another broker leads its partition, and while metadata that
-//! includes the registration of this process shows the replica outside the ISR and the ELR. Without a log, the replica
+//! Invariant: except in an unclean election, a log loses durable records only while another broker leads its partition,
+//! and while metadata that includes the registration of this process shows the replica outside the ISR and the ELR. Without a log, the replica
 //! does not fetch, so it cannot rejoin either of them in the meantime.
 
 use std::sync::Arc;
@@ -24,20 +24,24 @@ use crate::replica_manager::{
 };
 
 impl ReplicaManager {
-    /// Repeats `open` if a damaged log can be opened without losing anything. Otherwise the log awaits its repair.
+    /// Repeats `open` if a damaged log can be opened without losing anything, or if an operator `accepts_loss`. Otherwise
+    /// the log awaits its repair.
     pub(in crate::replica_manager) fn open_damaged_log(
         &self,
         partition: &TopicPartition,
         topic: &TopicImage,
         config: &Arc<LogConfig>,
+        accepts_loss: bool,
         open: impl FnOnce() -> Result<Arc<Log>, CreateLogError>,
     ) -> Option<Arc<Log>> {
         if !self.logs.is_damaged(partition) && !self.logs.has_duplicates(partition) {
             return None;
         }
         let is_replicated = topic.partition(partition.partition)?.replicas.len() > 1;
-        let request = self.reopening(partition, topic.id, config, AllowedLoss::Nothing);
-        if is_replicated && self.logs.reopen_damaged(request) {
+        let reopen = |loss| self.logs.reopen_damaged(self.reopening(partition, topic.id, config, loss));
+        if accepts_loss && reopen(AllowedLoss::Tail)
+            || is_replicated && reopen(AllowedLoss::Nothing)
+        {
             return open().ok();
         }
         let step = if is_replicated {
