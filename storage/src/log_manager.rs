@@ -109,6 +109,8 @@ pub struct LogManagerConfig {
     /// Whether other brokers may have replicas of the logs. A corrupt journal is then set aside, instead of taking its log
     /// directory offline.
     pub has_peers: bool,
+    /// Whether the files are a copy. If its original was running, they are from different times.
+    pub is_restored: bool,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub recovery_point_checkpoint_interval_ms: i64,
     /// `log.flush.start.offset.checkpoint.interval.ms`.
@@ -137,6 +139,7 @@ impl Default for LogManagerConfig {
             open_files_max: usize::MAX,
             journal_bytes_max: Some(384 << 20),
             has_peers: false,
+            is_restored: false,
             recovery_point_checkpoint_interval_ms: 60_000,
             log_start_checkpoint_interval_ms: 60_000,
             high_watermark_checkpoint_interval_ms: 5_000,
@@ -190,6 +193,8 @@ struct ManagedDir {
     offline_reported: AtomicBool,
     /// Startup has set a corrupt journal aside.
     has_lost_journal: bool,
+    /// The files were copied from a node that had not shut down.
+    is_live_copy: bool,
     /// The durable end offsets that the journal recorded at the end of the previous run.
     durable_ends: HashMap<PartitionKey, Offset>,
 }

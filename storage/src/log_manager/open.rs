@@ -140,17 +140,19 @@ impl ManagedDir {
         });
         let mut started = JournalStartup::default();
         let mut has_lost_journal = false;
+        let is_live_copy = config.is_restored && !is_clean(&dir);
+        let is_journal_needed = !is_clean(&dir) && !is_live_copy;
         if !dir.log_dir.is_offline() {
             reserve::release_for_recovery(&**fs, &dir.log_dir);
             let capacity = config.journal_bytes_max;
             let start = || Journal::start(fs, &dir.log_dir, is_clean(&dir), capacity);
             let mut result = start();
             if let Err(JournalError::Corrupt { path, position }) = &result
-                && config.has_peers
+                && (config.has_peers || !is_journal_needed)
             {
                 tracing::error!(path = %path.display(), position, "The journal is damaged and is set aside");
                 let path = path.clone();
-                result = set_journal_aside(&**fs, &dir.log_dir, is_clean(&dir))
+                result = set_journal_aside(&**fs, &dir.log_dir, is_journal_needed)
                     .map_err(|source| JournalError::Io { path, source })
                     .and_then(|()| start());
                 has_lost_journal = result.is_ok();
@@ -188,6 +190,7 @@ impl ManagedDir {
             last_space: Mutex::default(),
             offline_reported: AtomicBool::new(false),
             has_lost_journal,
+            is_live_copy,
             durable_ends: started.durable_ends,
         })
     }

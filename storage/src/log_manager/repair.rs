@@ -34,6 +34,9 @@ use crate::log::repair::unopened::{self, Hole};
 pub enum AllowedLoss {
     /// None. Only a log that has been patched, or whose missing segments can be repaired in place, is opened.
     Nothing,
+    /// The end of the last segment, if the log directory was copied while its node ran. The checkpoints of such a backup can
+    /// be newer than its segments.
+    UncopiedEnd,
     /// All records from the first damaged batch on. Unless an operator accepts that, another replica must have them, and
     /// this one must not be electable.
     Tail,
@@ -194,13 +197,18 @@ impl LogManager {
             return Ok(may_recreate && self.logs.write().failed.remove(partition).is_some());
         }
         let open = dir.reopen_params(request);
-        let opened = if *allowed_loss == AllowedLoss::Tail {
-            partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
-            Log::open_truncated(&dir.context, &open)
-        } else if salvage::replace_lost_segments(dir.fs(), &path)? || request.is_patched {
-            Log::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
-        } else {
-            return Ok(false);
+        let opened = match allowed_loss {
+            AllowedLoss::Tail => {
+                partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
+                Log::open_truncated(&dir.context, &open)
+            }
+            AllowedLoss::UncopiedEnd if dir.is_live_copy => Log::open_copied(&dir.context, &open),
+            AllowedLoss::Nothing
+                if salvage::replace_lost_segments(dir.fs(), &path)? || request.is_patched =>
+            {
+                Log::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
+            }
+            AllowedLoss::UncopiedEnd | AllowedLoss::Nothing => return Ok(false),
         };
         let log = opened.inspect_err(|error| dir.handle_open_error(error))?;
         log.set_topic_id(*topic_id);
@@ -294,10 +302,10 @@ impl ManagedDir {
     }
 }
 
-/// Sets a corrupt journal aside. Unless the last shutdown was clean, any log of the directory may lack records that only
+/// Sets a corrupt journal aside. If it `was_needed`, any log of the directory may lack records that only
 /// the journal had, so each is first marked as damaged.
-pub(super) fn set_journal_aside(fs: &dyn Fs, dir: &LogDir, is_clean: bool) -> io::Result<()> {
-    for entry in fs.list(dir.path())?.iter().filter(|entry| entry.is_dir && !is_clean) {
+pub(super) fn set_journal_aside(fs: &dyn Fs, dir: &LogDir, was_needed: bool) -> io::Result<()> {
+    for entry in fs.list(dir.path())?.iter().filter(|entry| entry.is_dir && was_needed) {
         if let SubdirKind::Partition(_) = classify(&entry.name) {
             let partition_dir = dir.path().join(&entry.name);
             fs.open(&partition_dir.join(JOURNAL_LOST_FILE), OpenMode::Create)?.sync_data()?;

@@ -26,6 +26,11 @@ pub trait Host: Debug + Send + Sync {
     /// See [`SledStore::set_aside`].
     fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError>;
 
+    /// See [`SledStore::is_restored`]. A host without real files has no copies of them.
+    fn is_restored(&self, _metadata_dir: &Path) -> bool {
+        false
+    }
+
     /// Returns the bucket of tiered storage, without sending a request.
     ///
     /// # Errors
@@ -57,6 +62,10 @@ impl Host for RealHost {
 
     fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError> {
         SledStore::set_aside(metadata_dir)
+    }
+
+    fn is_restored(&self, metadata_dir: &Path) -> bool {
+        SledStore::is_restored(metadata_dir)
     }
 
     fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {

@@ -228,7 +228,8 @@ pub(super) async fn start(
     let metadata_dir = data_dirs.metadata_dir.clone();
     let killed_epoch = host.take_running_markers(&settings::data_dirs(&config).log_dirs);
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
-    let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
+    let is_restored = host.is_restored(&metadata_dir);
+    let opening = move || (logs::open_logs(&config, data_dirs, is_restored, fs, clock), config);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
     let is_intact =

@@ -56,6 +56,14 @@ impl SledStore {
         damaged::set_aside(&path, &|name| name == DURABLE_MARK)
     }
 
+    /// Returns whether the files of the store are a copy, such as a restored backup, that no node has used yet.
+    pub fn is_restored(metadata_log_dir: &Path) -> bool {
+        let path = metadata_log_dir.join(METADATA_DIR);
+        origin::check_format(&path).is_ok()
+            && path.join(origin::ORIGIN).exists()
+            && origin::read(&path).is_ok_and(|origin| origin == StoreOrigin::Restored)
+    }
+
     /// Like [`SledStore::open`], with a different directory name.
     pub(crate) fn open_dir(
         metadata_log_dir: &Path,

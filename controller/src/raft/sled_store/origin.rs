@@ -21,7 +21,7 @@ use super::temporary::sync_data;
 use crate::raft::store::StoreError;
 use crate::raft::store::StoreOrigin::{self, Original, Restored, RolledBack};
 
-const ORIGIN: &str = "origin";
+pub(super) const ORIGIN: &str = "origin";
 const FORMAT: u8 = 1;
 
 /// Matches no file, so the store counts as restored until `origin` is written again.

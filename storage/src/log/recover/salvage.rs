@@ -59,6 +59,22 @@ pub(crate) fn replace_lost_segments(fs: &dyn Fs, dir: &Path) -> Result<bool, Ope
 }
 
 impl Log {
+    /// Opens the log of a backup, whose last segment may have been copied before the checkpoints.
+    pub(crate) fn open_copied(
+        context: &Arc<LogContext>,
+        open: &OpenLogParams,
+    ) -> Result<Arc<Self>, OpenLogError> {
+        let last = segment_bases(&leftovers::file_names(&*context.fs, &open.path)?).pop();
+        let recovery_point = open.recovery_point.min(last.unwrap_or(Offset::MAX));
+        let open = OpenLogParams { recovery_point, durable_end: Offset::ZERO, ..open.clone() };
+        let (log, _) = Self::open(Arc::clone(context), &open)?;
+        tracing::warn!(
+            partition = %open.topic_partition,
+            "Opened a log that was copied while its broker ran: it ends at offset {}", log.log_end_offset()
+        );
+        Ok(log)
+    }
+
     /// Opens the log although that loses durable records at its end. The removed bytes are set aside.
     pub(crate) fn open_truncated(
         context: &Arc<LogContext>,

@@ -79,14 +79,16 @@ pub(super) fn format_dirs(
 pub(super) fn open_logs(
     config: &BrokerConfig,
     data_dirs: DataDirs,
+    is_restored: bool,
     fs: Arc<dyn Fs>,
     clock: Clock,
 ) -> Result<(Arc<LogManager>, RecoveryReport), StartError> {
     let now_ms = clock.read().earliest_ms;
     let data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
     let last_logged = parking_lot::Mutex::new(Instant::now());
+    let manager = storage::LogManagerConfig { is_restored, ..settings::log_manager(config) };
     let opened =
-        LogManager::open(settings::log_manager(config), data_dirs, fs, now_ms, &|progress| {
+        LogManager::open(manager, data_dirs, fs, now_ms, &|progress| {
             let mut last_logged = last_logged.lock();
             let is_last = progress.done == progress.total;
             if progress.recovering && (is_last || last_logged.elapsed() >= PROGRESS_INTERVAL) {
