@@ -128,6 +128,13 @@ pub enum OpenLogError {
         log_dir.display()
     )]
     JournalLost { path: PathBuf, log_dir: PathBuf },
+    /// A segment has offsets of the next one.
+    #[error(
+        "{} starts before the previous segment ends, so the directory mixes files from different times: if no \
+         other replica repairs it, copy it again with `rsync --delete`, or remove the segments that its original lacks",
+        path.display()
+    )]
+    Overlap { path: PathBuf },
     /// A newer release has written the file.
     #[error(
         "{} has format version {version}, but this release reads only version {supported}: start the \
@@ -180,6 +187,7 @@ impl Log {
         let checksums = loader.read_checksums(&names);
         loader.find_segments(&names, &checksums)?;
         loader.check_no_file_is_lost(&names, &checksums)?;
+        loader.check_no_overlap(&checksums)?;
         loader.verify_last_indexes(&names)?;
         loader.read_epochs()?;
         let next_offset = loader.next_offset(stored_offsets.compacted)?;
@@ -355,6 +363,13 @@ impl<'a> LogLoader<'a> {
             self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
         }
         Ok(())
+    }
+
+    /// Fails if the log has a segment that compaction or a truncation has replaced.
+    fn check_no_overlap(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
+        let first = salvage::first_overlap(self.fs, &self.segments, checksums);
+        let next = first.and_then(|index| self.segments.get(index + 1));
+        next.map_or(Ok(()), |next| Err(OpenLogError::Overlap { path: next.path(LOG_SUFFIX) }))
     }
 
     /// Fails if the producer state depends on lost batches.

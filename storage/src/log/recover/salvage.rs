@@ -30,6 +30,7 @@ impl OpenLogError {
                 | Self::DurableDataCorrupt { .. }
                 | Self::NoSegments { .. }
                 | Self::JournalLost { .. }
+                | Self::Overlap { .. }
         )
     }
 }
@@ -135,6 +136,20 @@ pub(super) fn first_lost_state(
     })
 }
 
+/// Returns the index of the first sealed segment that extends into the next one, as after two copies into one directory.
+/// A leftover of the first copy has no checksum, so only the predecessors of such segments are read.
+pub(super) fn first_overlap(
+    fs: &dyn Fs,
+    segments: &[Arc<Segment>],
+    checksums: &SealedChecksums,
+) -> Option<usize> {
+    let sealed = segments.split_last()?.1;
+    with_next_base(sealed, 0).position(|(segment, next_base)| {
+        let unrecorded = next_base.filter(|next| checksums.log_bytes(*next).is_none());
+        unrecorded.is_some_and(|next| matches!(segment.find_offset(fs, next, segment.size()), Ok(Some(_))))
+    })
+}
+
 /// Removes the records that recovery would accept although they follow damaged ones. `names` are the files in `dir`.
 /// Returns the base offsets of the remaining segments.
 fn remove_untrusted_tail(
@@ -154,9 +169,9 @@ fn remove_untrusted_tail(
     let size_of = |index: usize| segments.get(index).map(|segment| segment.size());
     let lost = checksums.find_lost_segment(names, &bases, Offset::ZERO, size_of);
     let before_lost = lost.and_then(|lost| bases.binary_search(&lost.previous).ok());
-    let last_trusted =
-        first_lost_state(fs, dir, &segments, &checksums).into_iter().chain(before_lost);
-    if let Some(short) = last_trusted.min() {
+    let before_overlap = first_overlap(fs, &segments, &checksums);
+    let last_trusted = [first_lost_state(fs, dir, &segments, &checksums), before_lost, before_overlap];
+    if let Some(short) = last_trusted.into_iter().flatten().min() {
         bases.truncate(short + 1);
         for later in segments.drain(short + 1..).rev() {
             SavedTail::unlimited()
