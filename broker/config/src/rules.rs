@@ -282,7 +282,8 @@ impl BrokerConfig {
             _ => 1,
         };
         let unclean = value("unclean.leader.election.enable") == Some(Value::Boolean(true));
-        ElectionConfig { min_insync_replicas, unclean }
+        let is_fsynced = matches!(value("barnabas.durability"), Some(Value::Text(it)) if it == "fsync");
+        ElectionConfig { min_insync_replicas, unclean, is_fsynced }
     }
 
     /// Returns the log config of `topic` with its overrides from the metadata.

@@ -12,6 +12,9 @@
 //! | all lost their log directory | waits for all replicas, then the most complete log |
 //! | all replicas lost their log directory | waits, because the disks may only be unmounted |
 //!
+//! With `barnabas.durability=fsync`, a power failure loses no committed record. The election then does not wait for a
+//! holder whose broker has failed, provided that a majority of the replicas have logs.
+//!
 //! An unclean election, by an operator or by `unclean.leader.election.enable`, does not wait for brokers that are
 //! down. It elects the most complete log among the others. If none has opened, the new leader truncates its damaged
 //! log, or starts an empty one.
@@ -141,7 +144,8 @@ pub(super) fn choose(
     if replicas.iter().any(|replica| replica.is_active && replica.log.is_none()) {
         return None;
     }
-    automatic(&replicas).or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
+    let is_fsynced = context.rules.election(&image.configs, &topic.name).is_fsynced;
+    automatic(&replicas, is_fsynced).or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
 }
 
 /// A replica of a leaderless partition.
@@ -153,6 +157,10 @@ struct RecoveryReplica {
     is_new: bool,
     /// The broker is unfenced and not shutting down.
     is_active: bool,
+    /// The broker is fenced, and has not announced that with a controlled shutdown.
+    has_failed: bool,
+    /// See [`PartitionRegistration::incomplete_replicas`].
+    is_incomplete: bool,
     /// `None` until the broker has reported.
     log: Option<LogState>,
 }
@@ -177,6 +185,8 @@ impl RecoveryReplica {
             is_holder: partition.is_holder(id),
             is_new: partition.adding_replicas.contains(&id),
             is_active: image.brokers.is_active(id),
+            has_failed: image.brokers.get(id).is_some_and(|it| it.fenced && !it.in_controlled_shutdown),
+            is_incomplete: partition.incomplete_replicas.contains(&id),
             log,
         }
     }
@@ -199,11 +209,13 @@ impl RecoveryReplica {
 }
 
 /// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
-fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
+fn automatic(replicas: &[RecoveryReplica], is_fsynced: bool) -> Option<RecoveredLeader> {
+    let skips_failed = is_fsynced && has_confirmed_holder(replicas);
     let holders = || replicas.iter().filter(|replica| replica.is_holder);
     let held_end = holders().filter_map(|holder| Some(holder.position()?.end_offset)).max();
     let is_awaited = |holder: &RecoveryReplica| match holder.log {
         Some(LogState::Damaged { high_watermark }) => held_end < Some(high_watermark),
+        None if skips_failed && holder.has_failed => false,
         _ => !holder.is_known(),
     };
     if holders().any(is_awaited) {
@@ -221,6 +233,15 @@ fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
         replicas.iter().any(|replica| !replica.is_new && replica.position().is_some());
     best.filter(|best| has_survivor && best.is_active)
         .map(|best| RecoveredLeader::Incomplete(best.id))
+}
+
+/// Returns whether a majority of the replicas have logs, and none of these shows that a holder lacks committed records.
+/// A single log could be an old snapshot or a new copy.
+fn has_confirmed_holder(replicas: &[RecoveryReplica]) -> bool {
+    let logs = replicas.iter().filter_map(|replica| Some((replica, replica.position()?)));
+    let committed = logs.clone().map(|(_, log)| log.high_watermark).max();
+    let mut holders = logs.clone().filter(|(replica, _)| replica.is_holder && !replica.is_incomplete);
+    logs.count() * 2 > replicas.len() && holders.any(|(_, log)| Some(log.end_offset) >= committed)
 }
 
 /// Chooses the most complete log among the active brokers, or else the longest damaged one, or else an empty one.
@@ -272,6 +293,8 @@ mod tests {
             is_holder,
             is_new: false,
             is_active: true,
+            has_failed: false,
+            is_incomplete: false,
             log: Some(LogState::Present(LogEnd {
                 last_epoch: LeaderEpoch::from_wire(last_epoch),
                 end_offset: Offset(end_offset),
