@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
 
+use controller::command::InSyncReplica;
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::LeaderEpoch;
 use storage::log::truncate::TruncateError;
@@ -18,10 +19,14 @@ use storage::{Log, LogJob, RemoteAgreement, RemoteRange};
 use super::Partition;
 use super::copying::truncate_to_common_end;
 use super::state::Role;
+use crate::leader::IsrProposal;
 use crate::remote_log::{Bootstrap, BootstrapRole, BootstrapStep, RemoteLog};
 
-/// The bootstrap of a new leader, and the remote range for which it was started.
-pub(crate) type LeaderBootstrap = Option<(RemoteRange, Box<dyn Bootstrap>)>;
+/// The time after which a leader that waits for its producer snapshot resigns. A healthy store responds much sooner.
+const RESIGN_AFTER_MS: i64 = 2_000;
+
+/// The bootstrap of a new leader, the remote range for which it was started, and the time of its next resignation.
+pub(crate) type LeaderBootstrap = Option<(RemoteRange, Box<dyn Bootstrap>, i64)>;
 
 impl Partition {
     /// Returns whether this leader rejects requests until [`Partition::reset_to_remote`] succeeds.
@@ -39,16 +44,22 @@ impl Partition {
     ) -> Option<Duration> {
         let log = self.log.as_ref().filter(|log| log.failure().is_none())?;
         let leader_epoch = registration.leader_epoch;
-        bootstrap.take_if(|(range, _)| Some(*range) != log.remote());
+        let now_ms = self.shared.clock.monotonic_ms();
+        bootstrap.take_if(|(range, ..)| Some(*range) != log.remote());
         if bootstrap.is_none() && !self.prepare_locally(log, leader_epoch)? {
             let key = (self.topic_id, self.topic_partition.partition);
             let mut started = remote_log?.clone().bootstrap(key);
             started.require(BootstrapRole::Leader);
-            *bootstrap = Some((log.remote()?, started));
+            *bootstrap = Some((log.remote()?, started, now_ms + RESIGN_AFTER_MS));
         }
-        if let Some((_, running)) = bootstrap
+        if let Some((range, running, resign_ms)) = bootstrap
             && let BootstrapStep::Wait(time) = running.advance(log, leader_epoch)
         {
+            let agrees = || log.try_check_remote(range) == Some(RemoteAgreement::Agrees);
+            if now_ms >= *resign_ms && !log.has_remote_producers() && agrees() {
+                *resign_ms = now_ms + RESIGN_AFTER_MS;
+                self.resign(registration);
+            }
             return Some(time);
         }
         *bootstrap = None;
@@ -56,6 +67,24 @@ impl Partition {
         self.update_hwm_and_isr();
         self.waiters.wake_all();
         None
+    }
+
+    /// Asks the controller to replace this leader with another in-sync replica, if there is one.
+    fn resign(self: &Arc<Self>, registration: &PartitionRegistration) {
+        let others = registration.isr.iter().filter(|id| **id != self.shared.node_id);
+        let proposal = IsrProposal {
+            leader_epoch: registration.leader_epoch,
+            partition_epoch: registration.partition_epoch,
+            isr: others.map(|id| InSyncReplica { broker_id: *id, broker_epoch: -1 }).collect(),
+            flushed: false,
+            resign: true,
+            is_repeated: false,
+            incomplete: registration.incomplete_replicas.clone(),
+        };
+        if !proposal.isr.is_empty() {
+            tracing::warn!(partition = %self.topic_partition, "Resigning, because the store has not supplied the lost producer state");
+            self.shared.isr_changes.push(self.clone(), proposal);
+        }
     }
 
     /// Makes the changes that need no download. Returns whether the log can lead, or `None` after a failure.
