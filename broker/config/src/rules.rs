@@ -282,7 +282,8 @@ impl BrokerConfig {
             _ => 1,
         };
         let unclean = value("unclean.leader.election.enable") == Some(Value::Boolean(true));
-        let is_fsynced = matches!(value("barnabas.durability"), Some(Value::Text(it)) if it == "fsync");
+        let is_fsynced =
+            matches!(value("barnabas.durability"), Some(Value::Text(it)) if it == "fsync");
         ElectionConfig { min_insync_replicas, unclean, is_fsynced }
     }
 

@@ -91,10 +91,9 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     let log = match &partition.log {
         None => None,
         Some(LogRepair::Truncate(truncation)) => Some(truncation_text(truncation)),
-        Some(LogRepair::AcceptLoss { end, lost }) => Some(format!(
-            "end the log at offset {end}, where its files end; {}",
-            lost_text(lost)
-        )),
+        Some(LogRepair::AcceptLoss { end, lost }) => {
+            Some(format!("end the log at offset {end}, where its files end; {}", lost_text(lost)))
+        }
         Some(LogRepair::RemoveFromCheckpoints { checkpoint, end }) => Some(format!(
             "remove the partition's checkpoint entries: its directory {} is missing, although \
              {checkpoint} shows that the offsets before {end} were durable; unless the directory \

@@ -145,7 +145,8 @@ pub(super) fn choose(
         return None;
     }
     let is_fsynced = context.rules.election(&image.configs, &topic.name).is_fsynced;
-    automatic(&replicas, is_fsynced).or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
+    automatic(&replicas, is_fsynced)
+        .or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
 }
 
 /// A replica of a leaderless partition.
@@ -185,7 +186,10 @@ impl RecoveryReplica {
             is_holder: partition.is_holder(id),
             is_new: partition.adding_replicas.contains(&id),
             is_active: image.brokers.is_active(id),
-            has_failed: image.brokers.get(id).is_some_and(|it| it.fenced && !it.in_controlled_shutdown),
+            has_failed: image
+                .brokers
+                .get(id)
+                .is_some_and(|it| it.fenced && !it.in_controlled_shutdown),
             is_incomplete: partition.incomplete_replicas.contains(&id),
             log,
         }
@@ -240,7 +244,8 @@ fn automatic(replicas: &[RecoveryReplica], is_fsynced: bool) -> Option<Recovered
 fn has_confirmed_holder(replicas: &[RecoveryReplica]) -> bool {
     let logs = replicas.iter().filter_map(|replica| Some((replica, replica.position()?)));
     let committed = logs.clone().map(|(_, log)| log.high_watermark).max();
-    let mut holders = logs.clone().filter(|(replica, _)| replica.is_holder && !replica.is_incomplete);
+    let mut holders =
+        logs.clone().filter(|(replica, _)| replica.is_holder && !replica.is_incomplete);
     logs.count() * 2 > replicas.len() && holders.any(|(_, log)| Some(log.end_offset) >= committed)
 }
 

@@ -118,16 +118,15 @@ fn broker() -> impl Strategy<Value = BrokerRegistration> {
     let rest =
         (vec(endpoint, 0..3), vec(feature, 0..3), option::of(text()), any::<bool>(), any::<bool>());
     let retention = vec((text(), any::<i64>()), 0..3);
-    let settings =
-        (any::<[bool; 3]>(), vec((text(), 0..5_usize), 0..3), retention).prop_map(|(flags, factors, retention)| {
-            BrokerSettings {
-                has_bucket: flags[0],
-                has_registry: flags[1],
-                inherits_min_isr: flags[2],
-                replication_factors: factors.into_iter().collect(),
-                retention: retention.into_iter().collect(),
-            }
-        });
+    let settings = (any::<[bool; 3]>(), vec((text(), 0..5_usize), 0..3), retention).prop_map(
+        |(flags, factors, retention)| BrokerSettings {
+            has_bucket: flags[0],
+            has_registry: flags[1],
+            inherits_min_isr: flags[2],
+            replication_factors: factors.into_iter().collect(),
+            retention: retention.into_iter().collect(),
+        },
+    );
     (ids, rest, settings).prop_map(|(ids, rest, settings)| BrokerRegistration {
         settings,
         id: ids.0,

@@ -13,7 +13,7 @@ use std::path::Path;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
-use crate::fs::{Fs, OpenMode, read_salvaged, read_file, replace_file, rewrite_at, write_whole};
+use crate::fs::{Fs, OpenMode, read_file, read_salvaged, replace_file, rewrite_at, write_whole};
 
 /// The name of the file.
 pub const PARTITION_METADATA_FILE: &str = "partition.metadata";

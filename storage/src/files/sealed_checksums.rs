@@ -117,7 +117,9 @@ impl SealedChecksums {
 
     /// Returns the base offsets of the recorded segments that have records, in ascending order.
     pub(crate) fn segments(&self) -> impl Iterator<Item = Offset> {
-        self.iter().filter(|(_, it)| it.bytes > 0).filter_map(|(name, _)| base_offset(name, LOG_SUFFIX))
+        self.iter()
+            .filter(|(_, it)| it.bytes > 0)
+            .filter_map(|(name, _)| base_offset(name, LOG_SUFFIX))
     }
 
     /// Returns whether there are no entries.

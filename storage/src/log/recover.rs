@@ -303,7 +303,10 @@ impl<'a> LogLoader<'a> {
     /// Returns the checksums of the sealed files. Their invalidation reports an unreadable or invalid file.
     fn read_checksums(&self, names: &[String]) -> SealedChecksums {
         let exists = names.iter().any(|name| name == SEALED_CHECKSUMS_FILE);
-        exists.then(|| SealedChecksums::read(self.fs, &self.path).ok()).flatten().unwrap_or_default()
+        exists
+            .then(|| SealedChecksums::read(self.fs, &self.path).ok())
+            .flatten()
+            .unwrap_or_default()
     }
 
     /// Opens the segments among the sorted `names`, except the empty files of [`Self::add_lost_start`].
@@ -341,7 +344,8 @@ impl<'a> LogLoader<'a> {
         for base in lost.into_iter().rev() {
             let path = names::path(&self.path, base, LOG_SUFFIX);
             let create = || self.fs.open(&path, OpenMode::Create);
-            retry_with_reserve(self.fs, self.log_dir, create).map_err(|it| self.io_error(&path, it))?;
+            retry_with_reserve(self.fs, self.log_dir, create)
+                .map_err(|it| self.io_error(&path, it))?;
             self.segments.insert(0, self.existing_segment(base)?);
         }
         Ok(())
@@ -376,7 +380,8 @@ impl<'a> LogLoader<'a> {
     fn check_no_state_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
         let short = salvage::first_lost_state(self.fs, &self.path, &self.segments, checksums);
         let Some(short) = short.and_then(|index| self.segments.get(index)) else { return Ok(()) };
-        let reason = "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
+        let reason =
+            "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
         Err(self.durable_data_error(short.corrupt(short.size(), reason)))
     }
 

@@ -178,7 +178,8 @@ impl Log {
         let _maintenance = self.maintenance_lock.lock();
         let first = self.segments.load().first().cloned();
         let segments = Vec::from_iter(first.filter(|_| self.lost_start_end() == Some(end)));
-        self.delete(&DeletableSegments { segments, end_offset: end, remote_end: None }, 0, 0).map(drop)
+        self.delete(&DeletableSegments { segments, end_offset: end, remote_end: None }, 0, 0)
+            .map(drop)
     }
 
     /// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed

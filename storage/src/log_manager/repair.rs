@@ -254,8 +254,10 @@ impl LogManager {
                     topic_id.is_ok_and(|id| id.is_none_or(&known))
                 };
                 let select = |name: &str| {
-                    let is_stray = name.ends_with(STRAY_SUFFIX) && classify(name) == SubdirKind::StrayOrFuture;
- damaged::is_damaged(name) && name.starts_with(JOURNAL_FILE) || is_stray && is_expendable(name)
+                    let is_stray =
+                        name.ends_with(STRAY_SUFFIX) && classify(name) == SubdirKind::StrayOrFuture;
+                    damaged::is_damaged(name) && name.starts_with(JOURNAL_FILE)
+                        || is_stray && is_expendable(name)
                 };
                 damaged::expire(fs, path, &select, (now, retention_ms))
             });

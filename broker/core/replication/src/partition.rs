@@ -51,10 +51,10 @@ use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::{IsrChecks, ScheduledCheck};
 use self::readers::Readers;
 use self::state::{Role, SharedState};
-use crate::repair::Health;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
+use crate::repair::Health;
 use crate::repair::Repairs;
 
 pub(crate) use remote::LeaderBootstrap;

@@ -30,7 +30,7 @@ pub enum RestorePending {
     )]
     Unchecked,
     #[error(
-        "this new cluster serves no applications, because its bucket has a backup: run barnabas restore (with \
+        "this new cluster serves no applications, because its bucket has a backup: run barnabas restore URL (with \
          --read-only for a rehearsal), or set barnabas.tier.url to an empty bucket or prefix. After an aborted \
          restore, empty the log directories first"
     )]

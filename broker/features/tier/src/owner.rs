@@ -90,7 +90,7 @@ impl fmt::Display for OwnerState {
                 "this cluster is fenced, because another cluster was restored from its bucket \
                  (generation {generation}). It no longer uploads or deletes objects: move its \
                  clients to the restored cluster. If that restore was a mistake, stop the other \
-                 cluster and run barnabas restore --reclaim on this one"
+                 cluster and run barnabas restore URL --reclaim here"
             ),
         }
     }

@@ -40,7 +40,9 @@ impl ScrubArgs {
                 while send(&cluster, *id, false).await?.is_running {
                     sleep(POLL_INTERVAL).await;
                 }
-                print_done(&format!("Broker {id} has finished. barnabas doctor reports damage and repairs."));
+                print_done(&format!(
+                    "Broker {id} has finished. barnabas doctor reports damage and repairs."
+                ));
             }
             Ok(())
         })

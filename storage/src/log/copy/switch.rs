@@ -12,12 +12,12 @@ use parking_lot::MutexGuard;
 use protocol_codec::Offset;
 
 use super::{CopyError, LogCopy, LogVersion, TAIL_BYTES_MAX};
+use crate::files::damaged::CUT_INFIX;
 use crate::files::names::base_offset;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::location::Locations;
 use crate::log::producers::SNAPSHOT_SUFFIX;
-use crate::files::damaged::CUT_INFIX;
 use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
 use crate::log::writer::WriterGuard;
 use crate::log::{Log, Unwritable};

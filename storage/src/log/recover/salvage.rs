@@ -146,7 +146,9 @@ pub(super) fn first_overlap(
     let sealed = segments.split_last()?.1;
     with_next_base(sealed, 0).position(|(segment, next_base)| {
         let unrecorded = next_base.filter(|next| checksums.log_bytes(*next).is_none());
-        unrecorded.is_some_and(|next| matches!(segment.find_offset(fs, next, segment.size()), Ok(Some(_))))
+        unrecorded.is_some_and(|next| {
+            matches!(segment.find_offset(fs, next, segment.size()), Ok(Some(_)))
+        })
     })
 }
 
@@ -170,7 +172,8 @@ fn remove_untrusted_tail(
     let lost = checksums.find_lost_segment(names, &bases, Offset::ZERO, size_of);
     let before_lost = lost.and_then(|lost| bases.binary_search(&lost.previous).ok());
     let before_overlap = first_overlap(fs, &segments, &checksums);
-    let last_trusted = [first_lost_state(fs, dir, &segments, &checksums), before_lost, before_overlap];
+    let last_trusted =
+        [first_lost_state(fs, dir, &segments, &checksums), before_lost, before_overlap];
     if let Some(short) = last_trusted.into_iter().flatten().min() {
         bases.truncate(short + 1);
         for later in segments.drain(short + 1..).rev() {

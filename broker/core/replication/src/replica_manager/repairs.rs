@@ -71,12 +71,14 @@ impl Repairs {
             self.damaged_logs.store(damaged, Ordering::Relaxed);
             if search_due <= Instant::now() {
                 let (image, age) = (node.image(), (node.clock.read(), SET_ASIDE_RETENTION_MS));
-                let known = move |id| image.topics.by_id(&id).is_some() || image.topics.was_deleted(&id);
+                let known =
+                    move |id| image.topics.by_id(&id).is_some() || image.topics.was_deleted(&id);
                 blocking::allow(|| replicas.logs().expire_set_aside(age, known));
                 search_due = Instant::now() + SEARCH_INTERVAL;
             }
             let retry = has_unopened.then(|| Instant::now() + RETRY_INTERVAL);
-            let due = logs.values().map(|work| work.due).chain(retry).fold(search_due, Instant::min);
+            let due =
+                logs.values().map(|work| work.due).chain(retry).fold(search_due, Instant::min);
             for partition in self.wait(replicas, due).await {
                 let now = Instant::now();
                 let new = Work { due: now, backoff_until: now, is_damaged: false, failures: 0 };

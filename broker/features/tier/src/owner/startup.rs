@@ -110,7 +110,7 @@ impl Tier {
             StartupCheck::IsCopy => Some(OwnerState::RolledBack(format!(
                 "another cluster with the same identity is using {}, so these nodes were started from a copy of \
                  its disks. This cluster does not upload or delete objects: stop it. To test with the records in the \
-                 bucket, start a cluster with empty disks and run barnabas restore --read-only",
+                 bucket, start a cluster with empty disks and run barnabas restore URL --read-only",
                 self.bucket().url()
             ))),
         })

@@ -87,19 +87,18 @@ pub(super) fn open_logs(
     let data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
     let last_logged = parking_lot::Mutex::new(Instant::now());
     let manager = storage::LogManagerConfig { is_restored, ..settings::log_manager(config) };
-    let opened =
-        LogManager::open(manager, data_dirs, fs, now_ms, &|progress| {
-            let mut last_logged = last_logged.lock();
-            let is_last = progress.done == progress.total;
-            if progress.recovering && (is_last || last_logged.elapsed() >= PROGRESS_INTERVAL) {
-                *last_logged = Instant::now();
-                tracing::info!(
-                    partition = %progress.partition, dir = %progress.dir.display(),
-                    "Recovered log {} of {}", progress.done, progress.total
-                );
-                systemd::status(&format!("Recovered log {} of {}", progress.done, progress.total));
-            }
-        });
+    let opened = LogManager::open(manager, data_dirs, fs, now_ms, &|progress| {
+        let mut last_logged = last_logged.lock();
+        let is_last = progress.done == progress.total;
+        if progress.recovering && (is_last || last_logged.elapsed() >= PROGRESS_INTERVAL) {
+            *last_logged = Instant::now();
+            tracing::info!(
+                partition = %progress.partition, dir = %progress.dir.display(),
+                "Recovered log {} of {}", progress.done, progress.total
+            );
+            systemd::status(&format!("Recovered log {} of {}", progress.done, progress.total));
+        }
+    });
     let (logs, report) = opened?;
     for (dir, reason) in &report.offline {
         tracing::error!(dir = %dir.display(), "Log directory is offline: {reason}");

@@ -37,12 +37,12 @@ fn damage_is_reported_without_an_isr_change() {
 }
 
 #[test]
-fn a_damaged_leader_resigns_only_if_every_successor_is_intact_and_has_the_committed_records() {
+fn a_damaged_leader_resigns_only_if_a_successor_is_intact_and_has_the_committed_records() {
     for (isr, end, health, resigns) in [
-        (&[0, 1, 2][..], 10, Health::Intact, true),
-        (&[0, 1, 2], 9, Health::Intact, false),
-        (&[0, 1, 2], 10, Health::Damaged, false),
-        (&[0, 1], 9, Health::Damaged, true),
+        (&[0, 1, 2][..], 10, Health::Damaged, true),
+        (&[0, 2], 10, Health::Intact, true),
+        (&[0, 2], 9, Health::Intact, false),
+        (&[0, 2], 10, Health::Damaged, false),
     ] {
         let mut scenario = caught_up(isr);
         scenario.fetch(2, end, 1);

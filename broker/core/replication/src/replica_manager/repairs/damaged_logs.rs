@@ -38,7 +38,8 @@ impl ReplicaManager {
             return None;
         }
         let is_replicated = topic.partition(partition.partition)?.replicas.len() > 1;
-        let reopen = |loss| self.logs.reopen_damaged(self.reopening(partition, topic.id, config, loss));
+        let reopen =
+            |loss| self.logs.reopen_damaged(self.reopening(partition, topic.id, config, loss));
         if accepts_loss && reopen(AllowedLoss::Tail)
             || reopen(AllowedLoss::UncopiedEnd)
             || is_replicated && reopen(AllowedLoss::Nothing)

@@ -10,7 +10,7 @@ use protocol_codec::{BrokerId, Offset};
 use storage::{Log, RepairLogError, TopicPartition, catch_panic};
 use tokio::time::{Instant, timeout};
 
-use super::{SET_ASIDE_RETENTION_MS, EXPIRY_INTERVAL, RETRY_INTERVAL, Work};
+use super::{EXPIRY_INTERVAL, RETRY_INTERVAL, SET_ASIDE_RETENTION_MS, Work};
 use crate::inter_broker::client_on;
 use crate::node::{Link, NodeContext};
 use crate::repair::{Health, RepairKind};
