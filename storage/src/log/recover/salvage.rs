@@ -13,9 +13,10 @@ use super::saved_tail::SavedTail;
 use super::{OpenLogError, OpenLogParams};
 use crate::files::damaged::{self, CUT_INFIX, JOURNAL_LOST_FILE};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
-use crate::files::sealed_checksums::SealedChecksums;
+use crate::files::sealed_checksums::{SealedChecksums, checksum_file};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::log::read::with_next_base;
+use crate::log::repair::recorded_checksum;
 use crate::log::{Log, LogContext, leftovers, producers};
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 use crate::segment::{Segment, SegmentError};
@@ -184,7 +185,11 @@ fn remove_untrusted_tail(
         fs.sync_dir(dir).map_err(failed)?;
     }
     if let Some(last) = segments.last() {
-        let truncated = truncate_at_gap(fs, last);
+        // The gaps of a segment that matches its checksum are those of compaction.
+        let is_intact = recorded_checksum(&checksums, last, LOG_SUFFIX).is_some_and(|recorded| {
+            checksum_file(fs, &last.path(LOG_SUFFIX)).is_ok_and(|found| found == recorded)
+        });
+        let truncated = if is_intact { Ok(()) } else { truncate_at_gap(fs, last) };
         last.retire();
         truncated?;
     }
