@@ -16,6 +16,7 @@ use super::RepairLogError;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
+use crate::files::sealed_checksums::SealedChecksums;
 use crate::fs::{File, Fs, OpenMode, read_at_most, write_all_at};
 use crate::log::Log;
 use crate::log::job::LogJob;
@@ -48,6 +49,8 @@ pub(super) struct PatchTarget<'a> {
     pub(super) epochs: &'a LeaderEpochCache,
     /// Whether the offset and the leader epoch may not identify a batch.
     pub(super) is_ambiguous: bool,
+    /// Whether `barnabas-sealed` has a checksum that will verify the result.
+    pub(super) has_checksum: bool,
 }
 
 impl LogJob<'_> {
@@ -74,6 +77,8 @@ impl LogJob<'_> {
             damage: &damage,
             epochs: &epochs,
             is_ambiguous: self.may_be_compacted(),
+            has_checksum: SealedChecksums::read(self.fs(), self.path())
+                .is_ok_and(|checksums| checksums.log_bytes(segment.base_offset()).is_some()),
         };
         let patch = match target.select_batches(records) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -150,9 +155,12 @@ impl PatchTarget<'_> {
         let has_same_contents = own.get(CRC) == theirs.get(CRC)
             || own.get(COVERED_FROM..) == theirs.get(COVERED_FROM..);
         if self.is_ambiguous {
-            let has_checksum = damage.positions.end != u64::MAX;
+            // Zeros have replaced a bad block.
+            let is_erased =
+                || own.iter().zip(theirs).all(|(own, theirs)| own == theirs || *own == 0);
             return has_same_contents && own.get(BASE_OFFSET) == theirs.get(BASE_OFFSET)
-                || own.len() < theirs.len() && has_checksum;
+                || own.len() < theirs.len() && damage.positions.end != u64::MAX
+                || self.has_checksum && is_erased();
         }
         // A batch with a valid CRC is never replaced with other records.
         Offset(header.base_offset) == patch.next_offset
