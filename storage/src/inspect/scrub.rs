@@ -4,9 +4,9 @@
 //!
 //! - A newly sealed segment is checksummed within about a second. The appends have computed the checksum of its
 //!   records. After a restart, a truncation or compaction, the records are verified at the rate of a pass instead.
-//! - Every `barnabas.scrub.interval.ms` and on request, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
-//!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
-//!   is verified with its batch CRCs and gets an entry if it is intact.
+//! - Every `barnabas.scrub.interval.ms` and on request, all sealed files are read at `barnabas.scrub.bytes.per.second`
+//!   and compared with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the
+//!   process ended) is verified with its batch CRCs and gets an entry if it is intact.
 //! - A pass also verifies the batches of the active segment and the leader epochs of a replicated log.
 //! - Corruption is logged with file and position, counted (`LogManager::corrupt_files`) and queued for a repair.
 //!
@@ -77,7 +77,7 @@ impl Scrubber {
 impl LogManager {
     /// Makes the [`Scrubber`] start a pass within a second, or after the current one.
     pub fn request_scrub(&self) {
-        tracing::info!("Starting a scrub on request");
+        tracing::info!("A scrub was requested");
         self.scrub_requests.fetch_add(1, Ordering::AcqRel);
     }
 
@@ -218,9 +218,7 @@ impl ScrubWorker {
         for corruption in &found {
             report_corruption(log, corruption);
         }
-        if !found.is_empty() {
-            segment.suspect();
-        }
+        segment.note_scrubbed(found.is_empty());
     }
 
     fn scrub_unsealed(&self, log: &Log) {

@@ -57,6 +57,13 @@ impl Segment {
         }
     }
 
+    /// Requests an inspection if the result of a scrub contradicts the known state, as after a temporary read error.
+    pub(crate) fn note_scrubbed(&self, is_valid: bool) {
+        if is_valid == self.is_damaged() {
+            self.request_inspection();
+        }
+    }
+
     pub(crate) fn request_inspection(&self) {
         self.health.is_suspect.store(true, Ordering::Release);
         self.files.report_suspect();

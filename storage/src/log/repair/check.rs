@@ -100,9 +100,7 @@ impl Log {
     ) -> Result<bool, SegmentError> {
         let size = segment.size();
         let verified = self.verify_batches(segment, 0..size, segment.base_offset(), pace)?;
-        if verified.problem.is_some() {
-            segment.suspect();
-        }
+        segment.note_scrubbed(verified.problem.is_none());
         Ok(verified.position == size)
     }
 

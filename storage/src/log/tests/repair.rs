@@ -262,3 +262,62 @@ fn the_indexes_reveal_the_lost_batches_of_a_segment_without_a_checksum() {
     repair(&log, &source);
     assert_eq!(read_checked(&log, Offset::ZERO), read_checked(&source, Offset::ZERO));
 }
+
+fn record_checksums(disk: &TestDisk, bases: &[i64]) {
+    let mut checksums = SealedChecksums::default();
+    for base in bases {
+        let computed = checksum_segment(&disk.mem, TestDisk::path(), Offset(*base)).unwrap();
+        computed.into_iter().for_each(|(name, checksum)| checksums.set(name, checksum));
+    }
+    checksums.write(&disk.mem, TestDisk::path()).unwrap();
+}
+
+#[test]
+fn a_bad_block_is_repaired_even_if_the_log_is_compacted() {
+    let intact = TestDisk::new();
+    let source = replica(&intact);
+    for is_compacted in [false, true] {
+        let disk = TestDisk::new();
+        let log = replica(&disk);
+        if is_compacted {
+            log.mark_compacted();
+        }
+        record_checksums(&disk, &[0]);
+        disk.mem.break_block(&names::path(TestDisk::path(), Offset::ZERO, LOG_SUFFIX), 0);
+        assert!(read_checked(&log, Offset::ZERO).is_empty() && log.is_under_repair());
+        repair(&log, &source);
+        assert!(!log.is_under_repair(), "compacted: {is_compacted}");
+        assert_eq!(file_of(&disk, 0), file_of(&intact, 0));
+    }
+}
+
+#[test]
+fn a_scrub_ends_damage_that_has_disappeared() {
+    let disk = TestDisk::new();
+    let log = replica(&disk);
+    for expected in [&[Offset(4)][..], &[]] {
+        flip(&disk, 4, 8 * 70);
+        log.scrub_unsealed(&|_| true).unwrap();
+        log.inspect().unwrap();
+        assert_eq!(log.damaged_offsets(), expected);
+    }
+}
+
+#[test]
+fn a_truncation_at_a_lost_segment_keeps_its_compacted_predecessor() {
+    let mut disk = TestDisk::new();
+    let log = replica(&disk);
+    log.roll().unwrap();
+    append(&log, &batch(2, 4));
+    log.close().unwrap();
+    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    let path = |base| names::path(TestDisk::path(), Offset(base), LOG_SUFFIX);
+    let first = file_of(&disk, 0);
+    let compacted = &first[first.len() / 2..];
+    replace_file(&disk.mem, &path(0), compacted).unwrap();
+    record_checksums(&disk, &[0, 4]);
+    disk.mem.remove_file(&path(4)).unwrap();
+    let open = OpenLogParams { clean_shutdown: false, ..disk.open_log() };
+    let log = Log::open_truncated(&Arc::new(disk.context()), &open).unwrap();
+    assert_eq!((log.log_end_offset(), &file_of(&disk, 0)[..]), (Offset(4), compacted));
+}
