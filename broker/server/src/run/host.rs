@@ -9,8 +9,10 @@ use broker_bucket::{Bucket, BucketError};
 use broker_config::bucket::BucketConfig;
 use controller::raft::sled_store::SledStore;
 use controller::raft::store::{RaftStore, StoreError};
+use storage::files::checkpoint::offsets::RECOVERY_POINT_CHECKPOINT;
 use storage::files::running_marker;
 use storage::fs::{Fs, RealFs};
+use storage::journal::JOURNAL_FILE;
 
 /// Provides everything in which a node stores data.
 pub trait Host: Debug + Send + Sync {
@@ -26,8 +28,8 @@ pub trait Host: Debug + Send + Sync {
     /// See [`SledStore::set_aside`].
     fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError>;
 
-    /// See [`SledStore::is_restored`]. A host without real files has no copies of them.
-    fn is_restored(&self, _metadata_dir: &Path) -> bool {
+    /// Returns whether the files were restored from a backup. A host without real files has no copies of them.
+    fn is_restored(&self, _metadata_dir: &Path, _log_dirs: &[PathBuf]) -> bool {
         false
     }
 
@@ -64,8 +66,15 @@ impl Host for RealHost {
         SledStore::set_aside(metadata_dir)
     }
 
-    fn is_restored(&self, metadata_dir: &Path) -> bool {
+    fn is_restored(&self, metadata_dir: &Path, log_dirs: &[PathBuf]) -> bool {
+        // A node that is only a broker has no store. Backup tools restore the modification time, but not the creation time.
+        let is_copy = |path: PathBuf| -> io::Result<bool> {
+            let metadata = std::fs::metadata(path)?;
+            Ok(metadata.modified()? < metadata.created()?)
+        };
+        let files = |dir: &PathBuf| [dir.join(RECOVERY_POINT_CHECKPOINT), dir.join(JOURNAL_FILE)];
         SledStore::is_restored(metadata_dir)
+            || log_dirs.iter().flat_map(files).any(|path| is_copy(path).unwrap_or(false))
     }
 
     fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {

@@ -226,9 +226,10 @@ pub(super) async fn start(
     let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
     let mut quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
-    let killed_epoch = host.take_running_markers(&settings::data_dirs(&config).log_dirs);
+    let log_dirs = settings::data_dirs(&config).log_dirs;
+    let killed_epoch = host.take_running_markers(&log_dirs);
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
-    let is_restored = host.is_restored(&metadata_dir);
+    let is_restored = host.is_restored(&metadata_dir, &log_dirs);
     let opening = move || (logs::open_logs(&config, data_dirs, is_restored, fs, clock), config);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
