@@ -320,16 +320,18 @@ fn read_for_repair(
     max_bytes: usize,
 ) -> PartitionRead {
     let log = partition.any_log(None).ok().filter(|(log, _)| !log.is_blocked());
+    let is_open = log.is_some();
     let read = log.and_then(|(log, _)| log.read_checked(offset, max_bytes, Offset::MAX, true).ok());
     let name = (partition.topic_partition(), partition.topic_id());
     let read = read.filter(|slices| !slices.is_empty());
     match read.map_or_else(|| logs.read_intact(name, offset, max_bytes), Ok) {
-        Ok(slices) => PartitionRead {
+        // An empty response states that this replica lacks the records.
+        Ok(slices) if is_open || !slices.is_empty() => PartitionRead {
             data: PartitionData { slices, ..PartitionData::default() },
             log_start_offset: Some(offset),
             ..PartitionRead::error(ErrorCode::None)
         },
-        Err(_) => PartitionRead::error(ErrorCode::KafkaStorageError),
+        Ok(_) | Err(_) => PartitionRead::error(ErrorCode::KafkaStorageError),
     }
 }
 

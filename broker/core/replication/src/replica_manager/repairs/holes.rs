@@ -60,7 +60,9 @@ async fn fill(
 ) -> Result<PatchStep, RepairLogError> {
     let mut responded = vec![node.node_id];
     for source in sources(node, partition) {
-        let Some(records) = fetch(node, partition, source, hole.offset()).await else { continue };
+        let Some((_, records)) = fetch(node, partition, source, hole.offset()).await else {
+            continue;
+        };
         if blocking::allow(|| replicas.logs().patch_hole(request.clone(), hole.clone(), records))? {
             return Ok(PatchStep::Searching { is_patched: true });
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use node_common::blocking;
 use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, Request};
-use protocol_codec::{BrokerId, Offset};
+use protocol_codec::{BrokerId, ErrorCode, Offset};
 use storage::{Log, RepairLogError, TopicPartition, catch_panic};
 use tokio::time::{Instant, timeout};
 
@@ -75,7 +75,11 @@ pub(super) async fn advance(
             Some(RETRY_INTERVAL)
         }
         Ok(Some(Outcome::Patched)) => Some(STEP_INTERVAL),
-        Ok(Some(_)) => Some(RETRY_INTERVAL * work.failures.clamp(1, BACKOFF_FACTOR_MAX)),
+        Ok(Some(_)) => {
+            let delay = RETRY_INTERVAL * work.failures.clamp(1, BACKOFF_FACTOR_MAX);
+            work.backoff_until = Instant::now() + delay;
+            Some(delay)
+        }
         Ok(None) if log.is_under_repair() => Some(STEP_INTERVAL),
         Ok(None) => expire_files(node, &partition, log),
     }
@@ -122,8 +126,8 @@ async fn repair(
     Ok(best)
 }
 
-/// Returns whether the lost records before `end` need no repair or cannot get one. Only a leader decides the latter,
-/// because the followers adopt its start offset.
+/// Returns whether the lost records before `end` are deleted or uploaded, or missing on every replica. Only a leader
+/// checks the other replicas, because the followers adopt its start offset.
 async fn is_gone(node: &NodeContext, partition: &Partition, log: &Log, end: Offset) -> bool {
     if end <= log.log_start_offset().max(log.remote().map_or(Offset::ZERO, |it| it.end_offset)) {
         return true;
@@ -133,8 +137,9 @@ async fn is_gone(node: &NodeContext, partition: &Partition, log: &Log, end: Offs
         return false;
     }
     for other in others {
-        if fetch(node, partition, other, end - 1).await.is_none_or(|records| !records.is_empty()) {
-            return false;
+        match fetch(node, partition, other, end - 1).await {
+            Some((error, records)) if error == ErrorCode::None.code() && records.is_empty() => {}
+            _ => return false,
         }
     }
     true
@@ -148,7 +153,7 @@ async fn patch(
 ) -> Result<Outcome, RepairLogError> {
     let mut outcome = Outcome::NoResponse;
     for source in sources(node, partition) {
-        let Some(records) = fetch(node, partition, source, offset).await else { continue };
+        let Some((_, records)) = fetch(node, partition, source, offset).await else { continue };
         let patched = blocking::allow(|| log.run_job(move |log| log.patch(offset, &records)));
         if patched.unwrap_or(Err(RepairLogError::DiskUnavailable))? {
             return Ok(Outcome::Patched);
@@ -174,14 +179,14 @@ fn other_replicas(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
     replicas.filter(|id| *id != node.node_id).collect()
 }
 
-/// Returns the verified batches of another replica from `offset` on, or `None` if its broker does not respond. They are
-/// empty if the replica cannot supply them.
+/// Returns the error code and the verified batches of another replica from `offset` on, or `None` if its broker does not
+/// respond. They are empty if the replica cannot supply them.
 pub(super) async fn fetch(
     node: &NodeContext,
     partition: &Partition,
     source: BrokerId,
     offset: Offset,
-) -> Option<Bytes> {
+) -> Option<(i16, Bytes)> {
     let partitions = vec![FetchPartition {
         partition: partition.topic_partition().partition,
         fetch_offset: offset.0,
@@ -197,7 +202,8 @@ pub(super) async fn fetch(
     let client = client_on(node, source, Link::Repair)?;
     let response = timeout(FETCH_TIMEOUT, client.call(FETCH_VERSION, &request)).await.ok()?.ok()?;
     let data = response.responses.first()?.partitions.first()?;
-    Some(data.records.as_ref().and_then(|records| records.in_memory()).cloned().unwrap_or_default())
+    let records = data.records.as_ref().and_then(|records| records.in_memory());
+    Some((data.error_code, records.cloned().unwrap_or_default()))
 }
 
 fn set_health(replicas: &ReplicaManager, partition: &Arc<Partition>, health: Health) {
