@@ -1,7 +1,7 @@
 //! Keeps the static retention of one broker from deleting records in the whole cluster.
 //!
 //! Followers adopt the log start offset of their leader, so a typo in one `server.properties` would be enough. A broker
-//! therefore keeps records at least as long as half of the registered brokers would. Dynamic configs apply as they are.
+//! therefore keeps records at least as long as half of the unfenced brokers would. Dynamic configs apply as they are.
 
 use controller::MetadataImage;
 use node_common::sort::OrderBy as _;
@@ -35,7 +35,7 @@ impl BrokerConfig {
             setting.is_some_and(|setting| setting.origin == Origin::Dynamic)
         };
         let raise = |(key, own): (&'static str, i64)| {
-            let others = image.brokers.iter().filter(|broker| broker.id != self.node_id);
+            let others = image.brokers.unfenced().filter(|broker| broker.id != self.node_id);
             let others = others.filter_map(|broker| broker.settings.retention.get(key).copied());
             Some((key, raised(own, others.collect())?.to_string()))
         };
