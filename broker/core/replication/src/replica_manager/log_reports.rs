@@ -66,7 +66,9 @@ impl LogReporter {
                     return;
                 }
             }
-            sleep(INTERVAL_MIN).await;
+            // Automatic unclean elections would otherwise repeat at once if a damaged log cannot be opened.
+            let is_damaged = reports.iter().any(|it| matches!(it.state, LogState::Damaged { .. }));
+            sleep(if is_damaged { INTERVAL_MAX } else { INTERVAL_MIN }).await;
             let _changed_or_due =
                 timeout(INTERVAL_MAX, controller.wait_for_applied(applied + 1)).await;
         }
