@@ -1,12 +1,15 @@
 //! `barnabas cluster elect`: runs preferred and unclean leader elections.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_admin::placement;
 use broker_admin::placement::{ElectionType, Placement};
 use broker_client::cluster::Cluster;
+use broker_client::list_offsets::{self, Isolation, OffsetQueries};
 use clap::Args;
+use protocol_codec::ErrorCode;
+use protocol_codec::codes::offset_spec;
 use serde::Serialize;
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
@@ -80,8 +83,8 @@ impl ElectArgs {
             let leaderless = leaderless(&cluster, accepted.map(|(name, _)| name.clone()).collect()).await?;
             let verify = |(name, result): (TopicPartition, Result<(), _>)| match result {
                 Ok(()) if leaderless.contains(&name) => Err(Failure::new(format!(
-                    "{name} still has no leader, because its replica cannot open the log; the log of its broker \
-                     has the cause and the fix"
+                    "{name} still has no leader {LEADER_TIMEOUT:?} after the election; its replica may be unable to \
+                     open its files, so check the broker's log and run barnabas doctor"
                 ))),
                 result => result.map_err(Failure::from),
             };
@@ -118,12 +121,35 @@ async fn leaderless(
     let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {
         let leaders = placement::describe(cluster).await?.leaders;
-        partitions.retain(|partition| !leaders.contains_key(partition));
+        let serving = serving(cluster, &partitions, &leaders).await;
+        partitions.retain(|partition| !serving.contains(partition));
         if partitions.is_empty() || Instant::now() >= deadline {
             return Ok(partitions);
         }
         sleep(super::WAIT_INTERVAL).await;
     }
+}
+
+/// Returns the `partitions` whose leader responds to ListOffsets. The metadata also names a leader that cannot open its log.
+async fn serving(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    leaders: &BTreeMap<TopicPartition, i32>,
+) -> BTreeSet<TopicPartition> {
+    let mut queries = OffsetQueries::new();
+    for (partition, leader) in partitions.iter().filter_map(|it| leaders.get_key_value(it)) {
+        queries.entry(*leader).or_default().push((partition.clone(), offset_spec::EARLIEST));
+    }
+    let request = |(leader, led): (_, Vec<_>)| {
+        (leader, list_offsets::request(&led, Isolation::ReadUncommitted))
+    };
+    let responses = cluster.send_to_each(queries.into_iter().map(request).collect()).await;
+    let mut serving = BTreeSet::new();
+    for topic in responses.into_iter().filter_map(|(_, it)| it.ok()).flat_map(|it| it.topics) {
+        let listed = topic.partitions.iter().filter(|it| it.error_code == ErrorCode::None.code());
+        serving.extend(listed.map(|it| TopicPartition::new(&*topic.name, it.partition_index)));
+    }
+    serving
 }
 
 impl Printable for Vec<LeaderChange> {
