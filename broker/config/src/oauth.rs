@@ -177,7 +177,7 @@ impl OauthConfig {
             )],
             Self::Strimzi { rules, .. } => {
                 let issuer = rules.issuer.is_none().then(|| {
-                    format!("Listener {listener} accepts tokens with any iss claim (oauth.check.issuer=false)")
+                    format!("Listener {listener} accepts tokens with any iss claim (oauth.check.issuer=false); replace that option with oauth.valid.issuer.uri")
                 });
                 let groups = rules.groups.as_ref().is_some_and(|it| it.path.is_empty()).then(|| {
                     format!(
@@ -188,14 +188,18 @@ impl OauthConfig {
                 issuer.into_iter().chain(groups).collect()
             }
             Self::Signed { rules, .. } => {
-                let warning = |key, claim| {
+                let warning = |key, claim, name| {
                     format!(
-                        "Listener {listener} accepts tokens with any {claim} claim ({key}=true)"
+                        "Listener {listener} accepts tokens with any {claim} claim ({key}=true); replace that config with \
+                         sasl.oauthbearer.expected.{name}"
                     )
                 };
-                let audience =
-                    rules.expected_audience.is_empty().then(|| warning(ANY_AUDIENCE, "aud"));
-                let issuer = rules.expected_issuer.is_none().then(|| warning(ANY_ISSUER, "iss"));
+                let audience = rules
+                    .expected_audience
+                    .is_empty()
+                    .then(|| warning(ANY_AUDIENCE, "aud", "audience"));
+                let issuer =
+                    rules.expected_issuer.is_none().then(|| warning(ANY_ISSUER, "iss", "issuer"));
                 audience.into_iter().chain(issuer).collect()
             }
         }

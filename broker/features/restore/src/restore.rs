@@ -137,7 +137,7 @@ async fn shutdown_warning(tier: &Tier, backup: &Backup) -> Result<Option<String>
     let stopped = stopped_brokers(tier.bucket(), backup.key.generation).await?;
     Ok(list_warning(
         "If the previous cluster will start again, use --read-only. Otherwise it is fenced until you run barnabas \
-         restore --reclaim on it. These of its brokers were shut down cleanly",
+         restore URL --reclaim on it. These of its brokers were shut down cleanly",
         stopped,
     ))
 }

@@ -119,7 +119,8 @@ fn authentication(node: &NodeFacts) -> Vec<Outcome> {
             // This is Strimzi's default, so it causes no warning at startup.
             if matches!(oauth, OauthConfig::Strimzi { rules, .. } if rules.audience.is_none()) {
                 problems.push(format!(
-                    "listener {name} accepts tokens with any aud claim; set oauth.check.audience=true"
+                    "listener {name} accepts tokens with any aud claim; set oauth.check.audience=true, and set \
+                     oauth.client.id to the expected audience"
                 ));
             }
         }

@@ -59,8 +59,7 @@ fn describe_unavailable(partitions: &[PartitionStatus]) -> Option<String> {
     };
     Some(format!(
         "{subject} unavailable, because the new leader lacks uploaded records or their producer state. Make the bucket \
-         available, or move the leadership to another in-sync replica with barnabas cluster reassign and barnabas cluster \
-         elect. The last error was: {}",
+         available. The last error was: {}",
         first.last_error.as_ref()?.message
     ))
 }

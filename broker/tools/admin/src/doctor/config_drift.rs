@@ -20,7 +20,7 @@ const GROUPS_CLAIM: &str = "barnabas.oauth.groups.claim";
 const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
 const SSO: &str = "single sign-on depends on the node that the load balancer chooses";
 const DURABILITY: &str = "the durability of a partition changes with its leader";
-const RETENTION: &str = "the brokers disagree about the records that they should delete";
+const RETENTION: &str = "the brokers disagree about which records to delete";
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
 const FOLLOWERS: &str = "follower fetching depends on the leader of a partition";
 

@@ -34,7 +34,8 @@ pub(super) fn evaluate(view: &ClusterView) -> Option<Finding> {
     }
     let is_preferred = partitions().all(|entry| entry.leader == entry.replicas.first().copied());
     let fix = if is_preferred {
-        "the replica assignments prefer these leaders, so run barnabas cluster reassign --brokers all"
+        "the replica assignments prefer these leaders, so run barnabas cluster reassign --brokers all, \
+         and then barnabas cluster elect"
     } else {
         "run barnabas cluster elect to return leadership to the preferred replicas"
     };
@@ -72,6 +73,6 @@ mod tests {
         assert!(
             message([6, 6, 0], &[1, 2, 3]).contains("broker 3 leads 0; run barnabas cluster elect")
         );
-        assert!(message([9, 0, 0], &[1, 2, 3]).ends_with("cluster reassign --brokers all"));
+        assert!(message([9, 0, 0], &[1, 2, 3]).contains("cluster reassign --brokers all"));
     }
 }

@@ -61,6 +61,7 @@ const NO_LEADER: &str = "no leader, so clients cannot read or write; start the b
 const NO_USABLE_LOG: &str = "no leader although every broker with a replica is running, so the log with the latest \
      records is missing or damaged, or its directory has failed; restore it and restart its broker, or run \
      barnabas cluster elect --unclean to continue without those records";
+
 const UNDER_MIN_ISR: &str = "fewer in-sync replicas than min.insync.replicas, so acks=all writes are rejected and \
      DeleteRecords times out; start the offline brokers (barnabas cluster status lists them)";
 

@@ -10,8 +10,8 @@ pub(super) fn evaluate(id: i32, state: &Response) -> Vec<Finding> {
     let mut findings = Vec::new();
     if state.barnabas_damaged_replicas > 0 {
         let message = format!(
-            "broker {id} has {} damaged replica(s), which its log names; it repairs them if another \
-             replica has the records. Otherwise restore the files, or stop the broker and run barnabas storage \
+            "broker {id} has {} damaged replica(s), and has logged their names; it repairs them if another \
+             replica has the records. Otherwise, restore the files, or stop the broker and run barnabas storage \
              repair LOG_DIR, which drops the records from the damage on; see docs/operate/recovery.md#a-file-is-damaged",
             state.barnabas_damaged_replicas
         );
