@@ -70,7 +70,8 @@ pub(crate) fn expire(
     fs: &dyn Fs,
     dir: &Path,
     select: &dyn Fn(&str) -> bool,
-    (now, retention_ms): (ClockReading, i64),
+    now: ClockReading,
+    retention_ms: i64,
 ) -> io::Result<bool> {
     let entries = match fs.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -108,7 +109,7 @@ mod tests {
         for name in ["0.log", "0.log.cut-7", "9.log.damaged"] {
             replace_file(&fs, &dir.join(name), b"x").unwrap();
         }
-        let expire_at = |ms| expire(&fs, dir, &is_set_aside, (ClockReading::from(ms), 100));
+        let expire_at = |ms| expire(&fs, dir, &is_set_aside, ClockReading::from(ms), 100);
         assert_eq!([99, 100].map(|ms| expire_at(ms).unwrap()), [true, false]);
         let names: Vec<_> = fs.list(dir).unwrap().into_iter().map(|entry| entry.name).collect();
         assert_eq!(names, ["0.log"]);

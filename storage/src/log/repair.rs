@@ -216,11 +216,11 @@ impl super::job::LogJob<'_> {
         let _maintenance = self.maintenance_lock.lock();
         drop(self.lock_to_write()?);
         self.dir().sealed().retain_corrupt(|file| self.fs().exists(file).unwrap_or(true));
-        Ok(damaged::expire(self.fs(), self.path(), &damaged::is_set_aside, (now, retention_ms))?)
+        Ok(damaged::expire(self.fs(), self.path(), &damaged::is_set_aside, now, retention_ms)?)
     }
 }
 
-fn recorded_checksum(
+pub(super) fn recorded_checksum(
     checksums: &SealedChecksums,
     segment: &Segment,
     suffix: &str,

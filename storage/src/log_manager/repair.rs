@@ -37,7 +37,7 @@ pub enum AllowedLoss {
     /// The end of the last segment, if the log directory was copied while its node ran. The checkpoints of such a backup can
     /// be newer than its segments.
     UncopiedEnd,
-    /// All records from the first damaged batch on. Unless an operator accepts that, another replica must have them, and
+    /// All records from the first damaged batch on. Except in an unclean election, another replica must have them, and
     /// this one must not be electable.
     Tail,
 }
@@ -135,9 +135,9 @@ impl LogManager {
         Ok(dir.log_dir().io().run_job(job).ok_or(RepairLogError::DiskUnavailable)??)
     }
 
-    /// Returns verified batches from `offset` on that no read of a [`Log`] returns: those of a damaged log, or those
-    /// that a repair has set aside. Their size is at most `max_bytes`, unless the first batch is larger. Their leader
-    /// epochs are not verified.
+    /// Returns verified batches from `offset` on that no read of a [`Log`] returns: those of a damaged log, those before
+    /// the log start offset, or those that a repair has set aside. Their size is at most `max_bytes`, unless the first batch
+    /// is larger. Their leader epochs are not verified.
     ///
     /// # Errors
     /// Returns any I/O error.
@@ -152,14 +152,16 @@ impl LogManager {
             .read()
             .by_partition
             .get(partition)
-            .and_then(|entry| (entry.topic_id == Some(topic_id)).then_some((entry.dir, false)));
+            .filter(|entry| entry.topic_id == Some(topic_id))
+            .map(|entry| (entry.dir, offset < entry.log.log_start_offset()));
         let damaged = self.damaged_log(partition).filter(|(it, _)| it.topic_id == Some(topic_id));
         let mut slices = LogSlices::default();
-        if let Some((index, is_unopened)) = open.or(damaged.map(|(_, index)| (index, true)))
+        if let Some((index, reads_segments)) = open.or(damaged.map(|(_, index)| (index, true)))
             && let Some(dir) = self.dirs.get(index).filter(|dir| !dir.log_dir().is_hung())
         {
             let path = dir.log_dir().path().join(partition.dir_name());
-            let read = || unopened::read_intact(dir.fs(), &path, is_unopened, (offset, max_bytes));
+            let read =
+                || unopened::read_intact(dir.fs(), &path, reads_segments, (offset, max_bytes));
             slices.regions.extend(run_blocking(Latency::Long, read)?);
         }
         Ok(slices)
@@ -234,11 +236,12 @@ impl LogManager {
     }
 
     /// Deletes the journals and the stray logs that were set aside at least `retention_ms` ago, unless a log in the same
-    /// log directory is still damaged. A stray log stays if it may be the only copy, because its topic ID is not `known`.
+    /// log directory is still damaged. A stray log stays if it may be the only copy, because its topic ID is unknown.
     pub fn expire_set_aside(
         &self,
-        (now, retention_ms): (ClockReading, i64),
-        known: impl Fn(Uuid) -> bool + Clone + Send + 'static,
+        now: ClockReading,
+        retention_ms: i64,
+        is_known_topic: impl Fn(Uuid) -> bool + Clone + Send + 'static,
     ) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             let is_needed =
@@ -246,12 +249,12 @@ impl LogManager {
             if self.logs.read().failed.values().any(is_needed) {
                 continue;
             }
-            let (context, known) = (Arc::clone(&dir.context), known.clone());
+            let (context, is_known_topic) = (Arc::clone(&dir.context), is_known_topic.clone());
             let expired = dir.log_dir().io().run_job(move || {
                 let (fs, path) = (&*context.fs, context.dir.path());
                 let is_expendable = |name: &str| {
                     let topic_id = partition_metadata::read(fs, &path.join(name));
-                    topic_id.is_ok_and(|id| id.is_none_or(&known))
+                    topic_id.is_ok_and(|id| id.is_none_or(&is_known_topic))
                 };
                 let select = |name: &str| {
                     let is_stray =
@@ -259,7 +262,7 @@ impl LogManager {
                     damaged::is_damaged(name) && name.starts_with(JOURNAL_FILE)
                         || is_stray && is_expendable(name)
                 };
-                damaged::expire(fs, path, &select, (now, retention_ms))
+                damaged::expire(fs, path, &select, now, retention_ms)
             });
             if let Some(Err(error)) = expired {
                 tracing::warn!(dir = %dir.log_dir().path().display(), %error, "Cannot delete data that was set aside");
@@ -304,7 +307,7 @@ impl ManagedDir {
     }
 }
 
-/// Sets a corrupt journal aside. If it `was_needed`, any log of the directory may lack records that only
+/// Sets a corrupt journal aside. If `was_needed` is set, any log of the directory may lack records that only
 /// the journal had, so each is first marked as damaged.
 pub(super) fn set_journal_aside(fs: &dyn Fs, dir: &LogDir, was_needed: bool) -> io::Result<()> {
     for entry in fs.list(dir.path())?.iter().filter(|entry| entry.is_dir && was_needed) {

@@ -61,6 +61,7 @@ impl Hole {
             file: &*file,
             damage: &self.damage,
             epochs: &epochs.unwrap_or_default(),
+            has_checksum: false,
             // After the recovery point, the leader epochs may be those from before a truncation.
             is_ambiguous: open.config.cleanup_policy.compact
                 || open.first_dirty_offset.is_some()
@@ -111,15 +112,15 @@ fn find_damage(
 }
 
 /// Returns consecutive intact batches from `offset` on, with at most `max_bytes` unless the first is larger. They are
-/// from the files in `dir` that a repair has set aside, or from its segments if the log `is_unopened`.
+/// from the files in `dir` that a repair has set aside, and also from its segments if `reads_segments` is set.
 pub(crate) fn read_intact(
     fs: &dyn Fs,
     dir: &Path,
-    is_unopened: bool,
+    reads_segments: bool,
     (offset, max_bytes): (Offset, usize),
 ) -> io::Result<Option<FileRegion>> {
     let base_of = |name: &str| match name.split_once(LOG_SUFFIX)? {
-        (digits, "") => base_offset(digits, "").filter(|_| is_unopened),
+        (digits, "") => base_offset(digits, "").filter(|_| reads_segments),
         (digits, _) => base_offset(digits, "").filter(|_| is_damaged(name)),
     };
     let names = file_names(fs, dir)?;

@@ -42,7 +42,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 struct Work {
     due: Instant,
-    /// A new suspicion is not inspected before this time, because a failed inspection raises one.
+    /// A new suspicion is not inspected before this time, because a failed inspection or patch can raise one.
     backoff_until: Instant,
     is_damaged: bool,
     /// The number of consecutive attempts in which the other replicas had no usable batches.
@@ -70,10 +70,12 @@ impl Repairs {
             let damaged = logs.values().filter(|work| work.is_damaged).count();
             self.damaged_logs.store(damaged, Ordering::Relaxed);
             if search_due <= Instant::now() {
-                let (image, age) = (node.image(), (node.clock.read(), SET_ASIDE_RETENTION_MS));
-                let known =
+                let (image, now) = (node.image(), node.clock.read());
+                let is_known =
                     move |id| image.topics.by_id(&id).is_some() || image.topics.was_deleted(&id);
-                blocking::allow(|| replicas.logs().expire_set_aside(age, known));
+                blocking::allow(|| {
+                    replicas.logs().expire_set_aside(now, SET_ASIDE_RETENTION_MS, is_known)
+                });
                 search_due = Instant::now() + SEARCH_INTERVAL;
             }
             let retry = has_unopened.then(|| Instant::now() + RETRY_INTERVAL);
