@@ -16,15 +16,16 @@ pub struct ReadableReplica {
 }
 
 impl LeaderState {
+    /// Returns the followers that the controller could elect.
+    fn successors(&self) -> impl Iterator<Item = &FollowerState> {
+        self.followers.iter().filter(|follower| self.has_elr || self.is_in_maximal_isr(follower.id))
+    }
+
     /// Returns whether a replica that the controller could elect has not fetched since `since_ms`. As long as all such
     /// replicas fetch in this leader epoch, none of them has become the leader.
     /// Only the followers in `suspects` count.
     pub(crate) fn has_lost_successor(&self, since_ms: i64, suspects: &BTreeSet<BrokerId>) -> bool {
-        let is_electable =
-            |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
-        self.followers
-            .iter()
-            .filter(is_electable)
+        self.successors()
             .any(|follower| follower.fetched_ms < since_ms && suspects.contains(&follower.id))
     }
 
@@ -58,16 +59,13 @@ impl LeaderState {
 
     /// Returns whether each replica that the controller could elect has fetched in this leader epoch.
     pub(crate) fn have_successors_fetched(&self) -> bool {
-        let is_electable = |id| self.has_elr || self.is_in_maximal_isr(id);
-        self.followers.iter().all(|follower| follower.end.is_some() || !is_electable(follower.id))
+        self.successors().all(|follower| follower.end.is_some())
     }
 
     /// Returns the lowest log start offset of the followers that the controller could elect: `None` if one is unknown,
     /// and `Offset::MAX` if there are none.
     pub(crate) fn lowest_successor_start(&self) -> Option<Offset> {
-        let is_electable =
-            |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
-        let starts = self.followers.iter().filter(is_electable).map(|follower| follower.log_start);
+        let starts = self.successors().map(|follower| follower.log_start);
         starts.min().unwrap_or(Some(Offset::MAX))
     }
 

@@ -25,8 +25,13 @@ use crate::remote_log::{Bootstrap, BootstrapRole, BootstrapStep, RemoteLog};
 /// The time after which a leader that waits for its producer snapshot resigns. A healthy store responds much sooner.
 const RESIGN_AFTER_MS: i64 = 2_000;
 
-/// The bootstrap of a new leader, the remote range for which it was started, and the time of its next resignation.
-pub(crate) type LeaderBootstrap = Option<(RemoteRange, Box<dyn Bootstrap>, i64)>;
+/// The running bootstrap of a new leader.
+pub(crate) struct LeaderBootstrap {
+    /// The remote range for which it was started.
+    range: RemoteRange,
+    running: Box<dyn Bootstrap>,
+    resign_ms: i64,
+}
 
 impl Partition {
     /// Returns whether this leader rejects requests until [`Partition::reset_to_remote`] succeeds.
@@ -40,19 +45,20 @@ impl Partition {
         self: &Arc<Self>,
         registration: &PartitionRegistration,
         remote_log: Option<&Arc<dyn RemoteLog>>,
-        bootstrap: &mut LeaderBootstrap,
+        bootstrap: &mut Option<LeaderBootstrap>,
     ) -> Option<Duration> {
         let log = self.log.as_ref().filter(|log| log.failure().is_none())?;
         let leader_epoch = registration.leader_epoch;
         let now_ms = self.shared.clock.monotonic_ms();
-        bootstrap.take_if(|(range, ..)| Some(*range) != log.remote());
+        bootstrap.take_if(|it| Some(it.range) != log.remote());
         if bootstrap.is_none() && !self.prepare_locally(log, leader_epoch)? {
             let key = (self.topic_id, self.topic_partition.partition);
-            let mut started = remote_log?.clone().bootstrap(key);
-            started.require(BootstrapRole::Leader);
-            *bootstrap = Some((log.remote()?, started, now_ms + RESIGN_AFTER_MS));
+            let mut running = remote_log?.clone().bootstrap(key);
+            running.require(BootstrapRole::Leader);
+            let resign_ms = now_ms + RESIGN_AFTER_MS;
+            *bootstrap = Some(LeaderBootstrap { range: log.remote()?, running, resign_ms });
         }
-        if let Some((range, running, resign_ms)) = bootstrap
+        if let Some(LeaderBootstrap { range, running, resign_ms }) = bootstrap
             && let BootstrapStep::Wait(time) = running.advance(log, leader_epoch)
         {
             let agrees = || log.try_check_remote(range) == Some(RemoteAgreement::Agrees);
@@ -69,7 +75,7 @@ impl Partition {
         None
     }
 
-    /// Asks the controller to replace this leader with another in-sync replica, if there is one.
+    /// Proposes to the controller that another in-sync replica replaces this leader, if one exists.
     fn resign(self: &Arc<Self>, registration: &PartitionRegistration) {
         let others = registration.isr.iter().filter(|id| **id != self.shared.node_id);
         let proposal = IsrProposal {

@@ -21,7 +21,7 @@ const RESET_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The leaders that await a reset, with their current metadata.
 pub(super) type PendingResets =
-    BTreeMap<PartitionId, (Arc<Partition>, Arc<PartitionRegistration>, LeaderBootstrap)>;
+    BTreeMap<PartitionId, (Arc<Partition>, Arc<PartitionRegistration>, Option<LeaderBootstrap>)>;
 
 /// Returns the range of a partition that is in the bucket, or `None` if it has never been tiered.
 pub(super) fn remote_range(image: &MetadataImage, id: PartitionId) -> Option<RemoteRange> {

@@ -98,7 +98,7 @@ async fn a_follower_appends_no_tombstone_before_it_knows_that_the_topic_is_tiere
     let partition = lead(&logs);
     let tiered = Arc::new(LogConfig { remote_storage_enable: true, ..LogConfig::default() });
     partition.update_config(tiered.clone());
-    let tags = partition.leader_tags(BrokerId(1), Offset::ZERO, Offset::ZERO);
+    let tags = partition.leader_tags(BrokerId(1), Offset::ZERO);
     for (config, end) in [(Arc::default(), 0), (tiered, 1)] {
         partition.update_config(config);
         receive(&partition, 1, 0, tags);
