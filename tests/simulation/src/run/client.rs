@@ -66,7 +66,7 @@ impl Client {
         };
         let (requests, mut responses) = (requests.iter().map(encode).collect(), Vec::new());
         _ = timeout(self.timeout, self.exchange(broker, requests, &mut responses)).await;
-        if let Some(corrupt) = responses.iter().position(|it| damage::has_flipped_batch(it)) {
+        if let Some(corrupt) = responses.iter().position(|it| damage::has_corrupt_batch(it)) {
             responses.truncate(corrupt);
         }
         let decode =

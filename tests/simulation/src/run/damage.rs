@@ -1,16 +1,18 @@
-//! Damages one file of a stopped node: a flipped bit, a truncation, a deletion or an old version. It also deletes the
-//! producer snapshots of the tiered topic.
+//! Damages one file of a stopped node: a flipped bit, a bad block, a truncation, a deletion or an old version. It also
+//! deletes the first segments of a log, and the producer snapshots of the tiered topic.
 //!
 //! The choice omits the damage that docs/operate/durability.md lists as undetected or as needing an operator.
 
 use std::cell::RefCell;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use protocol_codec::records::{BATCH_OVERHEAD, crc32c, split_batches};
 use storage::TopicPartition;
 use storage::data_dirs::META_COPY_FILE;
-use storage::fs::{Fs, MemFs, read_file, replace_file};
+use storage::files::sealed_checksums::SealedChecksums;
+use storage::fs::{Fs, MemFs, read_file, remove_if_exists, replace_file};
 
 use super::node::Node;
 use super::plan::{Feature, Plan};
@@ -20,16 +22,23 @@ use super::topics::Topic;
 /// The position of the CRC in a batch.
 const CRC_POSITION: usize = 17;
 
+/// The size of the blocks of [`MemFs::break_block`].
+const BLOCK_BYTES: usize = 4096;
+
 thread_local! {
-    /// For each flipped bit in a record, the bytes of its batch from the CRC up to that bit. No valid batch has them.
-    static FLIPPED: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+    /// For each batch with corrupt records, its bytes from the CRC up to the first changed one. No valid batch has them.
+    static CORRUPT: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Flip,
+    /// All reads of one block fail. A broker replaces such a block of a segment with zeros before it repairs it.
+    BadBlock,
     Truncation,
     Deletion,
+    /// The deletion of a segment and of all earlier ones.
+    PrefixDeletion,
     OldVersion,
 }
 
@@ -44,20 +53,22 @@ const DIRECTORY_FILES: [&str; 4] = [
     "barnabas-clock",
 ];
 
-/// Returns whether `bytes` contain a batch with a flipped bit. A client would notice its CRC and fetch again.
-pub(super) fn has_flipped_batch(bytes: &[u8]) -> bool {
-    FLIPPED.with_borrow(|flipped| {
-        flipped.iter().any(|batch| bytes.windows(batch.len()).any(|window| window == batch))
+/// Returns whether `bytes` contain a batch with corrupt records. A client would notice its CRC and fetch again.
+pub(super) fn has_corrupt_batch(bytes: &[u8]) -> bool {
+    CORRUPT.with_borrow(|corrupt| {
+        corrupt.iter().any(|batch| bytes.windows(batch.len()).any(|window| window == batch))
     })
 }
 
-/// Returns a segment of `node` that still has a flipped bit.
-pub(super) fn flipped_segment(node: &Node) -> Option<PathBuf> {
+/// Returns a segment of `node` that still has a flipped bit, a bad block or the zeros that have replaced one.
+pub(super) fn corrupt_segment(node: &Node) -> Option<PathBuf> {
+    let is_intact =
+        |bytes: Vec<u8>| !bytes.starts_with(&[0; BATCH_OVERHEAD]) && !has_corrupt_batch(&bytes);
     node.machine.disks.iter().find_map(|disk| {
         let files = disk.files();
         let mut segments =
             partition_dirs(&files, &disk.path).into_iter().flat_map(|dir| segments(&files, &dir));
-        segments.find(|path| has_flipped_batch(&read(&files, path)))
+        segments.find(|path| !read_file(&files, path, u64::MAX).is_ok_and(is_intact))
     })
 }
 
@@ -89,22 +100,25 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
     let dir = sample(partition_dirs(files, log_dir), 1).pop()?;
     let mut segments = segments(files, &dir);
     let active = segments.pop()?;
-    let checksums =
-        String::from_utf8_lossy(&read(files, &dir.join("barnabas-sealed"))).into_owned();
+    let checksums = SealedChecksums::read(files, &dir).unwrap_or_default();
     let has_checksum = |path: &PathBuf| {
-        path.file_name().is_some_and(|name| checksums.contains(&*name.to_string_lossy()))
+        path.file_name().is_some_and(|name| checksums.get(&name.to_string_lossy()).is_some())
     };
     let pairs = segments.windows(2).filter(|pair| pair.iter().all(has_checksum));
     let sealed = sample(pairs.map(|pair| pair[1].clone()), 1).pop();
+    // Only their checksums distinguish lost first segments from those that retention has deleted.
+    let prefix_end = sample(segments.iter().cloned().take_while(has_checksum), 1).pop();
     // If no replica has batches that fit, the log is copied again, which needs two other in-sync replicas.
     let can_recopy = (plan.replication_factor, plan.min_insync_replicas) == (3, 2)
         && !plan.has(Feature::Reassign);
-    let any_fault = if one_in(3) { Fault::Flip } else { pick(&LOSSES) };
-    let no_old_version = pick(&[Fault::Flip, Fault::Truncation, Fault::Deletion]);
-    let (path, fault) = match fastrand::u8(..15) {
+    let corruption = pick(&[Fault::Flip, Fault::BadBlock]);
+    let any_fault = if one_in(2) { corruption } else { pick(&LOSSES) };
+    let no_old_version = pick(&[corruption, Fault::Truncation, Fault::Deletion]);
+    let (path, fault) = match fastrand::u8(..17) {
         0..=3 if can_recopy => (sealed?, any_fault),
-        4 if can_recopy => (active, Fault::Flip),
-        0..=5 => (active, pick(&LOSSES)),
+        4 if can_recopy => (active, corruption),
+        14 | 15 if can_recopy => (prefix_end?, Fault::PrefixDeletion),
+        0..=5 | 14 | 15 => (active, pick(&LOSSES)),
         6 => (dir, Fault::Deletion),
         7 => (
             log_dir.join(pick(&["barnabas-journal", "recovery-point-offset-checkpoint"])),
@@ -152,6 +166,13 @@ fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()
             files.remove_file(path).or_else(|_| files.remove_dir_all(path))?;
             return files.sync_dir(parent);
         }
+        Fault::PrefixDeletion => return delete_prefix(files, parent, path),
+        Fault::BadBlock => {
+            if !bytes.is_empty() {
+                files.break_block(path, bad_position(path, &bytes) as u64);
+            }
+            return Ok(());
+        }
         Fault::Truncation => bytes.truncate(fastrand::usize(..=bytes.len())),
         // An old version with other batches would be a restore of a part of the log.
         Fault::OldVersion if is_segment(path) && !bytes.starts_with(old) => bytes.clear(),
@@ -168,20 +189,56 @@ fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()
     replace_file(files, path, &bytes)
 }
 
-fn flip_record(bytes: &mut [u8]) {
+/// Deletes the segments in `dir` up to and including `last`, with or without their indexes.
+fn delete_prefix(files: &MemFs, dir: &Path, last: &Path) -> io::Result<()> {
+    let deletes_indexes = one_in(2);
+    for segment in segments(files, dir).into_iter().filter(|it| it.as_path() <= last) {
+        files.remove_file(&segment)?;
+        if deletes_indexes {
+            for extension in INDEXES {
+                remove_if_exists(files, &segment.with_extension(extension))?;
+            }
+        }
+    }
+    files.sync_dir(dir)
+}
+
+/// Selects the position of a bad block in a file that is not empty.
+fn bad_position(path: &Path, bytes: &[u8]) -> usize {
+    let start = fastrand::usize(..bytes.len()) / BLOCK_BYTES * BLOCK_BYTES;
+    if !is_segment(path) {
+        // As with a flipped bit, only the header of the journal is damaged.
+        return if path.ends_with("barnabas-journal") { 0 } else { start };
+    }
+    // The checks recognize the zeros of a block only if it is the first one, or if it starts within a batch's records.
+    let has_start = |it: &Range<usize>| (it.start + BATCH_OVERHEAD..it.end).contains(&start);
+    let Some(batch) = batch_ranges(bytes).into_iter().find(has_start) else { return 0 };
+    let lost = &bytes[start..batch.end.min(start + BLOCK_BYTES)];
+    let Some(unchanged) = lost.iter().position(|byte| *byte != 0) else { return 0 };
+    let mut corrupt = bytes[batch.start + CRC_POSITION..start + unchanged].to_vec();
+    corrupt.push(0);
+    CORRUPT.with_borrow_mut(|it| it.push(corrupt));
+    start
+}
+
+fn batch_ranges(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut end = 0;
-    let batches = split_batches(bytes.to_vec().into()).map_while(Result::ok).map(|batch| {
+    let ranges = split_batches(bytes.to_vec().into()).map_while(Result::ok).map(|batch| {
         end += batch.header().size();
         end - batch.header().size()..end
     });
-    let Some(batch) = sample(batches.filter(|it| it.len() > BATCH_OVERHEAD), 1).pop() else {
-        return;
-    };
-    let position = fastrand::usize(batch.start + BATCH_OVERHEAD..batch.end);
-    bytes[position] ^= 1 << fastrand::u8(..8);
-    FLIPPED.with_borrow_mut(|it| it.push(bytes[batch.start + CRC_POSITION..=position].to_vec()));
+    ranges.collect()
 }
 
+fn flip_record(bytes: &mut [u8]) {
+    let batches = batch_ranges(bytes).into_iter().filter(|it| it.len() > BATCH_OVERHEAD);
+    let Some(batch) = sample(batches, 1).pop() else { return };
+    let position = fastrand::usize(batch.start + BATCH_OVERHEAD..batch.end);
+    bytes[position] ^= 1 << fastrand::u8(..8);
+    CORRUPT.with_borrow_mut(|it| it.push(bytes[batch.start + CRC_POSITION..=position].to_vec()));
+}
+
+/// Returns no bytes for a file that is missing or has a bad block.
 pub(super) fn read(files: &MemFs, path: &Path) -> Vec<u8> {
     read_file(files, path, u64::MAX).unwrap_or_default()
 }

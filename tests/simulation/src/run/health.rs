@@ -142,8 +142,8 @@ async fn check_repaired(world: &World, client: &mut Client, id: MachineId) -> Re
     if damaged != 0 {
         return Err(format!("broker {id} has {damaged} damaged replicas"));
     }
-    let flipped = damage::flipped_segment(world.node(id));
-    flipped.map_or(Ok(()), |path| Err(format!("broker {id} has not repaired {}", path.display())))
+    let corrupt = damage::corrupt_segment(world.node(id));
+    corrupt.map_or(Ok(()), |path| Err(format!("broker {id} has not repaired {}", path.display())))
 }
 
 /// Waits until all nodes have recovered.

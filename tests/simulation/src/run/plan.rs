@@ -46,7 +46,7 @@ pub(crate) enum Feature {
     BucketFaults,
     ReplaceNode,
     RestoreNode,
-    /// A node stops, and one file of a partition or of a log directory is damaged.
+    /// A node stops, and one file of a partition or of a log directory is damaged, or a log loses its first segments.
     DamageFile,
     /// A controller cannot read its Raft store.
     CorruptMetadata,

@@ -6,6 +6,7 @@ mod consumer;
 mod coordinator;
 mod history;
 mod member;
+mod mixed;
 mod share;
 mod streams;
 mod transactional;
@@ -30,6 +31,10 @@ pub(in crate::run) const CONSUMERS: &str = "consumers";
 pub(in crate::run) async fn start(world: &'static World) {
     if world.plan.has(Feature::ShareGroup) {
         share::start(Group::new(world, "workers").await).await;
+    }
+    if world.plan.has(Feature::Transactions) && !world.plan.has(Feature::DataLoss) {
+        let group = Group::new(world, "mixed").await;
+        world.spawn(Role::Writer, "the group with both kinds of commits", mixed::run(group));
     }
     // A group with members of both protocols migrates back and forth.
     let consumers = world.plan.enabled(&[Feature::ClassicGroup, Feature::ConsumerGroup]);

@@ -82,7 +82,7 @@ const NEEDS: &[Needs] = &[
     (any, &[], "AcceptsSequenceGap StartsEpochAtAnySequence AcceptsStaleProducerEpoch"),
     (any, &[Transactions], "ReadsOpenTransactions OmitsAbortedTransactions SkipsOffsetVerification AddsForFencedProducer
         InitKeepsEpoch InitKeepsTransaction InitRevivesFencedProducer EndKeepsEpoch ReversesDecision NeverTimesOut
-        TimeoutKeepsEpoch CommitsAbortedOffsets IgnoresPendingOffsets"),
+        TimeoutKeepsEpoch CommitsAbortedOffsets MarkerReplacesLaterOffset IgnoresPendingOffsets"),
     (|it| !it.has(ClockJump), &[Transactions], "AcceptsStaleMarkerEpoch AcceptsStaleCoordinatorEpoch RepeatedMarkerEndsNext"),
     (any, &[Transactions, Kill], "ForgetsTimeouts ForgetsPrepared"),
     (any, &[Transactions, UnreliableNetwork], "SkipsVerification EndsAnyTransaction"),

@@ -28,7 +28,9 @@ pub(super) struct Assignment {
 struct Commit {
     assignment: Assignment,
     sent: Duration,
-    /// When the coordinator acknowledged it.
+    /// When the coordinator acknowledged its record. The order of the records decides which commit wins.
+    written: Option<Duration>,
+    /// When the coordinator acknowledged it, or the commit of its transaction.
     accepted: Option<Duration>,
     is_fenced: bool,
 }
@@ -40,7 +42,8 @@ pub(super) struct History(Vec<Commit>);
 impl History {
     /// Notes a commit for all partitions of `assignment`, and returns its offset.
     pub(super) fn begin(&mut self, assignment: Assignment) -> i64 {
-        self.0.push(Commit { assignment, sent: kernel::now(), accepted: None, is_fenced: false });
+        let sent = kernel::now();
+        self.0.push(Commit { assignment, sent, written: None, accepted: None, is_fenced: false });
         FIRST_OFFSET + self.0.len() as i64 - 1
     }
 
@@ -49,9 +52,15 @@ impl History {
         self.0[(offset - FIRST_OFFSET) as usize].is_fenced = true;
     }
 
+    /// Notes that the record of a commit is in the log, although its transaction may still abort.
+    pub(super) fn note_written(&mut self, offset: i64) {
+        self.0[(offset - FIRST_OFFSET) as usize].written.get_or_insert(kernel::now());
+    }
+
     /// Notes an acknowledgement, and checks that no other member has owned the partitions at the same time.
     pub(super) fn accept(&mut self, offset: i64) -> Result<(), String> {
         count("accepted offset commits");
+        self.note_written(offset);
         self.0[(offset - FIRST_OFFSET) as usize].accepted = Some(kernel::now());
         let commit = &self.0[(offset - FIRST_OFFSET) as usize];
         self.check_sole_owner(&commit.assignment, commit.sent)
@@ -101,7 +110,7 @@ impl History {
             None if offset < FIRST_OFFSET && added.is_some() => Duration::ZERO,
             // A commit without a response can take effect after newer ones.
             Some(it) if !it.is_fenced && it.assignment.partitions.contains(&index) => {
-                it.accepted.unwrap_or(Duration::MAX)
+                it.written.unwrap_or(Duration::MAX)
             }
             other => return Err(format!("partition {index} has the offset {offset} of {other:?}")),
         };

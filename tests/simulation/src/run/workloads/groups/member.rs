@@ -18,7 +18,7 @@ use crate::run::random::{millis, one_in, pick};
 use crate::run::world::Phase;
 
 /// A former coordinator cannot rejoin the ISR, be elected and load its groups within this time.
-const REELECTION_TIME: Duration = Duration::from_secs(1);
+pub(super) const REELECTION_TIME: Duration = Duration::from_secs(1);
 
 /// The errors with which a coordinator rejects a member or its epoch.
 const FENCING_ERRORS: &[ErrorCode] = &[

@@ -50,7 +50,7 @@ impl Session {
 
 pub(in crate::run) struct TransactionalProducer {
     /// The transactional ID, and also the ID of the group whose offsets it commits.
-    pub(super) id: String,
+    pub(in crate::run) id: String,
     /// Whether it uses transaction version 2 (KIP-890).
     pub(in crate::run) is_version_2: bool,
     pub(super) timeout_ms: i32,
