@@ -1,13 +1,15 @@
 """Covers the file IMAGE with a rate-limited FUSE file. Usage: slow.py IMAGE MOUNT_POINT
 
 Each line of standard input sets the limits: bytes per second, operations per second (0 means unlimited) and
-seconds per flush. If a fourth word follows, each write that contains it fails with EIO. When standard input closes,
-which also happens if the test is killed, the limits are lifted, and MOUNT_POINT and IMAGE are unmounted. The message
-layouts are those of `man 4 fuse`.
+seconds per flush. If a fourth word follows, each write that contains it fails with EIO. The line "bad POSITION FILE"
+instead makes a sector of that file fail all reads until it is written again. When standard input closes, which also
+happens if the test is killed, the limits are lifted, and MOUNT_POINT and IMAGE are unmounted. The message layouts
+are those of `man 4 fuse`.
 """
 
 import ctypes
 import errno
+import fcntl
 import mmap
 import os
 import struct
@@ -18,6 +20,7 @@ GETATTR, OPEN, READ, WRITE, STATFS, RELEASE, FSYNC, FLUSH, INIT = 3, 14, 15, 16,
 WITHOUT_RESPONSE = (2, 36, 42)  # FORGET, INTERRUPT and BATCH_FORGET
 BIG_WRITES, MAX_PAGES, DIRECT_IO = 1 << 5, 1 << 22, 1
 CLONE_NEWNS, MS_REC, MS_PRIVATE, MNT_DETACH = 0x20000, 0x4000, 0x40000, 2
+FIBMAP, FIGETBSZ = 1, 2
 # As on Amazon EBS, adjacent requests count as one operation up to this size.
 OPERATION_BYTES = 256 << 10
 # Unused time is credited up to this many seconds, so that late wakeups do not lower the throughput.
@@ -26,6 +29,8 @@ BURST = 0.02
 libc = ctypes.CDLL(None, use_errno=True)
 limits = (ctypes.c_double * 3).from_buffer(mmap.mmap(-1, 24))
 rejected = (ctypes.c_char * 256).from_buffer(mmap.mmap(-1, 256))
+# The offsets of the bad sectors in the image. 0 marks an unused entry.
+bad_sectors = (ctypes.c_uint64 * 64).from_buffer(mmap.mmap(-1, 512))
 
 
 def check(result):
@@ -56,6 +61,11 @@ class Volume:
         if opcode in (READ, WRITE):
             offset, size = struct.unpack_from("8xQI", body)
             self.transfer(offset, size)
+            for index, sector in enumerate(bad_sectors):
+                if sector and offset <= sector < offset + size:
+                    if opcode == READ:
+                        raise OSError(errno.EIO, "injected read error")
+                    bad_sectors[index] = 0
             if opcode == READ:
                 return os.pread(self.image, size, offset)
             if (word := rejected.value) and word in bytes(body[40:]):
@@ -95,6 +105,18 @@ def serve(device, volume):
                 return
 
 
+def break_sector(position, path):
+    """Marks the sector with this position of a file as bad, and removes the file from the page cache."""
+    with open(path, "rb") as file:
+        os.fsync(file.fileno())
+        ioctl = lambda request, value: struct.unpack("i", fcntl.ioctl(file, request, struct.pack("i", value)))[0]
+        block_bytes = ioctl(FIGETBSZ, 0)
+        block = ioctl(FIBMAP, position // block_bytes)
+        assert block > 0, f"{path} has no data at position {position}"
+        bad_sectors[list(bad_sectors).index(0)] = block * block_bytes
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def leave_mounts():
     """The last process of a mount namespace unmounts its disks. A killed server would then wait for itself forever."""
     check(libc.unshare(CLONE_NEWNS))
@@ -119,8 +141,11 @@ def main(image_path, mount_point):
     try:
         for number, line in enumerate(sys.stdin, 1):
             words = line.split()
-            limits[:] = [float(word) for word in words[:3]]
-            rejected.value = "".join(words[3:]).encode()
+            if words[0] == "bad":
+                break_sector(int(words[1]), " ".join(words[2:]))
+            else:
+                limits[:] = [float(word) for word in words[:3]]
+                rejected.value = "".join(words[3:]).encode()
             print(f"limits {number} applied", flush=True)
     finally:
         limits[:] = [0] * len(limits)

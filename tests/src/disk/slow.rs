@@ -78,6 +78,11 @@ impl SlowDisk {
         self.configure(&format!("0 0 0 {word}"));
     }
 
+    /// Fails all reads of the sector at `position` of the file `path` with EIO, until that sector is written again.
+    pub fn break_sector(&mut self, path: &Path, position: u64) {
+        self.configure(&format!("bad {position} {}", path.display()));
+    }
+
     fn configure(&mut self, line: &str) {
         self.server.write_line(line);
         self.changes += 1;

@@ -38,8 +38,10 @@ fn consume(node: &Node) -> Vec<String> {
         .set("enable.auto.commit", "false")
         .create()
         .expect("the consumer's configuration is valid");
-    let (_, end) =
-        consumer.fetch_watermarks(TOPIC, 0, TEST_TIMEOUT).expect("the partition's watermarks");
+    // A repaired partition gets its leader after the startup.
+    let (_, end) = tests::cluster::wait_until("the partition has a leader", || {
+        consumer.fetch_watermarks(TOPIC, 0, TEST_TIMEOUT).ok()
+    });
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(TOPIC, 0, Offset::Beginning).expect("a valid offset");
     consumer.assign(&assignment).expect("an assignment");

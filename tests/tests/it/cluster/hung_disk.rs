@@ -1,7 +1,6 @@
 //! A disk hangs: leadership moves away from it, the node keeps working, and the directory returns by itself.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Instant;
 
 use protocol_codec::ErrorCode;
@@ -13,15 +12,15 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::disk::LoopDisk;
-use tests::environment::barnabas_binary;
 use tests::history::check::find_anomalies;
 use tests::history::clients::{Binding, Clients, Library, Workload};
 use tests::metrics::{scrape, value};
 use tests::numbered::NumberedProducer;
 use tests::ports::free_port;
 use tests::runbook::{on_every_replica, read_all};
-use tests::tool::output_of;
 use tests::topics::{create_topic, create_topic_on};
+
+use crate::commands::Doctor;
 
 const PRODUCE_VERSION: i16 = 9;
 const HUNG: &str = "Log directory is hung";
@@ -94,13 +93,12 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
     recreate_topic(&cluster, "hung-stuck");
     assert_eq!(hung_dirs(), Some(1.0));
     assert!(space("free", &hung_dir).is_none() && space("free", &healthy_dir).is_some());
-    let mut doctor = Command::new(barnabas_binary());
-    let findings = output_of(doctor.args(["doctor", "--bootstrap", &cluster.bootstrap()]), "");
-    assert!(format!("{findings:?}").contains("on broker 1 is hung"), "{findings:?}");
+    let finding = Doctor::at(&cluster.bootstrap()).find("on broker 1 is hung");
 
     drop(frozen);
     cluster.wait_until_healthy();
     assert_eq!(hung_dirs(), Some(0.0));
+    finding.wait_until_gone();
     for load in &mut loads {
         produce_some(load);
         load.check(&cluster.bootstrap());
@@ -111,6 +109,39 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
         on_every_replica(&cluster.bootstrap(), topic, |_| load.check(&cluster.bootstrap()));
     }
     cluster.stop_together(&NODES);
+}
+
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_node_exits_when_the_disk_with_its_metadata_fails() {
+    for is_active_controller in [false, true] {
+        let disks = NODES.map(|_| [256, 256].map(LoopDisk::new));
+        let mut cluster = Cluster::new(&[]);
+        for (id, disks) in NODES.into_iter().zip(&disks) {
+            let dirs = disks.each_ref().map(|disk| disk.path().join("data"));
+            cluster.configure(id, "log.dirs", &dirs.map(|it| it.display().to_string()).join(","));
+        }
+        cluster.start_all();
+        let active = cluster.active_controller(-1);
+        let failed = if is_active_controller { active } else { active % 3 + 1 };
+        let replicas = [failed, failed % 3 + 1, (failed + 1) % 3 + 1];
+        let mut loads = ["first", "second"].map(|topic| {
+            create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), topic, &replicas);
+            NumberedProducer::new(&cluster.bootstrap(), topic, 1)
+        });
+        loads.iter_mut().for_each(produce_some);
+
+        disks[failed as usize - 1][0].cut_power();
+        let start = Instant::now();
+        loads.iter_mut().for_each(produce_some);
+        println!("All producers resumed {:?} after the disk failed", start.elapsed());
+        let process = cluster.broker(failed).process();
+        let _ = process.wait_for_line("the controller has failed");
+        assert_eq!(process.wait_for_end().code(), Some(1));
+        assert!(!process.output().contains("panicked"), "{}", process.output());
+        cluster.kill(failed);
+        loads.iter().for_each(|load| load.check(&cluster.bootstrap()));
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ use tests::topics::create_topic_on;
 use tests::transactions::{Producer, produce_request};
 
 use super::others;
-use crate::commands::run_cli;
+use crate::commands::Doctor;
 use clients::DefaultClients;
 
 const TOPIC: &str = "replicated";
@@ -227,8 +227,7 @@ fn unreachable_leader_steps_down_until_the_fault_ends() {
     let epoch = partition(&cluster, leader).leader_epoch;
     // The old leader can still fetch, so it rejoins the ISR and is a candidate for preferred leader election.
     cluster.wait_until_healthy();
-    let report = run_cli(&cluster.bootstrap(), "doctor").failed();
-    assert!(report.contains("broker 2 cannot reach 1 other broker(s)"), "{report}");
+    let broken = Doctor::at(&cluster.bootstrap()).find("broker 2 cannot reach 1 other broker(s)");
     let rejoined = Instant::now();
     while rejoined.elapsed() < ELECTION_ROUNDS {
         clients.wait_for_progress();
@@ -238,6 +237,7 @@ fn unreachable_leader_steps_down_until_the_fault_ends() {
     followers.iter().for_each(|follower| cluster.network().heal(*follower));
     wait_for_leader(&cluster, leader, |now| now == leader);
     clients.wait_for_progress();
+    broken.wait_until_gone();
     finish(&cluster, clients, "unreachable leader");
 }
 

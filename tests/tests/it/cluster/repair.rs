@@ -3,6 +3,9 @@
 //! Each fault gets its own topic, so that one restart covers all of them.
 
 mod active_segment;
+mod bad_sectors;
+mod lost_start;
+mod remedies;
 mod small_files;
 mod unopened;
 

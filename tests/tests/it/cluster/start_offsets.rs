@@ -137,3 +137,31 @@ fn a_replica_without_a_middle_segment_is_repaired() {
     cluster.wait_until_healthy();
     check_on_every_replica(&cluster.bootstrap(), "gap", &expected);
 }
+
+#[test]
+fn a_static_retention_applies_only_once_most_brokers_have_it() {
+    let mut cluster = Cluster::new(&[SMALL_SEGMENTS, CHECK_OFTEN]);
+    let short = |cluster: &mut Cluster, id| cluster.configure(id, "log.retention.ms", "1");
+    short(&mut cluster, 1);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    fill(&cluster, "orders", &NODES);
+    // The deletion of this topic's records shows that the retention has run.
+    fill(&cluster, "later", &NODES);
+    set(&cluster, "later", ("retention.ms", "1"));
+    wait_for_start(&cluster, 1, "later", 3);
+    assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), 3);
+    let _ = cluster.broker(1).process().wait_for_line("static default of retention.ms is lower");
+    let report = run_cli(&cluster.bootstrap(), "doctor").failed();
+    assert!(report.contains("log.retention.ms differs between brokers"), "{report}");
+
+    for id in [2, 3] {
+        cluster.stop(id);
+        short(&mut cluster, id);
+        cluster.start_all();
+        wait_for_start(&cluster, 1, "orders", 3);
+    }
+    wait_until("doctor finds no problem", || {
+        run_cli(&cluster.bootstrap(), "doctor").success.then_some(())
+    });
+}

@@ -18,6 +18,8 @@ use super::{
 use crate::cluster::missed_tombstones::EAGER_COMPACTION;
 use crate::cluster::start_offsets::trim;
 
+const START_CHECKPOINT: &str = "log-start-offset-checkpoint";
+
 type Topics<'a> = [(String, &'a [i32])];
 
 /// Aborts two transactions with one record in each topic, which then ends at the offset `end`.
@@ -116,9 +118,9 @@ fn delete_records(cluster: &Cluster, trimmed: &Topics<'_>, compacted: &Topics<'_
 /// A file and its second copy are in different rounds. Node 1 leads one topic of each kind, and follows in the other.
 #[test]
 fn damage_to_the_files_of_a_log_directory_revives_no_record() {
-    let rounds: [&[&str]; 2] = [
+    let rounds: [&[&str]; 3] = [
+        &[START_CHECKPOINT],
         &[
-            "log-start-offset-checkpoint",
             "recovery-point-offset-checkpoint",
             "cleaner-offset-checkpoint",
             "barnabas-journal",
@@ -152,7 +154,10 @@ fn damage_to_the_files_of_a_log_directory_revives_no_record() {
     delete_records(&cluster, &trimmed, &compacted, 2);
     for (fault, files) in FAULTS.into_iter().flat_map(|fault| rounds.map(|files| (fault, files))) {
         elect_preferred_leaders(&cluster, &[&trimmed[..], &compacted[..]].concat());
-        [2, 3].into_iter().for_each(|id| cluster.kill(id));
+        // This file has no second copy, so node 1 needs a leader from which it learns the start offset.
+        if files != [START_CHECKPOINT] {
+            [2, 3].into_iter().for_each(|id| cluster.kill(id));
+        }
         cluster.stop(1);
         let before = compacted.each_ref().map(|(topic, _)| removal_offsets(&cluster, topic)[0]);
         files.iter().for_each(|file| fault.apply(&data, &old, file));
