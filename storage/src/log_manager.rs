@@ -8,8 +8,8 @@
 //! Invariants:
 //! - A partition has at most one log, in one log directory. A log that fails to open is kept as failed, with the
 //!   reason. It is truncated or recreated only by [`LogManager::reopen_damaged`].
-//! - A log that belongs to no known topic is never deleted, not even by retention. It is reported, and renamed as a
-//!   stray if its name is needed.
+//! - A log with an unknown topic ID is never deleted, not even by retention. It is reported, and renamed as a
+//!   stray if its name is needed. Other strays expire.
 //! - The clean shutdown marker is written only after the whole log directory is durable, and is removed before the
 //!   first append.
 //!
@@ -109,7 +109,8 @@ pub struct LogManagerConfig {
     /// Whether other brokers may have replicas of the logs. A corrupt journal is then set aside, instead of taking its log
     /// directory offline.
     pub has_peers: bool,
-    /// Whether the files are a copy. If its original was running, they are from different times.
+    /// Whether the files were restored from a backup. If the node was running during the backup, they are from
+    /// different times.
     pub is_restored: bool,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub recovery_point_checkpoint_interval_ms: i64,

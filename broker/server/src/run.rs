@@ -141,7 +141,8 @@ fn serve(
             () = &mut stop => Ok(()),
         };
         systemd::stopping();
-        // Without its controller, the node cannot hand over its partitions. The others take them when the process is gone.
+        // Without its controller, the node cannot hand over its partitions. The other brokers take them over once
+        // the process has exited.
         if !matches!(*node.broker.controller().state().borrow(), ControllerState::Failed(_)) {
             shutdown::stop(node).await;
         }

@@ -113,7 +113,9 @@ impl RaftDriver {
         snapshots.join();
         // Close the store first, because a caller that waits for the final state may reopen it immediately.
         if catch_unwind(AssertUnwindSafe(|| drop(node))).is_err() {
-            tracing::error!("Failed to close the metadata store");
+            tracing::error!(
+                "Failed to close the metadata store, because sled panicked; check the disk of the metadata directory"
+            );
         }
         shared.set_state(state);
     }

@@ -230,16 +230,16 @@ impl<'a> PartitionUpdate<'a> {
             let is_safe = self.isr.contains(id) || self.isr.is_empty() && self.elr.contains(id);
             is_safe && (self.may_lead)(*id)
         };
-        let is_complete = |id: &&BrokerId| !self.incomplete.contains(id);
+        let is_intact = |id: &&BrokerId| !self.incomplete.contains(id);
         let preferred =
             self.replicas.first().filter(|_| self.election == ElectionPolicy::Preferred);
         let current = self.leader.as_ref();
         let mut clean = self
             .last_remaining
             .iter()
-            .chain(preferred.filter(is_complete))
+            .chain(preferred.filter(is_intact))
             .chain(current)
-            .chain(self.replicas.iter().filter(is_complete))
+            .chain(self.replicas.iter().filter(is_intact))
             .chain(&self.replicas)
             .copied();
         if let Some(leader) = clean.find(is_valid) {

@@ -214,7 +214,7 @@ impl RecoveryReplica {
 
 /// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
 fn automatic(replicas: &[RecoveryReplica], is_fsynced: bool) -> Option<RecoveredLeader> {
-    let skips_failed = is_fsynced && has_confirmed_holder(replicas);
+    let skips_failed = is_fsynced && has_complete_holder(replicas);
     let holders = || replicas.iter().filter(|replica| replica.is_holder);
     let held_end = holders().filter_map(|holder| Some(holder.position()?.end_offset)).max();
     let is_awaited = |holder: &RecoveryReplica| match holder.log {
@@ -239,9 +239,9 @@ fn automatic(replicas: &[RecoveryReplica], is_fsynced: bool) -> Option<Recovered
         .map(|best| RecoveredLeader::Incomplete(best.id))
 }
 
-/// Returns whether a majority of the replicas have logs, and none of these shows that a holder lacks committed records.
+/// Returns whether a majority of the replicas have logs, and one holder reaches the highest high watermark among them.
 /// A single log could be an old snapshot or a new copy.
-fn has_confirmed_holder(replicas: &[RecoveryReplica]) -> bool {
+fn has_complete_holder(replicas: &[RecoveryReplica]) -> bool {
     let logs = replicas.iter().filter_map(|replica| Some((replica, replica.position()?)));
     let committed = logs.clone().map(|(_, log)| log.high_watermark).max();
     let mut holders =

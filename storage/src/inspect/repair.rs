@@ -4,7 +4,8 @@
 //!
 //! - A corrupt log is truncated at the first corruption. The removed bytes are saved as
 //!   `<segment>.log.cut-<position>`; if there is no space for them, nothing is truncated.
-//! - A log that lost all segments restarts at offset 0. As a leader, a later start would delete the other copies.
+//! - A log that lost all segments restarts at offset 0. With a higher start offset, it would delete the other copies
+//!   when it becomes the leader.
 //! - A partition whose directory is missing is removed from the checkpoints.
 //! - A corrupt derived file (index, snapshot, leader epochs, checksums, checkpoint) is deleted and rebuilt at the
 //!   next startup.

@@ -131,7 +131,8 @@ pub enum OpenLogError {
     /// A segment has offsets of the next one.
     #[error(
         "{} starts before the previous segment ends, so the directory mixes files from different times: if no \
-         other replica repairs it, copy it again with `rsync --delete`, or remove the segments that its original lacks",
+         other replica repairs it, copy the directory again with `rsync --delete`, or remove the segments that are \
+         not in the backup",
         path.display()
     )]
     Overlap { path: PathBuf },
@@ -300,7 +301,8 @@ impl<'a> LogLoader<'a> {
         OpenLogError::Io { path: path.to_owned(), source }
     }
 
-    /// Returns the checksums of the sealed files. Their invalidation reports an unreadable or invalid file.
+    /// Returns the checksums of the sealed files, or none if their file is unreadable. `sealed_checksums::invalidate` logs
+    /// that error.
     fn read_checksums(&self, names: &[String]) -> SealedChecksums {
         let exists = names.iter().any(|name| name == SEALED_CHECKSUMS_FILE);
         exists

@@ -160,7 +160,7 @@ impl LogManager {
                 dir.removals.lock().push(PendingRemoval { path: path.clone(), delay });
             }
             Disposal::Stray => {
-                tracing::warn!(%partition, path = %path.display(), "Renamed a log as a stray; delete it to free its space");
+                tracing::warn!(%partition, path = %path.display(), "Renamed a log as a stray, which is deleted after seven days unless its topic is unknown");
             }
         }
         if is_unsynced {
@@ -306,7 +306,7 @@ impl ManagedDir {
         if has_records {
             tracing::warn!(
                 %partition, path = %renamed.display(),
-                "Renamed a log without a topic id as a stray: a power failure occurred before its first fsync"
+                "Renamed a log without a topic id as a stray, which is deleted after seven days: a power failure occurred before its first fsync"
             );
         } else {
             self.removals

@@ -83,7 +83,7 @@ impl LogManager {
         let Ok(Some(path)) = renamed else { return false };
         tracing::warn!(
             %partition, path = %path.display(),
-            "Renamed the older of two logs as a stray; delete it to free its space"
+            "Renamed the older of two logs as a stray, which is deleted after seven days"
         );
         true
     }

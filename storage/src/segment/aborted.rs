@@ -96,7 +96,7 @@ impl TxnIndexFile {
             let position = (number * BLOCK_ENTRIES * AbortedTxn::BYTES) as u64;
             match read_exact_at(&*self.file, &mut bytes, position) {
                 Ok(()) if crc32c(&bytes) == block.crc => found.add(&decode(&bytes), from, to),
-                Err(error) if !is_lost(&error) => return Err(error),
+                Err(error) if !is_unreadable(&error) => return Err(error),
                 _ => return Ok(None),
             }
             if found.complete {
@@ -107,7 +107,8 @@ impl TxnIndexFile {
     }
 }
 
-pub(super) fn is_lost(error: &io::Error) -> bool {
+/// Returns whether `error` shows that a file is missing, too short or on a bad block.
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), NotFound | UnexpectedEof | InvalidData)
 }
@@ -178,7 +179,7 @@ impl Segment {
         // Each entry is smaller than its marker.
         let mut bytes = vec![0; len.min(self.size()) as usize];
         match read_exact_at(&*file, &mut bytes, 0) {
-            Err(error) if is_lost(&error) => return Ok(self.on_damaged_aborted()),
+            Err(error) if is_unreadable(&error) => return Ok(self.on_damaged_aborted()),
             read => read?,
         }
         let entries = decode(&bytes);

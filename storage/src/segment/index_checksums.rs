@@ -63,7 +63,7 @@ impl Segment {
                     self.pin_aborted(fs)?;
                 }
                 Ok(found) if found == expected => {}
-                Err(error) if !super::aborted::is_lost(&error) => return Err(error),
+                Err(error) if !super::aborted::is_unreadable(&error) => return Err(error),
                 _ => {
                     tracing::warn!(path = %path.display(), "An index is missing or differs from its checksum");
                     self.remove_index_files(fs)?;

@@ -148,7 +148,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.scrub.interval.ms").default("604800000").min(-1).implemented(
         "The time between two scrubs. A scrub verifies every sealed file against its checksum in \
          barnabas-sealed and logs corruption. The first scrub runs an hour after startup, or \
-         after this interval if it is shorter. -1 disables scrubbing."),
+         after this interval if it is shorter. -1 disables the periodic scrubs."),
     long("barnabas.session.cache.max.bytes").default("268435456").min(1).implemented(
         "The maximum memory for each of these: the fetch sessions of consumers (about 300 bytes per partition), \
          share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly."),

@@ -338,7 +338,7 @@ pub fn unclean_elections(out: &mut Exposition, count: u64) {
 
 /// Writes the number of repairs of each kind, and the number of replicas that are `damaged` now.
 pub fn repairs(out: &mut Exposition, counts: &[(&str, u64)], damaged: usize) {
-    let help = "Damaged files or incomplete logs that this node has repaired.";
+    let help = "Damaged files or logs that this node has repaired.";
     for (kind, count) in counts {
         out.counter("barnabas_repairs_total", help, &[("kind", kind)], *count);
     }

@@ -127,7 +127,7 @@ pub(crate) struct RegisteredState<'a> {
     pub has_elr: bool,
     /// The replica whose fsync a reassignment waits for.
     pub last_remaining: Option<BrokerId>,
-    /// The replicas that are damaged.
+    /// The replicas that are damaged or lack fsynced records.
     pub incomplete: &'a [BrokerId],
 }
 
@@ -178,7 +178,7 @@ pub(crate) struct IsrProposal {
     pub resign: bool,
     /// An earlier attempt has an unknown outcome.
     pub is_repeated: bool,
-    /// The replicas that are damaged.
+    /// The replicas that are damaged or lack fsynced records.
     pub incomplete: Vec<BrokerId>,
 }
 

@@ -54,8 +54,7 @@ use self::state::{Role, SharedState};
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
-use crate::repair::Health;
-use crate::repair::Repairs;
+use crate::repair::{Health, Repairs};
 
 pub(crate) use remote::LeaderBootstrap;
 pub use replica_summary::ReplicaSummary;

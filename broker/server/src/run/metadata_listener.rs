@@ -120,7 +120,7 @@ impl BrokerMetadataListener {
         for (key, value) in raised.iter().filter(|_| has_changed && config.roles.is_broker()) {
             tracing::warn!(
                 "The static default of {key} is lower on this broker than on at least half of the brokers, so {value} \
-                 applies instead. Set the same value on all brokers, or use barnabas config set --all-brokers"
+                 applies instead (-1 is unlimited). Set the same log.retention.* on all brokers, or use barnabas config set --all-brokers"
             );
         }
         has_changed

@@ -41,7 +41,7 @@ impl ScrubArgs {
                     sleep(POLL_INTERVAL).await;
                 }
                 print_done(&format!(
-                    "Broker {id} has finished. barnabas doctor reports damage and repairs."
+                    "Broker {id} has finished its scrub. Run barnabas doctor to see the damage and the repairs."
                 ));
             }
             Ok(())

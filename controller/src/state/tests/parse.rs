@@ -422,7 +422,7 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> AnyComma
     })
 }
 
-/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [take-over] [resign] [repeated] [leader-epoch=+N] [partition-epoch=-N]`,
+/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [resign] [repeated] [leader-epoch=+N] [partition-epoch=-N]`,
 /// the epochs being relative to the current ones.
 fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
     let (name, partition_id) = words[0].rsplit_once('-').unwrap();

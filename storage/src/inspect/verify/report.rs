@@ -31,7 +31,7 @@ pub enum Remedy {
     DeleteChecksums,
     /// The checkpoint is only an optimization.
     DeleteCheckpoint,
-    /// The confirmed start offsets replace the log start offset checkpoint.
+    /// Deleting the checkpoint can expose deleted records in the first segment.
     DeleteLogStarts,
     /// The topic ID is also in the cluster metadata.
     DeletePartitionMetadata,
@@ -88,7 +88,8 @@ impl fmt::Display for Remedy {
             Self::DeleteChecksums => "stop the broker and delete the file: it is rebuilt",
             Self::DeleteCheckpoint => "stop the broker and delete the file: startup does not need it",
             Self::DeleteLogStarts => {
-                "stop the broker and delete the file: the confirmed start offsets then replace it"
+                "stop the broker and delete the file: a follower takes the start offsets from its leader, but \
+                 otherwise the records that DeleteRecords has hidden in a first segment return"
             }
             Self::DeletePartitionMetadata => {
                 "stop the broker and delete the file: the topic ID is restored from the metadata"

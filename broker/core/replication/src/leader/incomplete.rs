@@ -27,7 +27,8 @@ impl LeaderState {
         self.incomplete.is_leader_damaged = is_damaged;
     }
 
-    /// Records the offset below which every member of the ELRs has fsynced the log, unless it has lost its files.
+    /// Records the offset below which the ELR members have fsynced the log. It is `None` unless the topic has
+    /// `barnabas.durability=fsync` and a replica is out of sync.
     #[inline]
     pub(crate) fn set_fsynced_end(&mut self, end: Option<Offset>) {
         self.incomplete.fsynced_end = end;

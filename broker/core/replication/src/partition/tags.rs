@@ -1,4 +1,4 @@
-//! The tagged fields of Fetch on a leader: the health of the replicas, new copies and removed tombstones.
+//! The health of a replica, its new copies, and the tagged fields of Fetch that report them and the removed tombstones.
 
 use std::sync::atomic::Ordering;
 

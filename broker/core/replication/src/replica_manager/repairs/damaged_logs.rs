@@ -2,8 +2,8 @@
 //! docs/internals/repair.md.
 //!
 //! Invariant: except in an unclean election, a log loses durable records only while another broker leads its partition,
-//! and while metadata that includes the registration of this process shows the replica outside the ISR and the ELR. Without a log, the replica
-//! does not fetch, so it cannot rejoin either of them in the meantime.
+//! and while metadata that includes the registration of this process shows the replica outside the ISR and the ELR.
+//! Without a log, the replica does not fetch, so it cannot rejoin either of them in the meantime.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,8 +24,8 @@ use crate::replica_manager::{
 };
 
 impl ReplicaManager {
-    /// Repeats `open` if a damaged log can be opened without losing anything, or if an operator `accepts_loss`. Otherwise
-    /// the log awaits its repair.
+    /// Repeats `open` if a damaged log can be opened without losing anything, or if `accepts_loss` is set after an
+    /// unclean election. Otherwise the log awaits its repair.
     pub(in crate::replica_manager) fn open_damaged_log(
         &self,
         partition: &TopicPartition,
