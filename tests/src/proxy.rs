@@ -1,9 +1,10 @@
 //! A TCP proxy for the Kafka protocol that records the requests of one API, so that a test can deliver
-//! them late or twice.
+//! them late or twice, or hold them.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -16,12 +17,19 @@ pub struct Proxy {
     state: Arc<State>,
 }
 
+/// A request that the proxy forwards when this value is dropped.
+#[derive(Debug)]
+pub struct HeldRequest {
+    _release: Sender<()>,
+}
+
 #[derive(Debug)]
 struct State {
     upstream: Mutex<String>,
     api: ApiKey,
     recorded: Mutex<Vec<Vec<u8>>>,
     withhold_next: AtomicBool,
+    holder: Mutex<Option<Sender<HeldRequest>>>,
     is_stopped: AtomicBool,
 }
 
@@ -31,9 +39,9 @@ impl Proxy {
     pub fn start(upstream: String, api: ApiKey) -> Self {
         let address = format!("127.0.0.1:{}", crate::ports::free_port());
         let listener = TcpListener::bind(&address).expect("the port is free");
-        let (recorded, withhold_next, is_stopped) = Default::default();
+        let (recorded, withhold_next, holder, is_stopped) = Default::default();
         let upstream = Mutex::new(upstream);
-        let state = Arc::new(State { upstream, api, recorded, withhold_next, is_stopped });
+        let state = Arc::new(State { upstream, api, recorded, withhold_next, holder, is_stopped });
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             let is_running = |_: &_| !shared.is_stopped.load(Ordering::SeqCst);
@@ -64,6 +72,14 @@ impl Proxy {
     /// Makes the proxy record the next request without forwarding it, and close its connection.
     pub fn withhold_next(&self) {
         self.state.withhold_next.store(true, Ordering::SeqCst);
+    }
+
+    /// Holds each recorded request and passes it to the returned receiver, until that receiver is dropped.
+    #[must_use]
+    pub fn hold_requests(&self) -> Receiver<HeldRequest> {
+        let (sender, receiver) = mpsc::channel();
+        *self.state.holder.lock().expect("no thread has panicked") = Some(sender);
+        receiver
     }
 
     /// Returns all recorded requests in order, without their length prefixes.
@@ -108,8 +124,20 @@ impl State {
                 if self.withhold_next.swap(false, Ordering::SeqCst) {
                     return Ok(());
                 }
+                self.wait_for_release();
             }
             broker.write_all(&[&length[..], &frame].concat())?;
+        }
+    }
+
+    /// Blocks while a test holds the current request.
+    fn wait_for_release(&self) {
+        let holder = self.holder.lock().expect("no thread has panicked").clone();
+        let Some(holder) = holder else { return };
+        let (release, released) = mpsc::channel();
+        if holder.send(HeldRequest { _release: release }).is_ok() {
+            // The call returns an error once the sender is dropped.
+            let _ = released.recv();
         }
     }
 }

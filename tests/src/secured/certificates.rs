@@ -69,6 +69,11 @@ impl TestCa {
     /// # Panics
     /// If the directory is not writable.
     pub fn revoke(&self, serials: &[u64]) -> PathBuf {
+        self.revoke_until(serials, 3000)
+    }
+
+    /// Like [`TestCa::revoke`], for a list that expires at the start of `year`, which must be after 2020.
+    pub fn revoke_until(&self, serials: &[u64], year: i32) -> PathBuf {
         let revoked = serials.iter().map(|serial| rcgen::RevokedCertParams {
             serial_number: (*serial).into(),
             revocation_time: rcgen::date_time_ymd(2020, 1, 1),
@@ -77,7 +82,7 @@ impl TestCa {
         });
         let list = rcgen::CertificateRevocationListParams {
             this_update: rcgen::date_time_ymd(2020, 1, 1),
-            next_update: rcgen::date_time_ymd(3000, 1, 1),
+            next_update: rcgen::date_time_ymd(year, 1, 1),
             crl_number: 1_u64.into(),
             issuing_distribution_point: None,
             revoked_certs: revoked.collect(),

@@ -17,7 +17,7 @@ use tests::schedule::{PartitionClient, Record, SCHEDULE, Topics, create_topics, 
 use tests::topics::{create_topic, create_topic_on};
 use tests::transactions::Producer;
 
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 
 /// One day more than the default retention of records, offsets and transactional IDs, in seconds.
 const JUMP: i64 = 8 * 86_400;
@@ -107,7 +107,7 @@ fn wrong_clocks_in_a_cluster_delete_nothing() {
     cluster.clock_of(3).set(0);
 
     // One clock stays wrong for longer than the waiting period, also after a restart and on the leader.
-    run_cli_until(first, "doctor", "s ahead of the clocks of other brokers");
+    let suspect = Doctor::at(first).find("s ahead of the clocks of other brokers");
     configs::set_for_all_brokers(&mut client, "barnabas.clock.confirm.ms", "1");
     configs::set(&mut client, (TOPIC, "kept"), &[("retention.ms", "86400000")]);
     cluster.stop(2);
@@ -118,6 +118,7 @@ fn wrong_clocks_in_a_cluster_delete_nothing() {
 
     cluster.clock_of(2).set(0);
     let _ = cluster.broker(2).process().wait_for_line("The system clock is trusted again");
+    suspect.wait_until_gone();
     check_on_every_replica(bootstrap, "kept", &expected);
 }
 

@@ -24,6 +24,8 @@ use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
 use tests::tool::{ToolOutput, output_of};
 
+pub(crate) use self::doctor::findings::Doctor;
+
 /// Runs `barnabas` with `args` against a cluster, without a terminal for confirmations.
 pub(crate) fn run_cli(bootstrap: &str, args: &str) -> ToolOutput {
     let mut command = Command::new(barnabas_binary());

@@ -9,6 +9,7 @@ mod ecosystem;
 mod groups;
 mod promotion;
 mod readiness;
+mod remedies;
 mod schemas;
 mod security;
 mod timestamps;

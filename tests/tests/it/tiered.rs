@@ -19,6 +19,7 @@ use tests::transactions::produce_request;
 mod backends;
 mod compaction;
 mod comparison;
+mod findings;
 mod lifecycle;
 mod mirror;
 mod operations;

@@ -21,6 +21,7 @@ use tests::tool::{ToolOutput, output_of, run};
 use tests::topics::{create_topic, create_topic_on, try_create_topic};
 use tests::transactions::{Producer, produce_request};
 
+use crate::commands::Doctor;
 use crate::web_console::post_anonymously;
 
 const VIOLATION: i16 = ErrorCode::PolicyViolation.code();
@@ -186,10 +187,9 @@ fn existing_violations_are_reported_and_do_not_block_other_changes() {
     configs::set(&mut client, (TOPIC, "legacy"), &[("compression.type", "lz4")]);
     assert_eq!(replace_configs(&mut client, "legacy", "-1", false), 0);
     assert_eq!(replace_configs(&mut client, "legacy", "1", false), VIOLATION);
-    wait_until("doctor lists the violation", || {
-        let report = cli(&bootstrap, "doctor --json").stdout;
-        report.contains("topic legacy violates policy teams: retention.ms").then_some(())
-    });
+    let violation = Doctor::at(&bootstrap).find("topic legacy violates policy teams: retention.ms");
+    configs::set(&mut client, (TOPIC, "legacy"), &[("retention.ms", "86400000")]);
+    violation.wait_until_gone();
     broker.stop();
 }
 

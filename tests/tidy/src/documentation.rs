@@ -220,6 +220,20 @@ fn every_protection_names_two_existing_tests() {
 }
 
 #[test]
+fn every_remedy_of_doctor_names_existing_tests() {
+    let page = read("tests/README.md");
+    let (_, section) = page.split_once("\n## Remedies of doctor\n").unwrap();
+    let rows = section.lines().take_while(|line| !line.starts_with("## "));
+    let cells = rows.filter_map(|line| Some(line.strip_suffix("` |")?.rsplit_once(" | `")?.1));
+    let names: Vec<_> = cells.flat_map(|cell| cell.split("`, `")).collect();
+    assert!(names.len() > 30, "only {} tests were found", names.len());
+    let existing = test_names();
+    let missing = names.into_iter().filter(|name| !existing.contains(*name));
+    let missing: Vec<_> = missing.map(str::to_owned).collect();
+    assert_no_offenders("tests/README.md names tests that do not exist", &missing);
+}
+
+#[test]
 fn readme_is_short() {
     let words = read("README.md").split_whitespace().count();
     assert!(

@@ -11,7 +11,7 @@ use tests::client::Client;
 use tests::clock::Clock;
 use tests::cluster::{Cluster, wait_until};
 use tests::coordinator::{GROUP_KEY_TYPE, wait_for_coordinator};
-use tests::environment::{barnabas_binary, workspace};
+use tests::environment::workspace;
 use tests::member::Member;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
@@ -25,7 +25,7 @@ use tests::transactions::Producer;
 use super::describe_load::{GROUP, TOPIC, allow_describe};
 use super::offset_commit;
 use super::streams_group_heartbeat::{join_until_assigned, streams_join_request};
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 use crate::web_console::{commit, get_json, produce};
 
 /// The groups of `incidents.py` whose lag is a problem, with the cause.
@@ -49,11 +49,18 @@ fn describe(bootstrap: &str, group: &str) -> Value {
         .unwrap()
 }
 
-/// Runs a suggested command with further arguments, and returns its output.
-fn run_step(bootstrap: &str, step: &Value, arguments: &str) -> String {
-    let command = step["command"].as_str().unwrap().replacen("barnabas", "\"$0\"", 1);
-    let script = format!("{command} -b {bootstrap} {arguments}");
-    output_of(Command::new("bash").args(["-c", &script]).arg(barnabas_binary()), "").ok()
+/// Returns the request of a `read_committed` consumer at the start of `orders`.
+fn read_committed() -> fetch::Request {
+    let partitions = vec![fetch::FetchPartition { partition_max_bytes: 1, ..Default::default() }];
+    let topics =
+        vec![fetch::FetchTopic { topic: "orders".into(), partitions, ..Default::default() }];
+    fetch::Request {
+        isolation_level: 1,
+        min_bytes: 1,
+        max_wait_ms: 1_000,
+        topics,
+        ..Default::default()
+    }
 }
 
 #[test]
@@ -93,16 +100,58 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
     let stuck = describe(at, "stuck");
     let partitions = &stuck["topics"][0]["partitions"];
     assert_eq!((&partitions[0]["cause"], &partitions[1]["cause"]), (&"stuck".into(), &Value::Null));
-    let steps = &stuck["causes"][0]["steps"];
-    assert!(run_step(at, &steps[0], "").starts_with("0@20 "));
-    let _ = run_step(at, &describe(at, "blocked")["causes"][0]["steps"][1], "--yes");
+    let stuck = Doctor::at(at).find("group stuck lags on stuck-0 (stuck)");
+    assert!(stuck.run("consume", "").starts_with("0@20 "));
+    follow_remedies(at);
+    drop(applications);
+    let _ = run_cli_until(at, "group describe stuck", "Empty");
+    stuck.run("group skip", "--yes");
+    assert_eq!(describe(at, "stuck")["topics"][0]["partitions"][0]["committed_offset"], 21);
+    stuck.wait_until_gone();
+}
+
+/// Follows the remedies that work while the applications of `incidents.py` run.
+fn follow_remedies(at: &str) {
+    let doctor = Doctor::at(at);
+    let throttled = doctor.find("(throttled)");
+    assert!(throttled.run("quota list", "").contains("throttled"));
+    let _ = run_cli(at, "quota remove --client throttled --yes").ok();
+    let blocked = doctor.find("its producer has the transactional ID writer");
+    blocked.run("txn abort", "--yes");
+    let unassigned = doctor.find("no member subscribes to topic unassigned");
+    unassigned.run("group delete-offsets", "--yes");
+    for finding in [throttled, blocked, unassigned] {
+        finding.wait_until_gone();
+    }
     wait_until("the group is no longer blocked", || {
         describe(at, "blocked")["causes"].is_null().then_some(())
     });
-    drop(applications);
-    let _ = run_cli_until(at, "group describe stuck", "Empty");
-    let _ = run_step(at, &steps[1], "--yes");
-    assert_eq!(describe(at, "stuck")["topics"][0]["partitions"][0]["committed_offset"], 21);
+}
+
+#[test]
+#[ignore = "needs a minute; run ./test full"]
+fn the_suggested_command_aborts_a_hanging_transaction() {
+    // With verification enabled, a client could not create a hanging transaction.
+    let node = Node::new().with("transaction.partition.verification.enable", "false");
+    let _broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    let _ = create_topic(client, "orders", 1, &[("retention.ms", "-1")]);
+    let mut producer = Producer::start(client, "hanging");
+    assert_eq!(producer.append(client, 9, "orders", &[(0, b"open".to_vec())]), 0);
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "billing");
+    let (mut member, read) = (Member::new("billing", "m", "orders"), read_committed());
+    wait_until("the transaction blocks the group", || {
+        let _ = member.heartbeat(client);
+        let _ = client.call(12, &read);
+        causes(client).into_iter().find(|cause| cause.message.contains("a hanging transaction"))
+    });
+
+    let hanging = Doctor::at(&node.bootstrap()).find("no coordinator will end it");
+    hanging.run("txn abort", "--yes");
+    wait_until("the partition has no open transaction", || {
+        (client.call(12, &read).responses[0].partitions[0].last_stable_offset > 0).then_some(())
+    });
+    hanging.wait_until_gone();
 }
 
 #[test]
@@ -130,16 +179,7 @@ fn share_group_is_stuck_and_a_transactional_id_needs_its_own_permission() {
     assert_eq!(producer.append(&mut admin, 9, "orders", &[(0, b"open".to_vec())]), 0);
     wait_for_coordinator(&mut admin, GROUP_KEY_TYPE, "billing");
     let mut member = Member::new("billing", "m", "orders");
-    let partitions = vec![fetch::FetchPartition { partition_max_bytes: 1, ..Default::default() }];
-    let topics =
-        vec![fetch::FetchTopic { topic: "orders".into(), partitions, ..Default::default() }];
-    let read = fetch::Request {
-        isolation_level: 1,
-        min_bytes: 1,
-        max_wait_ms: 1_000,
-        topics,
-        ..Default::default()
-    };
+    let read = read_committed();
     let all = wait_until("both groups have a cause", || {
         worker.heartbeat(&mut admin);
         let _ = member.heartbeat(&mut admin);
@@ -216,5 +256,13 @@ fn idle_groups_are_inactive_and_visible_only_with_permission() {
     let labels = r#"{consumergroup="audit",topic="orders",cause="inactive"}"#;
     let sample = format!("barnabas_consumergroup_lagging_partitions{labels}");
     assert_eq!(value(&scrape(&http), &sample), Some(1.0));
+
+    let doctor = Doctor::at(&broker.bootstrap()).with_login(&secured.admin().file());
+    let inactive = doctor.find("if an application should be running");
+    inactive.run("group describe", "");
+    for group in ["audit", "billing"] {
+        commit(&mut admin, group, 1);
+    }
+    inactive.wait_until_gone();
     broker.stop();
 }

@@ -1,6 +1,8 @@
 //! `barnabas doctor`.
 
+pub(super) mod findings;
 mod production;
+mod remedies;
 
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -9,7 +11,7 @@ use tests::secured::AUTHORIZER;
 use tests::share_member::{ShareMember, start_from_earliest};
 use tests::topics::create_topic;
 
-use super::run_cli;
+use super::{Doctor, run_cli};
 
 #[test]
 fn healthy_node_has_no_findings() {
@@ -83,5 +85,15 @@ fn reports_missing_dlq_topic() {
         report.contains("topic dlq.none cannot receive the DLQ records of group jobs"),
         "{report}"
     );
+    let doctor = Doctor::at(&bootstrap);
+    doctor.fix("it does not exist", "topic create", "");
+    let configure =
+        |args: &str| drop(run_cli(&bootstrap, &format!("config set {args} --yes")).ok());
+    configure("--topic dlq.none --unset errors.deadletterqueue.group.enable");
+    doctor.fix("it is not enabled as a DLQ", "config set", "--yes");
+    configure("--group jobs errors.deadletterqueue.topic.name=failed");
+    let misnamed = doctor.find("its name must begin with dlq.");
+    configure("--group jobs errors.deadletterqueue.topic.name=dlq.none");
+    misnamed.wait_until_gone();
     broker.stop();
 }

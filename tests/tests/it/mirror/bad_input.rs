@@ -4,6 +4,7 @@ use tests::barnabas::Node;
 use tests::ports::free_port;
 
 use super::{MIRROR, Pair, Site, assert_contains, lines};
+use crate::commands::Doctor;
 
 #[test]
 fn an_unusable_source_is_rejected_and_a_dry_run_changes_nothing() {
@@ -50,10 +51,16 @@ fn a_conflicting_deleted_or_recreated_topic_keeps_its_records_while_others_conti
     }
     assert!(!source.run("topic list").contains("deleted"), "the mirror has created a topic");
 
+    let doctor = Doctor::at(&destination.address);
+    let texts = ["deleted: the source does not list the topic", "recreated: mirroring has failed"];
+    let findings = texts.map(|text| doctor.find(text));
     mirror.run("failover --topics deleted --yes");
     destination.write("deleted", 10..11);
     destination.run("topic delete recreated --yes");
     pair.wait_for_copy("recreated");
+    for finding in findings {
+        finding.wait_until_gone();
+    }
 }
 
 #[test]

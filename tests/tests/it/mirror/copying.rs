@@ -10,7 +10,7 @@ use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::transactions::{Producer, produce_request};
 
 use super::{Pair, Site, assert_contains, lines};
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 use crate::web_console::http_request;
 
 const CREATE_GAPS: &str = "topic create gaps --set cleanup.policy=compact --set segment.ms=1 \
@@ -111,6 +111,12 @@ fn records_that_the_source_deleted_during_a_pause_are_reported() {
         partition["missed_offsets"] == 20 && partition["high_watermark"] == 40
     });
     assert_eq!(pair.destination.run("consume orders --from 30"), lines(30..40));
+
+    // No remedy brings the records back, and the leader reports them until it restarts.
+    let missed =
+        Doctor::at(&pair.destination.address).find("deleted 20 offset(s) before they were copied");
+    pair.destination.restart();
+    missed.wait_until_gone();
 }
 
 /// Kafka Streams purges its repartition topics, which have transactions, every 30 seconds.
@@ -168,4 +174,7 @@ fn the_console_reports_an_unreachable_source() {
     wait_for(r#""mirror_problems":[]"#);
     pair.source.kill();
     wait_for(r#""mirror_problems":["mirror old-cluster: "#);
+    let outage = Doctor::at(&pair.destination.address).find("are not synced");
+    pair.source.restart();
+    outage.wait_until_gone();
 }

@@ -17,7 +17,7 @@ use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::transactions::{Producer, produce_request};
 
 use super::{MIRROR, Pair, Site, assert_contains, lines, write};
-use crate::commands::run_cli;
+use crate::commands::{Doctor, run_cli};
 
 /// Returns the error of a write to `orders`, whose message must name the mirror.
 fn rejected_write(site: &Site) -> ErrorCode {
@@ -100,6 +100,15 @@ fn a_promotion_delays_new_producers_until_the_source_is_drained() {
         let error = mirror.try_run("promote --source-stopped --for 2s").failed();
         error.contains("busy-0 has not been idle").then_some(())
     });
+    let doctor = Doctor::at(&destination.address);
+    let busy = std::thread::scope(|scope| {
+        let search = scope.spawn(|| doctor.find("busy-0 has not been idle on the source"));
+        wait_until("doctor reports the running producer", || {
+            forgotten.write(&[Record::new("late")]);
+            search.is_finished().then_some(())
+        });
+        search.join().unwrap()
+    });
     assert!(rejected_write(destination).is_retriable());
     let address = destination.address.clone();
     let moved = std::thread::spawn(move || write(&address, "orders", 21..30));
@@ -108,8 +117,11 @@ fn a_promotion_delays_new_producers_until_the_source_is_drained() {
         let reason = status["sync"]["waiting_for"]["orders"].as_str().unwrap_or_default();
         reason.contains("orders-0") && reason.contains("transaction")
     });
+    let open = doctor.find("the promotion is waiting: partition orders-0 has an open transaction");
     assert_eq!(producer.end(&mut source.client(), 3, true), 0);
     moved.join().unwrap();
+    busy.wait_until_gone();
+    open.wait_until_gone();
     let expected = [lines(0..10), "open\n".to_owned(), lines(11..20), lines(21..30)];
     assert_eq!(destination.run("consume orders"), expected.concat());
 }

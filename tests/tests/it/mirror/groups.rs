@@ -11,7 +11,7 @@ use tests::mirror::{Mirror, committed_offset, topic_status, wait_for_commit};
 use tests::transactions::Producer;
 
 use super::{Pair, Site, assert_contains, lines};
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
@@ -100,10 +100,12 @@ fn a_group_that_has_moved_is_never_overwritten() {
     for group in ["billing", "manual"] {
         assert_eq!(committed_offset(&destination.address, group, ORDERS), Some(7), "{group}");
     }
+    let twice = Doctor::at(&destination.address).find("stop their members on the source");
     pair.source.kill();
     pair.mirror.wait_for("the source's members are no longer reported", |status| {
         status["sync"]["offsets"]["active_in_both"] == 0
     });
+    twice.wait_until_gone();
 }
 
 #[test]
@@ -280,10 +282,12 @@ fn a_group_that_is_left_behind_is_reported_and_can_still_move() {
     assert_eq!(status["sync"]["offsets"]["left_behind"], 1);
     assert!(group_status(&status, "forgotten")["source"]["commit_age_ms"].is_u64());
     assert_contains(mirror.try_run("describe").stdout, "promoted topics: forgotten;");
+    let left_behind = Doctor::at(&destination.address).find("move them, or delete them");
 
     mirror.run("wait --group forgotten");
     assert_eq!(destination.run("consume orders --group forgotten -n 4"), lines(8..12));
     mirror.wait_for("the group has moved", |status| status["sync"]["offsets"]["left_behind"] == 0);
+    left_behind.wait_until_gone();
 
     // Offset 11 identifies different records in the two clusters.
     source.commit("late", 11);

@@ -16,7 +16,7 @@ use tests::transactions::{Producer, produce_request};
 
 use super::cutover::begin;
 use super::{MIRROR, Pair, Site, assert_contains, lines, node_behind, write};
-use crate::commands::run_cli;
+use crate::commands::{Doctor, run_cli};
 
 /// Writes the smallest possible batch to partition 0, and returns the error code.
 pub(super) fn try_write(address: &str, topic: &str, acks: i16) -> ErrorCode {
@@ -91,6 +91,7 @@ fn a_fence_is_lifted_after_both_clusters_have_crashed() {
     let mirror = pair.mirror.clone();
     let request = thread::spawn(move || mirror.try_run("unfence --timeout 2000"));
     pair.mirror.wait_for("the error", |status| status["sync"]["unfence_error"].is_string());
+    let finding = Doctor::at(&pair.destination.address).find("a source fence cannot be lifted");
     pair.destination.kill();
     assert!(!request.join().unwrap().success);
     pair.source.restart();
@@ -98,6 +99,7 @@ fn a_fence_is_lifted_after_both_clusters_have_crashed() {
     pair.mirror.wait_for("the fence is lifted", |status| {
         topic_status(status, "orders")["fenced_configs"] == json!({})
     });
+    finding.wait_until_gone();
     pair.source.write("orders", 10..11);
 }
 
@@ -302,10 +304,10 @@ fn a_fence_is_neither_lost_with_its_topic_nor_reported_without_being_set() {
     destination.run(delete);
 }
 
-/// Mirrors `orders` through a proxy that can withhold config changes.
-fn pair_with_proxy() -> (Pair, Proxy) {
+/// Mirrors `orders` through a proxy that can withhold the requests of `api`.
+pub(super) fn pair_with_proxy(api: ApiKey) -> (Pair, Proxy) {
     let address = format!("127.0.0.1:{}", free_port());
-    let proxy = Proxy::start(address.clone(), ApiKey::IncrementalAlterConfigs);
+    let proxy = Proxy::start(address.clone(), api);
     let pair = Pair::of(node_behind(&proxy, &address), Node::new());
     pair.sources.set(MIRROR, proxy.address(), &[]);
     (pair.with_mirrored(&["orders"]), proxy)
@@ -314,7 +316,7 @@ fn pair_with_proxy() -> (Pair, Proxy) {
 #[test]
 #[ignore = "needs ten seconds; run ./test full"]
 fn a_fence_that_a_late_request_sets_again_is_lifted_again() {
-    let (pair, proxy) = pair_with_proxy();
+    let (pair, proxy) = pair_with_proxy(ApiKey::IncrementalAlterConfigs);
     let Pair { source, mirror, .. } = &pair;
     source.write("orders", 10..11);
     mirror.run("promote --fence --when-idle --no-wait");
@@ -387,7 +389,7 @@ fn a_broker_without_a_controller_does_not_set_a_fence_again() {
 
 #[test]
 fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
-    let (mut pair, proxy) = pair_with_proxy();
+    let (mut pair, proxy) = pair_with_proxy(ApiKey::IncrementalAlterConfigs);
     let Pair { source, mirror, .. } = &pair;
     let mut producer = block_fenced_promotion(source, mirror);
 

@@ -9,7 +9,7 @@ use tests::mirror::topic_status;
 use tests::transactions::{Producer, produce_request};
 
 use super::{Pair, assert_contains};
-use crate::commands::run_cli_until;
+use crate::commands::{Doctor, run_cli_until};
 
 /// Waits until the output of `readiness --json` meets a condition, and returns it.
 fn wait_for(pair: &Pair, options: &str, is_met: impl Fn(&Value) -> bool) -> Value {
@@ -114,4 +114,10 @@ fn readiness_reports_a_topic_that_appears_on_the_source_after_the_last_promotion
     let report = pair.mirror.try_run("readiness --idle 1ms").failed();
     assert_contains(&report, "1 topic(s) exist on the source but are not mirrored");
     assert_contains(&report, "exclude them: late\n");
+
+    let doctor = Doctor::at(&pair.destination.address);
+    let finding = doctor.find("of the source are not mirrored: late");
+    let _ = finding.try_run_at(&pair.destination.address, "mirror readiness", "").failed();
+    pair.mirror.run("alter --exclude late|scratch");
+    finding.wait_until_gone();
 }

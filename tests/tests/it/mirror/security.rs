@@ -13,6 +13,7 @@ use tests::secured::{Access, Secured};
 use tests::tool::output_of;
 
 use super::{MIRROR, Pair, Site, assert_contains};
+use crate::commands::Doctor;
 
 fn run_as(access: &Access, site: &Site, args: &str, input: &str) -> String {
     let mut command = Command::new(barnabas_binary());
@@ -124,6 +125,18 @@ fn acls_are_copied_only_on_request_and_local_ones_are_kept() {
     wait_until("the grant is copied", || (acls(destination) != expected).then_some(()));
     run_as(&admin, source, &format!("acl remove {grant} --yes"), "");
     wait_until("the grant is revoked", || (acls(destination) == expected).then_some(()));
+
+    let doctor = Doctor::at(&destination.address).with_login(&admin.file());
+    doctor.fix("exist only on the source: dave", "user add", "dave <<< password");
+    let local_only = doctor.find("exist only in this cluster");
+    assert!(local_only.run("acl list", "").contains("CN=bob"));
+    run_as(
+        &admin,
+        destination,
+        "acl remove --user CN=bob --operation Describe --cluster --yes",
+        "",
+    );
+    local_only.wait_until_gone();
 }
 
 #[test]

@@ -20,7 +20,7 @@ use tests::tool::{ToolOutput, output_of};
 use tests::transactions::{Producer, produce_request};
 
 use super::{MIRROR, Pair, Site, assert_contains, lines};
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
@@ -227,6 +227,7 @@ fn an_interrupted_return_continues_without_duplicates() {
     assert_eq!(tail(&pair.source), "a=1,a=1,");
     assert!(write_error(&pair.destination).is_retriable());
     assert_contains(pair.mirror.run("describe"), "an incomplete return");
+    let incomplete = Doctor::at(&pair.destination.address).find("an incomplete return");
 
     // A producer that moves back too early.
     pair.source.run("topic alter orders --unset max.decompressed.message.bytes --yes");
@@ -242,6 +243,7 @@ fn an_interrupted_return_continues_without_duplicates() {
     let _ = pair.transfer("return --yes").ok();
     assert_eq!(tail(&pair.source), format!("a=1,a=1,early=1,b={large},a=1,"));
     assert_eq!(committed_offset(&pair.source.address, "billing", ORDERS), Some(15));
+    incomplete.wait_until_gone();
     pair.mirror.run("delete --yes");
 }
 
@@ -371,8 +373,10 @@ fn a_repair_blocks_other_producers_and_continues_after_a_failure() {
     begin_transfer(destination, "repair");
     assert!(write_error(destination).is_retriable());
     assert_contains(pair.mirror.run("describe"), "an incomplete repair");
+    let incomplete = Doctor::at(&destination.address).find("an incomplete repair");
 
     let _ = pair.transfer("repair --yes").ok();
+    incomplete.wait_until_gone();
     put(destination, "a=3");
     assert_eq!(tail(destination), format!("a=1,a=1,a=2,b={large},a=3,"));
 }

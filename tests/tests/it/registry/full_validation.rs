@@ -14,6 +14,7 @@ use super::identity::import;
 use super::tools::{console, run, start_with_console};
 use super::validation::{batch, produce};
 use super::{proto3, referring, start};
+use crate::commands::Doctor;
 
 pub(super) const FULL: [(&str, &str); 2] =
     [("confluent.value.schema.validation", "true"), ("barnabas.schema.validation.mode", "full")];
@@ -112,6 +113,12 @@ fn a_schema_that_cannot_validate_is_reported_and_its_records_pass() {
             (count == is_reported.then_some(1.0)).then_some(())
         });
     }
+
+    // The corrected pattern is incompatible with the stored one.
+    let finding = Doctor::at(&node.bootstrap()).find("register and use a corrected schema");
+    let _ = run(&broker, "schema delete bad-value --yes", "").ok();
+    registry.register("bad-value", &json_schema(&json!({"pattern": "^aa"})));
+    finding.wait_until_gone();
 }
 
 #[test]

@@ -14,7 +14,7 @@ use tests::registry::{Registry, avro_record};
 use tests::tool::{ToolOutput, output_of};
 
 use super::{proto3, referring, start};
-use crate::commands::run_cli_until;
+use crate::commands::Doctor;
 use crate::web_console::http_request;
 
 pub(super) fn run(broker: &Barnabas, args: &str, input: &str) -> ToolOutput {
@@ -189,11 +189,22 @@ fn doctor_reports_a_topic_that_would_lose_schemas() {
     let mut node = Node::new();
     let broker = node.start();
     assert!(run(&broker, "schema list", "").failed().contains("barnabas.registry.listeners"));
+    let _ = run(&broker, "topic create _schemas --partitions 2", "").ok();
+    broker.stop();
+    let _ = Registry::on(&mut node);
+    let (broker, doctor) = (node.start(), Doctor::at(&node.bootstrap()));
+    let partitioned = doctor.find("Disable the registry, and delete the topic or recreate it");
+
+    broker.stop();
+    node.set("barnabas.registry.listeners", "");
+    let broker = node.start();
+    let _ = run(&broker, "topic delete _schemas --allow-internal --yes", "").ok();
     let _ = run(&broker, "topic create _schemas --set cleanup.policy=delete", "").ok();
     broker.stop();
     let _ = Registry::on(&mut node);
-    let broker = node.start();
-    run_cli_until(&broker.bootstrap(), "doctor", "cleanup.policy=compact");
+    let _broker = node.start();
+    partitioned.wait_until_gone();
+    doctor.fix("would lose schemas", "config set", "--yes");
 }
 
 #[test]

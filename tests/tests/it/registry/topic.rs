@@ -16,6 +16,7 @@ use tests::schedule::{PartitionClient, Record};
 use tests::topics::create_topic;
 
 use super::start;
+use crate::commands::Doctor;
 
 /// Returns the record that another registry writes for an Avro schema.
 fn external(subject: &str, version: i32, id: i32, text: &str) -> Record {
@@ -161,7 +162,9 @@ fn the_registry_only_reads_while_confluents_group_has_a_member() {
     PartitionClient::new(&node.bootstrap(), TOPIC).write(&[external("theirs", 1, 7, "\"int\"")]);
     assert_eq!(registry.get("/subjects/theirs/versions/1").id(), 7);
     assert_rejects_writes(&registry, GROUP);
+    let finding = Doctor::at(&node.bootstrap()).find("so another schema registry writes");
     assert_eq!(client.call(2, &leave).error_code, 0);
+    finding.wait_until_gone();
     let response = wait_until("a write succeeds", || {
         Some(registry.try_register("ours", &avro_record("name")))
             .filter(|found| found.status == 200)

@@ -8,6 +8,7 @@ use broker_security::kerberos::{GssapiClient, NameRules};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{metadata, sasl_authenticate, sasl_handshake};
 use rustix::process::Signal;
+use serde_json::Value;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{NODES, configured, wait_until};
@@ -205,12 +206,25 @@ fn nodes_replace_tickets_that_expired_during_a_kdc_outage() {
     }
 }
 
+/// Returns the problems that `doctor` reports for the node's config file with these additional lines.
+fn config_problems(kdc: &Kdc, node: &Node, lines: &str, jvm_option: &str) -> String {
+    let file = kdc.file("server.properties");
+    fs::write(&file, fs::read_to_string(node.properties_file()).unwrap() + lines).unwrap();
+    let mut command = Command::new(barnabas_binary());
+    command.args(["doctor", "--json", &file, "-b", "127.0.0.1:1"]).env("KAFKA_OPTS", jvm_option);
+    let report: Value = serde_json::from_str(&run(kdc, &mut command, "").stdout).unwrap();
+    let findings = report["findings"].as_array().unwrap().iter();
+    let problems = findings.filter(|it| it["check"] == "config" && it["level"] == "problem");
+    problems.map(|it| it["message"].as_str().unwrap()).collect()
+}
+
 #[test]
 #[ignore = "needs Kerberos; run ./test full"]
 fn unusable_configs_prevent_startup_and_fail_the_doctor() {
     const SERVICE: &str = "kafka/localhost";
     let kdc = Kdc::start(&[SERVICE], "1h");
-    let jaas = kdc.jaas(SERVICE);
+    let (jaas, option) = (kdc.jaas(SERVICE), kdc.jvm_option());
+    let corrected = format!("{JAAS}={jaas}\n{RULES}=DEFAULT\n");
     for (key, value, expected) in [
         (JAAS, jaas.replace(SERVICE, "kafka/other"), "No key table entry found"),
         (JAAS, jaas.replace(&kdc.keytab(SERVICE), "/dev/zero"), "expected a regular file"),
@@ -223,12 +237,27 @@ fn unusable_configs_prevent_startup_and_fail_the_doctor() {
         let doctor = format!("doctor --json {}", node.properties_file().display());
         let report = barnabas(&kdc, &doctor, "").failed();
         assert!(report.contains(expected), "{report}");
+        assert_eq!(config_problems(&kdc, &node, &corrected, &option), "");
     }
+    let missing = "-Djava.security.krb5.conf=/missing";
     let node = with_kerberos(Node::new(), &kdc, SERVICE)
-        .run_by(&["env", "KAFKA_OPTS=-Djava.security.krb5.conf=/missing"]);
+        .run_by(&["env", &format!("KAFKA_OPTS={missing}")]);
     let mut broker = node.launch();
     assert_eq!(broker.process().wait_for_end().code(), Some(78));
     assert!(broker.process().output().contains("cannot read /missing"));
+    let problems = config_problems(&kdc, &node, "", missing);
+    assert!(problems.contains("cannot read /missing"), "{problems}");
+    assert_eq!(config_problems(&kdc, &node, "", &option), "");
+
+    // The keytab lacks the current key, which a node needs for its connections to other nodes.
+    let outdated = fs::read(kdc.keytab(SERVICE)).unwrap();
+    kdc.add_key(SERVICE);
+    fs::write(kdc.keytab(SERVICE), outdated).unwrap();
+    let login = "sasl.mechanism.inter.broker.protocol=GSSAPI\n";
+    let problems = config_problems(&kdc, &node, login, &option);
+    assert!(problems.contains("this node cannot obtain a Kerberos ticket"), "{problems}");
+    kdc.add_key(SERVICE);
+    assert_eq!(config_problems(&kdc, &node, login, &option), "");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use tests::configs::{self, TOPIC};
 use tests::topics::try_create_topic;
 
 use super::*;
+use crate::commands::Doctor;
 
 const ENABLE: &str = "remote.storage.enable";
 
@@ -84,6 +85,7 @@ fn another_cluster_does_not_use_the_bucket() {
     create_tiered_topic(client, PARTITION.0, 1, &[]);
     produce(client, PARTITION, 0..30);
     let _ = broker.process().wait_for_line("belongs to another cluster");
+    let foreign = Doctor::at(&broker.bootstrap()).find("set barnabas.tier.url to an empty bucket");
     assert_records(client, PARTITION, 0..30);
     broker.stop();
     assert_eq!(bucket.keys(""), keys);
@@ -94,6 +96,7 @@ fn another_cluster_does_not_use_the_bucket() {
     let client = &mut Client::connect(&broker.bootstrap());
     wait_until_only_remote(client, PARTITION, 30);
     assert_records(client, PARTITION, 0..30);
+    foreign.wait_until_gone();
 }
 
 #[test]

@@ -10,7 +10,7 @@ use tests::tool::{ToolOutput, output_of};
 
 use super::restore::contents::wait_for_backups;
 use super::*;
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 
 mod changed_url;
 mod full_bucket;

@@ -8,7 +8,7 @@ use tests::runbook::assign;
 
 use super::replicas::{assert_intact, create_on, reassign, send_first_batch, wait_for_isr};
 use super::*;
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 
 const TOPIC: &str = "orders";
 const ORDERS: Partition<'static> = (TOPIC, 0);
@@ -52,10 +52,10 @@ fn a_leader_needs_the_store_only_after_it_has_lost_its_snapshots() {
     delete_snapshots(&cluster.data_of(1));
     cluster.start_all();
     let finding = "partition orders-0 is unavailable";
-    for command in ["cluster status", "doctor"] {
-        run_cli_until(&cluster.bootstrap(), command, finding);
-    }
+    run_cli_until(&cluster.bootstrap(), "cluster status", finding);
+    let unavailable = Doctor::at(&cluster.bootstrap()).find(finding);
     bucket.resume();
+    unavailable.wait_until_gone();
     assert_intact(&mut connect_to_leader(&cluster, ORDERS), ORDERS, 100);
     assert!(!run_cli(&cluster.bootstrap(), "cluster status").stdout.contains(finding));
     cluster.stop_together(&NODES);
@@ -80,6 +80,21 @@ fn a_follower_stays_in_sync_and_restores_its_producers_before_an_election() {
     bucket.suspend();
     wait_for_isr(&cluster, TOPIC, &[1, 2]);
     assign(&cluster.bootstrap(), TOPIC, &[vec![2, 1]]);
+    assert_eq!(send_first_batch(&mut connect_to_leader(&cluster, ORDERS), ORDERS), 0);
+}
+
+#[test]
+fn a_leader_without_snapshots_resigns_during_an_outage() {
+    let bucket = TestBucket::directory();
+    let mut cluster = with_remote_producer(&bucket, &[1, 2]);
+    bucket.suspend();
+    cluster.stop(1);
+    delete_snapshots(&cluster.data_of(1));
+    cluster.start_all();
+    wait_for_isr(&cluster, TOPIC, &[1, 2]);
+    let _ = run_cli(&cluster.bootstrap(), "cluster elect").ok();
+    let _ = cluster.broker(1).process().wait_for_line("Resigning");
+    assert_eq!(cluster.leader(TOPIC, 0, 1), 2);
     assert_eq!(send_first_batch(&mut connect_to_leader(&cluster, ORDERS), ORDERS), 0);
 }
 

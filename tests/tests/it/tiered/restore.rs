@@ -20,6 +20,7 @@ use tests::tool::{ToolOutput, output_of};
 use tests::transactions::Producer;
 
 use super::*;
+use crate::commands::Doctor;
 
 const ORDERS: Partition<'static> = ("orders", 0);
 
@@ -325,10 +326,12 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     let new = new_node.start();
     let _ = old.process().wait_for_line("this cluster is fenced");
     assert_eq!(bucket.keys("metadata/2-"), [""; 0], "an incomplete restore must not be backed up");
+    let incomplete = Doctor::at(&new.bootstrap()).find("if it has failed, run it again");
     fs::remove_file(blocking_file).unwrap();
     let report = cli.report(&bucket, "--yes");
     assert_eq!((&report["is_resumed"], bucket.keys("owner/").len()), (&json!(true), 2));
     wait_until("the restored cluster has a backup", || bucket.keys("metadata/2-").pop());
+    incomplete.wait_until_gone();
     assert_contains(&report["warnings"].to_string(), &["do not allow User:ANONYMOUS"]);
     assert_eq!(cli.run("consume orders --group billing -n 1").ok(), lines(4..5));
 

@@ -16,13 +16,13 @@ const TOPIC: &str = "orders";
 const ORDERS: Partition<'static> = (TOPIC, 0);
 
 /// A transactional producer with a connection to its coordinator.
-struct Writer {
+pub(super) struct Writer {
     producer: Producer,
     coordinator: Client,
 }
 
 impl Writer {
-    fn start(cluster: &Cluster, id: &str) -> Self {
+    pub(super) fn start(cluster: &Cluster, id: &str) -> Self {
         let mut client = Client::connect(&cluster.bootstrap_of(1));
         tests::coordinator::wait_for_coordinator(&mut client, 1, id);
         wait_until("a coordinator initializes the producer", || {
@@ -35,7 +35,7 @@ impl Writer {
     }
 
     /// Appends a value that begins with `name`. Two large ones do not fit into one segment.
-    fn append(&mut self, leader: &mut Client, name: &str, is_large: bool) {
+    pub(super) fn append(&mut self, leader: &mut Client, name: &str, is_large: bool) {
         let Self { producer, coordinator } = self;
         assert_eq!(retry_transient(|| producer.add_partition(coordinator, 3, TOPIC)), 0);
         let value = format!("{name}{}", " ".repeat(if is_large { 600_000 } else { 0 }));
@@ -50,7 +50,7 @@ impl Writer {
     }
 }
 
-fn start_cluster(bucket: &TestBucket) -> Cluster {
+pub(super) fn start_cluster(bucket: &TestBucket) -> Cluster {
     let configs = [
         ("min.insync.replicas", "1"),
         ("log.segment.bytes", "1048576"),

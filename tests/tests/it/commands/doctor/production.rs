@@ -15,8 +15,8 @@ use crate::commands::run_cli;
 const PERSISTENT: (&str, &str) = ("KAFKA_LOG_DIRS", "/proc/barnabas");
 
 #[derive(Debug)]
-struct Checklist {
-    text: String,
+pub(super) struct Checklist {
+    pub(super) text: String,
     exit_code: i32,
 }
 
@@ -44,7 +44,7 @@ impl Checklist {
 }
 
 /// Checks a config file with these lines, while no cluster is running.
-fn check_file(properties: &[&str], environment: &[(&str, &str)]) -> Checklist {
+pub(super) fn check_file(properties: &[&str], environment: &[(&str, &str)]) -> Checklist {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), properties.join("\n")).unwrap();
     Checklist::run(&format!("{} -b 127.0.0.1:1", file.path().display()), environment)

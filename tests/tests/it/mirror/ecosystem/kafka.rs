@@ -15,7 +15,7 @@ use tests::secured::Secured;
 use tests::tool::{kcat, output_of, run_kcat};
 use tests::transactions::Producer;
 
-use crate::commands::{run_cli, run_cli_until};
+use crate::commands::{Doctor, run_cli, run_cli_until};
 use crate::mirror::groups::assert_unchanged_commits_are_reported;
 use crate::mirror::promotion::try_write;
 use crate::mirror::transfer::write_and_return;
@@ -214,8 +214,9 @@ fn fence(source: &str, expected: ErrorCode) {
     assert!(!description.contains("have a source fence"), "{description}");
     let readiness = mirror.try_run("readiness");
     assert_contains(readiness.stdout + &readiness.stderr, "accept writes on the source again");
-    assert_contains(run_cli(&destination.address, "doctor").stdout, "accepts writes again");
-    let _ = run_cli(source, "topic alter plain --set max.message.bytes=78 --yes").ok();
+    let reverted = Doctor::at(&destination.address).find("accepts writes again");
+    let _ = reverted.try_run_at(source, "topic alter", "--yes").ok();
+    reverted.wait_until_gone();
     mirror.wait_for("the fence is intact", |status| !is_broken(status));
 
     mirror.run("unfence");

@@ -1,9 +1,11 @@
 //! Clients and nodes while credentials cannot be verified or obtained.
 
 use tests::cluster::NODES;
+use tests::ports::free_port;
 use tests::tool::{kcat, run_kcat};
 
 use super::*;
+use crate::commands::Doctor;
 
 #[test]
 fn a_broker_without_keys_is_not_ready_and_rejects_no_token() {
@@ -13,6 +15,10 @@ fn a_broker_without_keys_is_not_ready_and_rejects_no_token() {
     let node = node(&secured, &provider)
         .with("barnabas.http.metrics.public", "true")
         .with("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "200");
+    // `doctor` needs a listener that does not depend on the keys.
+    let plaintext = format!("127.0.0.1:{}", free_port());
+    let listeners = format!("SASL_PLAINTEXT://{},PLAINTEXT://{plaintext}", node.bootstrap());
+    let node = node.with("listeners", &listeners);
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
     let console = broker.process().wait_for_line("Web console: ");
@@ -29,8 +35,11 @@ fn a_broker_without_keys_is_not_ready_and_rejects_no_token() {
     wait_for_failure();
     assert!(is_disconnected(&token));
     assert!(get("/readyz").contains("has not loaded the JWKS"));
+    let finding = Doctor::at(&plaintext).find("search its log for \"Failed to read the JWKS\"");
+    let _ = broker.process().wait_for_line("Failed to read the JWKS");
     provider.is_down.store(false, SeqCst);
     assert!(authenticates(&bootstrap, &token));
+    finding.wait_until_gone();
 
     // During a later outage, only a token with a new key has to wait.
     provider.is_down.store(true, SeqCst);

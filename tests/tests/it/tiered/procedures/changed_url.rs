@@ -24,6 +24,8 @@ fn an_outdated_copy_is_rejected_until_it_is_complete() {
 
     // The copy is complete when node 3 starts, and becomes outdated afterwards.
     switch(&mut cluster, 3, &new);
+    let doctor = Doctor::at(&cluster.bootstrap());
+    let different = doctor.find("barnabas.tier.url must be the same on all brokers");
     let _ = cluster.broker(3).process().wait_for_line("this cluster owns the bucket");
     upload(&cluster, 10..20);
     let _ = cluster.broker(3).process().wait_for_line(OUTDATED);
@@ -33,8 +35,11 @@ fn an_outdated_copy_is_rejected_until_it_is_complete() {
     }
     let findings = run_cli(&cluster.bootstrap(), "doctor").failed();
     assert!(findings.contains(OUTDATED) && !findings.contains("DeleteRecords"), "{findings}");
+    different.wait_until_gone();
+    let outdated = doctor.find(OUTDATED);
 
     copy(&old.path(), &new.path());
+    outdated.wait_until_gone();
     run_cli_until(&cluster.bootstrap(), "log verify --remote orders", "No corruption found.");
     drop(old);
     check_orders(&cluster.bootstrap(), 0..20);

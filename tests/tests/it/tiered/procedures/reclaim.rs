@@ -41,12 +41,13 @@ fn a_cluster_on_old_disks_takes_its_tiered_topics_from_the_bucket() {
 
     cluster.start_all();
     cluster.wait_until_healthy();
-    run_cli_until(&bootstrap, "doctor", "--reclaim");
+    let rolled_back = Doctor::at(&bootstrap).find("--reclaim");
     let records = [(tests::schedule::now_ms(), b"conflicting".to_vec())];
     let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
     let _ = connect_to_leader(&cluster, ORDERS).call(9, &request);
-    let report = restore(&bootstrap, &bucket, "--reclaim --yes --force").ok();
+    let report = rolled_back.run("restore", "--yes --force");
     assert!(report.contains("so copy them first: orders-0 from offset 10"), "{report}");
+    rolled_back.wait_until_gone();
     wait_until("the same leader has reset its log", || {
         list_offset(&mut connect_to_leader(&cluster, ORDERS), ORDERS, LATEST)
             .ok()

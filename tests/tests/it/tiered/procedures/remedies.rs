@@ -60,9 +60,10 @@ fn a_new_replica_and_a_corrupt_leader_recover_after_an_outage() {
     assign(&bootstrap, "orders", &[vec![2, 1]]);
     tests::runbook::start_reassignment(&bootstrap, "orders", &[vec![2, 1, 3]]);
     let _ = cluster.broker(3).process().wait_for_line("a follower cannot start");
-    run_cli_until(&bootstrap, "doctor", "broker 3 cannot use the bucket");
+    let outage = Doctor::at(&bootstrap).find("broker 3 cannot use the bucket");
 
     bucket.resume();
+    outage.wait_until_gone();
     wait_until("node 1 has deleted its corrupt copy", || {
         (tests::reassignment::replica_size(&cluster.bootstrap_of(1), "orders")? == 0).then_some(())
     });
@@ -95,6 +96,42 @@ fn a_missing_object_is_restored_or_its_records_are_deleted() {
     assert_eq!(delete_records(&mut connect_to_leader(&cluster, ORDERS), ORDERS, 30), Ok(30));
     upload(&cluster, 30..40);
     check_orders(&bootstrap, 30..40);
+}
+
+#[test]
+fn the_suggested_commands_find_a_missing_object_and_undo_a_restore() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let (broker, doctor) = (node.start(), Doctor::at(&node.bootstrap()));
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    for first in [0, 10] {
+        produce(client, ORDERS, first..first + 10);
+        wait_until_only_remote(client, ORDERS, first + 10);
+    }
+    let part = bucket.path().join(objects(&bucket, ".0").remove(0));
+    let saved = node.scratch().join("saved");
+    fs::rename(&part, &saved).unwrap();
+    wait_until("a read fails", || (fetch_at(client, ORDERS, 0).error_code != 0).then_some(()));
+    let failed = doctor.find("reads of remote records have failed").fill("TOPIC", "orders");
+    let report = failed.try_run_at(&node.bootstrap(), "log verify", "").failed();
+    assert!(report.contains("is missing"), "{report}");
+    fs::rename(&saved, &part).unwrap();
+    failed.run("log verify", "");
+    wait_for_backups(client, &bucket);
+    // The broker counts the failures since its startup.
+    broker.stop();
+    let _broker = node.start();
+    failed.wait_until_gone();
+
+    let other = tiered_node(&bucket);
+    let mistake = other.start();
+    Doctor::at(&other.bootstrap()).fix("belongs to another cluster", "restore", "--yes --force");
+    let fenced = doctor.find("this cluster is fenced").fill("URL", bucket.url());
+    mistake.stop();
+    fenced.run("restore", "--yes --force");
+    fenced.wait_until_gone();
+    assert_records(&mut Client::connect(&node.bootstrap()), ORDERS, 0..20);
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn other_brokers_take_over_the_backups_and_garbage_collection() {
     let _ = run_cli(&bootstrap, "group seek billing --topic orders --to 7 --yes").ok();
     wait_until_collected(&bucket);
     wait_until("the offsets have a backup", || bucket.keys("offsets/1/groups-0/").pop());
-    run_cli_until(&bootstrap, "doctor", "a restore may lack recent changes: on broker 1");
+    let overdue = Doctor::at(&bootstrap).find("a restore may lack recent changes: on broker 1");
     let age =
         || value(&scrape(&http), "barnabas_tier_backup_age_seconds{backup=\"metadata\"}").unwrap();
     assert!(age() > 0.0);
@@ -45,6 +45,7 @@ fn other_brokers_take_over_the_backups_and_garbage_collection() {
     NODES.into_iter().for_each(|id| cluster.thaw(id));
     symlink(bucket.path(), &mount).unwrap();
     wait_until("node 1 sees a current backup", || (age() <= 0.0).then_some(()));
+    overdue.wait_until_gone();
     drop(cluster);
 
     let restored = tiered_cluster(&snapshot, &one_shard);
