@@ -21,8 +21,8 @@ use crate::TopicPartition;
 use crate::data_dirs::reserve::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
 use crate::files::sealed_checksums::SealedFiles;
-use crate::fs::Fs;
 use crate::fs::watch::{IoMutex, IoWatch};
+use crate::fs::{Fs, is_out_of_space};
 
 /// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
 const HUNG_CALLS_MAX: usize = 64;
@@ -309,11 +309,6 @@ impl LogDir {
             self.take_offline(&format!("{operation}: {error}"));
         }
     }
-}
-
-/// Returns whether `error` is ENOSPC or EDQUOT.
-pub fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Returns whether `error` does not indicate a failed disk, so that a retry may succeed.

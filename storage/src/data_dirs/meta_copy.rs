@@ -9,9 +9,8 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::log_dir::is_out_of_space;
 use super::meta_file;
-use crate::fs::{Fs, OpenMode, read_file, write_whole};
+use crate::fs::{Fs, OpenMode, is_out_of_space, read_file, write_whole};
 
 /// The name of the file.
 pub const META_COPY_FILE: &str = "barnabas-meta-copy";

@@ -8,8 +8,8 @@
 use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
-use crate::fs::{DiskSpace, Fs, OpenMode, remove_if_exists};
+use crate::data_dirs::log_dir::LogDir;
+use crate::fs::{DiskSpace, Fs, OpenMode, is_out_of_space, remove_if_exists};
 
 const RESERVE_FILE: &str = "barnabas-reserve";
 

@@ -33,11 +33,10 @@ use protocol_codec::records::crc32c;
 use thiserror::Error;
 
 use crate::TopicPartition;
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::WindowReader;
 use crate::fs::watch::IoMutex;
-use crate::fs::{Fs, read_file, replace_file};
+use crate::fs::{Fs, is_out_of_space, read_file, replace_file};
 
 /// The name of the file in a partition directory.
 pub const SEALED_CHECKSUMS_FILE: &str = "barnabas-sealed";

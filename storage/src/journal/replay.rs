@@ -26,12 +26,13 @@ use super::format::{
     JournalHeaderError, in_blocks,
 };
 use super::ring::FrameLocation;
-use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
+use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{
-    File, Fs, OpenMode, read_at_most, read_exact_at, read_salvaged, rewrite_at, write_all_at,
+    File, Fs, OpenMode, is_out_of_space, read_at_most, read_exact_at, read_salvaged, rewrite_at,
+    write_all_at,
 };
 
 /// From this many segments on, one `syncfs` replaces the individual fsyncs.

@@ -9,10 +9,9 @@ use std::path::PathBuf;
 use parking_lot::Mutex;
 
 use super::{Log, producers};
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
 use crate::files::names::{DELETED_SUFFIX, SEGMENT_SUFFIXES};
-use crate::fs::{Fs, remove_if_exists};
+use crate::fs::{Fs, is_out_of_space, remove_if_exists};
 use crate::lazy_box::{LazyBox, shared_default};
 use crate::segment::Segment;
 use crate::segment::cleaned::suffixed;

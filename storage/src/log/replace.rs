@@ -20,10 +20,10 @@ use thiserror::Error;
 
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, producers};
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::delay::Delay;
 use crate::files::names::{CLEANED_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX};
+use crate::fs::is_out_of_space;
 use crate::segment::cleaned::CleanedSegment;
 use crate::segment::{Segment, SegmentError};
 use crate::{Violation, ensure_invariant};

@@ -20,9 +20,8 @@ use super::tiering::RemoteAgreement;
 use super::{Log, Unwritable, deleted_files, producers};
 use crate::Violation;
 use crate::clock_reading::ClockReading;
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
-use crate::fs::{remove_if_exists, replace_file};
+use crate::fs::{is_out_of_space, remove_if_exists, replace_file};
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
 

@@ -19,7 +19,7 @@ use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
 use crate::cleaner::{CleanerStatus, thread_limits, usable_cleaner_threads};
 use crate::clock_reading::ClockReading;
-use crate::data_dirs::log_dir::is_out_of_space;
+use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::log::Log;
 use crate::log_manager::cleaner_threads::{self, CleanerClock};

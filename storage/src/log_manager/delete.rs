@@ -15,11 +15,11 @@ use thiserror::Error;
 use super::dir_names::{deleted_name, stray_name};
 use super::{LogManager, LogTable, ManagedDir, duplicates};
 use crate::TopicPartition;
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
+use crate::fs::is_out_of_space;
 use crate::log::Log;
 use crate::random_id::random_uuid;
 

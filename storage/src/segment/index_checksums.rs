@@ -8,10 +8,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Segment;
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_file};
-use crate::fs::{File, Fs, OpenMode, read_file, write_whole};
+use crate::fs::{File, Fs, OpenMode, is_out_of_space, read_file, write_whole};
 
 /// The file's name in the partition directory.
 pub(crate) const INDEX_CHECKSUMS_FILE: &str = "barnabas-active-checksums";

@@ -307,6 +307,11 @@ pub fn is_bad_block(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
+/// Returns whether `error` is ENOSPC or EDQUOT.
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// Reads a whole small file.
 ///
 /// # Errors

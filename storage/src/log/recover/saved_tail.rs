@@ -7,8 +7,9 @@ use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
-use crate::data_dirs::log_dir::is_out_of_space;
-use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, rewrite_at, write_all_at};
+use crate::fs::{
+    File, Fs, OpenMode, is_out_of_space, read_at_most, remove_if_exists, rewrite_at, write_all_at,
+};
 
 /// Maximum number of bytes copied from one segment. Unit tests scale it down.
 const TAIL_BYTES_MAX: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };

@@ -6,9 +6,8 @@ use std::path::Path;
 use protocol_codec::Offset;
 
 use super::{LogLoader, OpenLogError};
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::partition_metadata;
-use crate::fs::{OpenMode, replace_file, replace_file_unsynced, rewrite_at};
+use crate::fs::{OpenMode, is_out_of_space, replace_file, replace_file_unsynced, rewrite_at};
 use crate::log::checkpoint::SAVE_BYTES_MIN;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;

@@ -13,11 +13,10 @@ use protocol_codec::records::{Batch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::RepairLogError;
-use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::SealedChecksums;
-use crate::fs::{File, Fs, OpenMode, read_at_most, write_all_at};
+use crate::fs::{File, Fs, OpenMode, is_out_of_space, read_at_most, write_all_at};
 use crate::log::Log;
 use crate::log::job::LogJob;
 use crate::log::leader_epoch_cache::LeaderEpochCache;
