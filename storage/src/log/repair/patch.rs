@@ -46,6 +46,8 @@ pub(super) struct PatchTarget<'a> {
     pub(super) file: &'a dyn File,
     pub(super) damage: &'a Damage,
     pub(super) epochs: &'a LeaderEpochCache,
+    /// The batches before this offset are deleted, so `epochs` does not cover them.
+    pub(super) log_start_offset: Offset,
     /// Whether the offset and the leader epoch may not identify a batch.
     pub(super) is_ambiguous: bool,
     /// Whether `barnabas-sealed` has a checksum that will verify the result.
@@ -75,6 +77,7 @@ impl LogJob<'_> {
             file: &*segment.file(self.fs())?,
             damage: &damage,
             epochs: &epochs,
+            log_start_offset: self.log_start_offset(),
             is_ambiguous: self.may_be_compacted(),
             has_checksum: SealedChecksums::read(self.fs(), self.path())
                 .is_ok_and(|checksums| checksums.log_bytes(segment.base_offset()).is_some()),
@@ -148,7 +151,8 @@ impl PatchTarget<'_> {
         let damage = self.damage;
         let header = batch.header();
         let epoch = self.epochs.epoch_for_offset(Offset(header.last_offset()));
-        if epoch != LeaderEpoch::from_wire(header.partition_leader_epoch) {
+        let is_deleted = Offset(header.next_offset()) <= self.log_start_offset;
+        if !is_deleted && epoch != LeaderEpoch::from_wire(header.partition_leader_epoch) {
             return false;
         }
         let has_same_contents = own.get(CRC) == theirs.get(CRC)

@@ -61,6 +61,7 @@ impl Hole {
             file: &*file,
             damage: &self.damage,
             epochs: &epochs.unwrap_or_default(),
+            log_start_offset: open.log_start_offset,
             has_checksum: false,
             // After the recovery point, the leader epochs may be those from before a truncation.
             is_ambiguous: open.config.cleanup_policy.compact
