@@ -32,16 +32,17 @@ fn produce(node: &Node, first: usize, count: usize) {
 
 /// Consumes all values up to the high watermark.
 fn consume(node: &Node) -> Vec<String> {
+    // A repaired partition gets its leader after the startup, and `fetch_watermarks` does not refresh the metadata.
+    tests::cluster::wait_until("the partition has a leader", || {
+        tests::runbook::partitions(&node.bootstrap(), TOPIC).filter(|it| it[0].leader_id >= 0)
+    });
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", node.bootstrap())
         .set("group.id", "reader")
         .set("enable.auto.commit", "false")
         .create()
         .expect("the consumer's configuration is valid");
-    // A repaired partition gets its leader after the startup.
-    let (_, end) = tests::cluster::wait_until("the partition has a leader", || {
-        consumer.fetch_watermarks(TOPIC, 0, TEST_TIMEOUT).ok()
-    });
+    let (_, end) = consumer.fetch_watermarks(TOPIC, 0, TEST_TIMEOUT).expect("the watermarks");
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(TOPIC, 0, Offset::Beginning).expect("a valid offset");
     consumer.assign(&assignment).expect("an assignment");

@@ -8,6 +8,7 @@ use protocol_codec::messages::alter_partition_reassignments::{
 use protocol_codec::messages::alter_replica_log_dirs::{
     self, AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use protocol_codec::messages::elect_leaders;
 use protocol_codec::messages::offset_for_leader_epoch::{
     self, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -197,7 +198,15 @@ fn an_unclean_leader_continues_with_the_producers_and_epochs_of_the_bucket() {
     produce(&mut leader, partition, 200..230);
     cluster.start_all();
     cluster.stop(1);
-    elect_uncleanly(&cluster, partition.0);
+    cluster.wait_until_fenced(1);
+    // `cluster elect` would wait until the new leader serves the partition.
+    let elect =
+        elect_leaders::Request { election_type: 1, topic_partitions: None, timeout_ms: 30_000 };
+    wait_until("node 2 is elected", || {
+        let _ = Client::connect(&cluster.bootstrap_of(2)).call(2, &elect);
+        let partitions = tests::runbook::partitions(&cluster.bootstrap_of(2), partition.0)?;
+        (partitions[0].leader_id == 2).then_some(())
+    });
     let _ = cluster.broker(2).process().wait_for_line("the new leader cannot start at the end");
     bucket.resume();
     let mut leader = connect_to_leader(&cluster, partition);

@@ -331,7 +331,6 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     let report = cli.report(&bucket, "--yes");
     assert_eq!((&report["is_resumed"], bucket.keys("owner/").len()), (&json!(true), 2));
     wait_until("the restored cluster has a backup", || bucket.keys("metadata/2-").pop());
-    incomplete.wait_until_gone();
     assert_contains(&report["warnings"].to_string(), &["do not allow User:ANONYMOUS"]);
     assert_eq!(cli.run("consume orders --group billing -n 1").ok(), lines(4..5));
 
@@ -348,6 +347,11 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     assert_records(&mut client, ("doomed", 0), 0..10);
     bucket.wait_until_empty("metadata/1-");
     bucket.wait_until_empty("offsets/1/");
+    new.stop();
+    // The restored ACLs deny the requests of `doctor`.
+    let new_node = new_node.with("super.users", "User:ANONYMOUS");
+    let new = new_node.start();
+    incomplete.wait_until_gone();
     new.stop();
     old.stop();
 }
