@@ -19,8 +19,8 @@
 //! - Code that changes or replaces a sealed file first durably removes its entry ([`SealedFiles::invalidate`]),
 //!   and holds the guard until the log's segment list is updated.
 //! - An entry is added under the same lock, and only if the segment is still in the log and still sealed.
-//! - Retention removes the entries first too, because an entry without a file reveals a lost segment. On a full disk it
-//!   removes all entries instead.
+//! - Retention removes the entries first too, because an entry without a file reveals a lost segment. On a full disk the
+//!   file is overwritten in place, or else removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -36,7 +36,7 @@ use crate::TopicPartition;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::WindowReader;
 use crate::fs::watch::IoMutex;
-use crate::fs::{Fs, is_out_of_space, read_file, replace_file};
+use crate::fs::{Fs, OpenMode, is_out_of_space, read_file, replace_file, write_whole};
 
 /// The name of the file in a partition directory.
 pub const SEALED_CHECKSUMS_FILE: &str = "barnabas-sealed";
@@ -240,7 +240,7 @@ fn hex(text: &str) -> Option<u32> {
 }
 
 /// Returns the base offset of the segment that a file belongs to.
-fn segment_of(name: &str) -> Option<Offset> {
+pub(crate) fn segment_of(name: &str) -> Option<Offset> {
     SEGMENT_SUFFIXES.iter().find_map(|suffix| base_offset(name, suffix))
 }
 
@@ -357,7 +357,17 @@ pub(crate) fn invalidate(
             Some(SealedChecksums::default())
         }
     };
-    match remaining.map_or(Ok(()), |checksums| checksums.write(fs, dir)) {
+    let Some(remaining) = remaining else { return Ok(()) };
+    let written = match remaining.write(fs, dir) {
+        // The shorter contents fit into the blocks of the file. A torn write fails its CRC, which resets the file.
+        Err(error) if is_out_of_space(&error) => {
+            fs.open(&path, OpenMode::ReadWrite).and_then(|file| {
+                write_whole(&*file, remaining.encode().as_bytes()).and_then(|()| file.sync_data())
+            })
+        }
+        written => written,
+    };
+    match written {
         Err(error) if is_out_of_space(&error) => {
             tracing::warn!(
                 path = %path.display(),

@@ -418,7 +418,7 @@ fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
 
 #[test]
 fn a_sealed_segment_becomes_active_on_a_full_disk() {
-    // The other checksums are kept only if the reserve provides the space.
+    // The other checksums are kept only if the file can be overwritten in place.
     for (failures, kept) in [(1, 1), (usize::MAX, 0)] {
         let disk = TestDisk::new();
         let log = disk.create();

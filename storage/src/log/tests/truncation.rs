@@ -7,7 +7,6 @@ use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{FileChecksum, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, PowerFailure, read_file};
 use crate::log::leader_epoch_cache::EpochEntry;
-use crate::log::truncate::TruncateError;
 use crate::segment::health::Damage;
 
 /// Returns a committed log with the offsets 0 to 5 in segments at 0, 2 and 4.
@@ -137,8 +136,8 @@ fn a_restarted_log_knows_only_the_inherited_epochs_before_its_start() {
 }
 
 #[test]
-fn a_truncation_that_cannot_update_the_checksums_can_be_retried_only_after_a_full_disk() {
-    for (fault, is_postponed) in [(Fault::NoSpace, true), (Fault::Io, false)] {
+fn a_truncation_updates_the_checksums_on_a_full_disk_but_not_on_a_failed_one() {
+    for (fault, is_truncated) in [(Fault::NoSpace, true), (Fault::Io, false)] {
         let disk = TestDisk::new();
         let log = log_of_three_segments(&disk);
         let mut checksums = SealedChecksums::default();
@@ -146,9 +145,10 @@ fn a_truncation_that_cannot_update_the_checksums_can_be_retried_only_after_a_ful
         checksums.write(&disk.mem, TestDisk::path()).unwrap();
         let rule = FaultRule::next(Op::Write, 1, fault);
         disk.faulty.add(FaultRule { path_contains: SEALED_CHECKSUMS_FILE.to_owned(), ..rule });
-        let error = log.force_truncate_to(3).unwrap_err();
-        assert_eq!(matches!(error, TruncateError::NoSpace(_)), is_postponed, "{error}");
-        assert_eq!(log.log_end_offset(), Offset(6));
-        assert_eq!(log.force_truncate_to(3).is_ok(), is_postponed);
+        assert_eq!(log.force_truncate_to(3).is_ok(), is_truncated);
+        assert_eq!(log.log_end_offset() < Offset(6), is_truncated);
+        assert_eq!(log.force_truncate_to(3).is_ok(), is_truncated);
+        let checksums = SealedChecksums::read(&disk.mem, TestDisk::path()).unwrap();
+        assert_eq!(checksums.is_empty(), is_truncated);
     }
 }
