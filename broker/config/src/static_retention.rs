@@ -1,7 +1,7 @@
 //! Keeps the static retention of one broker from deleting records in the whole cluster.
 //!
 //! Followers adopt the log start offset of their leader, so a typo in one `server.properties` would be enough. A broker
-//! therefore keeps records at least as long as half of the unfenced brokers would. Dynamic configs apply as they are.
+//! therefore keeps records at least as long as half of the brokers would. Dynamic configs apply as they are.
 
 use controller::MetadataImage;
 use node_common::sort::OrderBy as _;
@@ -35,12 +35,20 @@ impl BrokerConfig {
             setting.is_some_and(|setting| setting.origin == Origin::Dynamic)
         };
         let raise = |(key, own): (&'static str, i64)| {
-            let others = image.brokers.unfenced().filter(|broker| broker.id != self.node_id);
-            let others = others.filter_map(|broker| broker.settings.retention.get(key).copied());
-            Some((key, raised(own, others.collect())?.to_string()))
+            let others = image.brokers.iter().filter(|broker| broker.id != self.node_id);
+            let others =
+                others.filter_map(|it| Some((*it.settings.retention.get(key)?, it.fenced)));
+            Some((key, raised(own, voting(others.collect()))?.to_string()))
         };
         self.static_retention().filter(|(key, _)| !is_dynamic(key)).filter_map(raise).collect()
     }
+}
+
+/// Returns the limits that count, given each other broker's limit and whether it is fenced. Replaced brokers must not outvote
+/// the running ones, but a broker that runs alone must not decide.
+fn voting(others: Vec<(i64, bool)>) -> Vec<i64> {
+    let is_alone = others.iter().all(|(_, is_fenced)| *is_fenced);
+    others.into_iter().filter(|(_, is_fenced)| is_alone || !is_fenced).map(|it| it.0).collect()
 }
 
 /// Returns the upper median of all limits if it is higher than `own`.
@@ -55,6 +63,12 @@ fn raised(own: i64, mut limits: Vec<i64>) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fenced_brokers_count_only_if_no_other_one_runs() {
+        assert_eq!(voting(vec![(7, true), (8, false)]), [8]);
+        assert_eq!(voting(vec![(7, true), (8, true)]), [7, 8]);
+    }
 
     #[test]
     fn only_a_majority_lowers_the_limit() {
