@@ -71,10 +71,11 @@ impl Log {
         self.segments.load().iter().filter_map(|it| Some(it.damage()?.next.1)).collect()
     }
 
-    /// Returns the damage that reads must not pass. Nothing would repair a sole replica, so it serves what it can.
+    /// Returns the damage that reads must not pass. Nothing would repair a sole replica, so it serves what it can read.
     #[inline]
     pub(super) fn blocking_damage(&self, segment: &Segment) -> Option<Damage> {
-        if segment.is_damaged() && self.view().is_replicated { segment.damage() } else { None }
+        let damage = if segment.is_damaged() { segment.damage() } else { None };
+        damage.filter(|damage| damage.has_bad_block || self.view().is_replicated)
     }
 
     /// Requests an inspection of the segments that have records from `start` to `end`, which is exclusive.

@@ -22,6 +22,8 @@ pub(crate) struct Damage {
     /// The position and the offset at which the repair continues.
     pub(crate) next: (u64, Offset),
     pub(crate) kind: DamageKind,
+    /// Whether the disk cannot read a part of the file.
+    pub(crate) has_bad_block: bool,
     pub(crate) reason: String,
 }
 
@@ -136,6 +138,7 @@ impl Damage {
             next: (0, offsets.start),
             offsets,
             kind: DamageKind::Unlocated,
+            has_bad_block: false,
             reason: "the size or checksum differs from the one in barnabas-sealed".to_owned(),
         }
     }

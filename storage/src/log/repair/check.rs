@@ -9,6 +9,8 @@ use std::sync::Arc;
 use protocol_codec::records::BatchHeader;
 use protocol_codec::{LeaderEpoch, Offset};
 
+use crate::files::names::LOG_SUFFIX;
+use crate::files::sealed_checksums::checksum_file;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::log::Log;
 use crate::log::leader_epoch_cache::LeaderEpochCache;
@@ -172,6 +174,8 @@ impl Log {
             offsets: next_offset..end_offset,
             next: (position, next_offset),
             kind,
+            has_bad_block: checksum_file(self.fs(), &segment.path(LOG_SUFFIX))
+                .is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidData),
             reason,
         }))
     }

@@ -110,6 +110,8 @@ fn a_bad_sector_of_a_sole_replica_is_reported_until_the_operator_repairs_it() {
     let _ = run_cli(&cluster.bootstrap(), "cluster scrub").ok();
     let report = run_cli_until(&cluster.bootstrap(), "doctor", "broker 1 has 1 damaged replica");
     assert!(report.contains("run barnabas storage repair"), "{report}");
+    let readable = run_cli(&cluster.bootstrap(), "consume sole -n 9").ok();
+    assert_eq!(readable.lines().count(), 9);
     cluster.stop(1);
     run_offline(["storage", "repair"], &cluster.data_of(1));
     cluster.start_all();
