@@ -91,6 +91,11 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     let log = match &partition.log {
         None => None,
         Some(LogRepair::Truncate(truncation)) => Some(truncation_text(truncation)),
+        Some(LogRepair::RemoveLeftovers(logs)) => Some(format!(
+            "move {} segment(s) that start inside an earlier one to *.log.cut-* files; deleted keys can return if \
+             the directory has other leftovers of an earlier copy",
+            logs.len()
+        )),
         Some(LogRepair::AcceptLoss { end, lost }) => {
             Some(format!("end the log at offset {end}, where its files end; {}", lost_text(lost)))
         }

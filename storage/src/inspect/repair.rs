@@ -4,6 +4,8 @@
 //!
 //! - A corrupt log is truncated at the first corruption. The removed bytes are saved as
 //!   `<segment>.log.cut-<position>`; if there is no space for them, nothing is truncated.
+//! - Segments that start inside their predecessor are the leftovers of an earlier copy, and are saved in the same way.
+//! - A sealed segment with valid batches and another checksum keeps them. Its checksum is computed again.
 //! - A log that lost all segments restarts at offset 0. With a higher start offset, it would delete the other copies
 //!   when it becomes the leader.
 //! - A partition whose directory is missing is removed from the checkpoints.
@@ -47,8 +49,8 @@ pub enum RepairError {
     NoLogDir(PathBuf),
     #[error(transparent)]
     Format(#[from] FormatVersionError),
-    #[error("{0} Stop it first.")]
-    InUse(LockError),
+    #[error("a running node is using {}: stop it, and run this command again", .0.display())]
+    InUse(PathBuf),
     #[error("cannot use {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -86,6 +88,8 @@ pub struct PartitionRepair {
 pub enum LogRepair {
     /// The log is corrupt and is truncated.
     Truncate(PlannedTruncation),
+    /// These `.log` files start inside an earlier segment, and are removed from the log.
+    RemoveLeftovers(Vec<PathBuf>),
     /// The log ends at `end`, below its recovery point. The offsets in `lost` are written off.
     AcceptLoss { end: Offset, lost: Range<Offset> },
     /// The partition directory is missing, so its checkpoint entries are removed. If the topic still exists, the log
@@ -130,7 +134,7 @@ impl Repair {
         format_version::check(&**fs, dir)?;
         let lock = DirLock::acquire(&**fs, dir).map_err(|error| match error {
             LockError::Io(source) => failed(source),
-            held @ LockError::Held { .. } => RepairError::InUse(held),
+            LockError::Held { dir } => RepairError::InUse(dir),
         })?;
         let plan::RepairPlan { partitions, files, unrepaired } = plan::plan(fs, dir)?;
         Ok(Self {

@@ -131,8 +131,8 @@ pub enum OpenLogError {
     /// A segment has offsets of the next one.
     #[error(
         "{} starts before the previous segment ends, so the directory mixes files from different times: if no \
-         other replica repairs it, copy the directory again with `rsync --delete`, or remove the segments that are \
-         not in the backup",
+         other replica repairs it, copy the directory again with `rsync --delete`, or run `barnabas storage repair` \
+         to remove the overlapping segments",
         path.display()
     )]
     Overlap { path: PathBuf },

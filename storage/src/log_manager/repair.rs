@@ -49,6 +49,8 @@ pub struct Reopening {
     pub topic_id: Uuid,
     pub config: Arc<LogConfig>,
     pub allowed_loss: AllowedLoss,
+    /// Whether no other replica will supply the lost records, because there is none or this one was elected uncleanly.
+    pub is_last_copy: bool,
     /// Whether [`LogManager::patch_hole`] has changed the log since it failed to open.
     pub is_patched: bool,
     pub now_ms: i64,
@@ -202,9 +204,11 @@ impl LogManager {
         let opened = match allowed_loss {
             AllowedLoss::Tail => {
                 partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
-                Log::open_truncated(&dir.context, &open)
+                Log::open_truncated(&dir.context, &open, request.is_last_copy)
             }
-            AllowedLoss::UncopiedEnd if dir.is_live_copy => Log::open_copied(&dir.context, &open),
+            AllowedLoss::UncopiedEnd if dir.is_live_copy => {
+                Log::open_copied(&dir.context, &open, request.is_last_copy)
+            }
             AllowedLoss::Nothing
                 if salvage::replace_lost_segments(dir.fs(), &path)? || request.is_patched =>
             {

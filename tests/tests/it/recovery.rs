@@ -97,7 +97,7 @@ fn corruption_of_durable_records_needs_manual_repair() {
     let broker = node.start();
     let rejected = repair(&node, &[]);
     assert_eq!(rejected.status.code(), Some(1));
-    assert!(text(&rejected.stderr).contains("Stop it first"), "{}", text(&rejected.stderr));
+    assert!(text(&rejected.stderr).contains("stop it, and run"), "{}", text(&rejected.stderr));
     // The partition is offline, so the broker must not modify its files.
     broker.stop();
     assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);

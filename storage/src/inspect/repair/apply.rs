@@ -61,7 +61,8 @@ fn lower_recovery_points(
         let end = match &repair.log {
             Some(LogRepair::Truncate(truncation)) => truncation.offset,
             Some(LogRepair::AcceptLoss { end, .. }) => *end,
-            Some(LogRepair::RemoveFromCheckpoints { .. }) | None => continue,
+            Some(LogRepair::RemoveFromCheckpoints { .. } | LogRepair::RemoveLeftovers(_))
+            | None => continue,
         };
         if let Some(recovery_point) = recovery_points.get_mut(&repair.partition) {
             recovery_point.offset = end.min(recovery_point.offset);
@@ -102,6 +103,11 @@ fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf
     let mut saved = Vec::new();
     match &repair.log {
         Some(LogRepair::Truncate(truncation)) => saved = truncate(fs, &repair.path, truncation)?,
+        Some(LogRepair::RemoveLeftovers(logs)) => {
+            let mut tail = SavedTail::unlimited();
+            logs.iter().try_for_each(|log| tail.move_segment(fs, log)).map_err(failed)?;
+            saved = tail.into_files();
+        }
         Some(LogRepair::RemoveFromCheckpoints { .. }) => return Ok(saved),
         Some(LogRepair::AcceptLoss { .. }) | None => {}
     }

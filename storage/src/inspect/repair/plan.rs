@@ -13,6 +13,7 @@ use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
+use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::Fs;
 use crate::inspect::batches::{BatchReadError, BatchReader};
 use crate::inspect::verify::{self, Corruption, Remedy, VerifyOptions};
@@ -118,6 +119,12 @@ fn add_to_plan(
                 }
                 // `plan_partition` checks the recovery point.
                 (None, _) if parent == dir => {}
+                // Only the checksum of the file is wrong, so a truncation would remove valid batches.
+                (Some(_), None) => {
+                    let reason = format!("{name} differs from its checksum, and may lack records");
+                    let path = parent.join(SEALED_CHECKSUMS_FILE);
+                    findings.entry(parent).or_default().files.push(FileRemoval { path, reason });
+                }
                 _ => plan.unrepaired.push(corruption),
             }
         }
@@ -173,7 +180,10 @@ fn plan_partition(
         entries.iter().filter_map(|entry| base_offset(&entry.name, LOG_SUFFIX)).collect();
     let recovery_point = known.recovery_points.get(&partition).copied().unwrap_or_default();
     let log_start = known.log_starts.get(&partition).copied().unwrap_or_default();
+    let leftovers =
+        if findings.corruption.is_some() { find_leftovers(fs, &dir, &bases)? } else { Vec::new() };
     let log = match (findings.corruption, bases.last()) {
+        _ if !leftovers.is_empty() => Some(LogRepair::RemoveLeftovers(leftovers)),
         (Some(corruption), _) => Some(LogRepair::Truncate(plan_truncation(
             fs,
             &dir,
@@ -198,6 +208,21 @@ fn plan_partition(
         log,
         files,
     }))
+}
+
+/// Returns the sealed segments without a checksum that start inside an earlier one, as after two copies into one directory.
+fn find_leftovers(fs: &dyn Fs, dir: &Path, bases: &[Offset]) -> Result<Vec<PathBuf>, RepairError> {
+    let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
+    let (mut end, mut leftovers) = (Offset::ZERO, Vec::new());
+    for base in &bases[..bases.len().saturating_sub(1)] {
+        let log = path(dir, *base, LOG_SUFFIX);
+        if *base < end && checksums.log_bytes(*base).is_none() {
+            leftovers.push(log);
+        } else {
+            end = walk_from(fs, &log, 0)?.unwrap_or(*base);
+        }
+    }
+    Ok(leftovers)
 }
 
 fn plan_truncation(

@@ -291,3 +291,25 @@ fn rejects_path_that_is_not_a_log_directory() {
     let error = Repair::plan(&fs, Path::new(PARTITION_DIR)).unwrap_err();
     assert!(error.to_string().contains("is not a log directory"), "{error}");
 }
+
+#[test]
+fn accepts_a_sealed_segment_that_has_lost_whole_batches() {
+    use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
+
+    let (mem, fs) = stopped();
+    let (dir, mut checksums) = (Path::new(PARTITION_DIR), SealedChecksums::default());
+    for (name, checksum) in checksum_segment(&mem, dir, Offset(8)).unwrap() {
+        checksums.set(name, checksum);
+    }
+    checksums.write(&mem, dir).unwrap();
+    mem.open(Path::new(SECOND), OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
+    let repair = plan(&fs);
+    assert_eq!(repair.unrepaired, []);
+    apply(&repair);
+    drop(repair);
+    let (manager, report) = start(&fs);
+    assert!(report.failed.is_empty(), "{report:?}");
+    let log = log(&manager);
+    log.inspect().unwrap();
+    assert_eq!((log.damaged_offsets(), log.log_end_offset()), (vec![], Offset(24)));
+}

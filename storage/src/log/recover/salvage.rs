@@ -13,7 +13,9 @@ use super::saved_tail::SavedTail;
 use super::{OpenLogError, OpenLogParams};
 use crate::files::damaged::{self, CUT_INFIX, JOURNAL_LOST_FILE};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
-use crate::files::sealed_checksums::{SealedChecksums, checksum_file};
+use crate::files::sealed_checksums::{
+    SEALED_CHECKSUMS_FILE, SealedChecksums, checksum_file, segment_of,
+};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::log::read::with_next_base;
 use crate::log::repair::recorded_checksum;
@@ -61,13 +63,27 @@ pub(crate) fn replace_lost_segments(fs: &dyn Fs, dir: &Path) -> Result<bool, Ope
 }
 
 impl Log {
-    /// Opens the log of a backup, whose last segment may have been copied before the checkpoints.
+    /// Opens the log of a backup, whose last segment may have been copied before the checkpoints. If it `is_last_copy`,
+    /// it may also lack or repeat the segments that a compaction has replaced during the backup.
     pub(crate) fn open_copied(
         context: &Arc<LogContext>,
         open: &OpenLogParams,
+        is_last_copy: bool,
     ) -> Result<Arc<Self>, OpenLogError> {
-        let last = segment_bases(&leftovers::file_names(&*context.fs, &open.path)?).pop();
-        let recovery_point = open.recovery_point.min(last.unwrap_or(Offset::MAX));
+        let names = leftovers::file_names(&*context.fs, &open.path)?;
+        let bases = segment_bases(&names);
+        if is_last_copy {
+            let is_outdated = |name: &&String| {
+                *name == SEALED_CHECKSUMS_FILE
+                    || segment_of(name).is_some_and(|base| bases.binary_search(&base).is_err())
+            };
+            let mut outdated = names.iter().filter(is_outdated).map(|name| open.path.join(name));
+            outdated
+                .try_for_each(|path| context.fs.remove_file(&path))
+                .and_then(|()| remove_leftovers(context, &open.path, &bases))
+                .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;
+        }
+        let recovery_point = open.recovery_point.min(*bases.last().unwrap_or(&Offset::MAX));
         let open = OpenLogParams { recovery_point, durable_end: Offset::ZERO, ..open.clone() };
         let (log, _) = Self::open(Arc::clone(context), &open)?;
         tracing::warn!(
@@ -77,13 +93,19 @@ impl Log {
         Ok(log)
     }
 
-    /// Opens the log although that loses durable records at its end. The removed bytes are set aside.
+    /// Opens the log although that loses durable records at its end. The removed bytes are set aside. If it
+    /// `is_last_copy`, no leader will send its records again, so it keeps its start offset and the segments after an overlap.
     pub(crate) fn open_truncated(
         context: &Arc<LogContext>,
         open: &OpenLogParams,
+        is_last_copy: bool,
     ) -> Result<Arc<Self>, OpenLogError> {
         let fs = &*context.fs;
         let failed = |source| OpenLogError::Io { path: open.path.clone(), source };
+        if is_last_copy {
+            let bases = segment_bases(&leftovers::file_names(fs, &open.path)?);
+            remove_leftovers(context, &open.path, &bases).map_err(failed)?;
+        }
         let before = leftovers::file_names(fs, &open.path)?;
         for name in [JOURNAL_LOST_FILE, INDEX_CHECKPOINT_FILE] {
             remove_if_exists(fs, &open.path.join(name)).map_err(failed)?;
@@ -97,7 +119,7 @@ impl Log {
         }
         let bases = remove_untrusted_tail(context, &open.path, &before)?;
         let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
-        if open.log_start_offset > open.recovery_point || bases.is_empty() {
+        if (open.log_start_offset > open.recovery_point && !is_last_copy) || bases.is_empty() {
             // The checkpoint may be the damaged file. A log without segments has lost its producer state, and gets it from
             // tiered storage only if it starts like a new replica. The leader sends its log start offset again.
             open.log_start_offset = Offset::ZERO;
@@ -153,6 +175,29 @@ pub(super) fn first_overlap(
     })
 }
 
+/// Removes the segments among `bases` that start inside their predecessor, and saves their records.
+fn remove_leftovers(context: &LogContext, dir: &Path, bases: &[Offset]) -> io::Result<()> {
+    let fs = &*context.fs;
+    let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
+    let mut segments = existing_segments(context, dir, bases)?;
+    while let Some(index) = first_overlap(fs, &segments, &checksums) {
+        let path = segments.remove(index + 1).path(LOG_SUFFIX);
+        tracing::warn!(path = %path.display(), "Setting aside a segment that starts inside the previous one");
+        SavedTail::unlimited().move_segment(fs, &path)?;
+    }
+    fs.sync_dir(dir)
+}
+
+fn existing_segments(
+    context: &LogContext,
+    dir: &Path,
+    bases: &[Offset],
+) -> io::Result<Vec<Arc<Segment>>> {
+    let segment_dir = context.segment_dir(&Arc::from(dir));
+    let existing = |base| Segment::existing(&*context.fs, Arc::clone(&segment_dir), base);
+    bases.iter().map(|base| existing(*base).map(Arc::new)).collect()
+}
+
 /// Removes the records that recovery would accept although they follow damaged ones. `names` are the files in `dir`.
 /// Returns the base offsets of the remaining segments.
 fn remove_untrusted_tail(
@@ -163,11 +208,7 @@ fn remove_untrusted_tail(
     let mut bases = segment_bases(names);
     let fs = &*context.fs;
     let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
-    let segment_dir = context.segment_dir(&Arc::from(dir));
-    let existing =
-        |base: &Offset| Segment::existing(fs, Arc::clone(&segment_dir), *base).map(Arc::new);
-    let mut segments: Vec<_> =
-        bases.iter().map(existing).collect::<io::Result<_>>().map_err(failed)?;
+    let mut segments = existing_segments(context, dir, &bases).map_err(failed)?;
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
     let size_of = |index: usize| segments.get(index).map(|segment| segment.size());
     let lost = checksums.find_lost_segment(names, &bases, Offset::ZERO, size_of);

@@ -84,6 +84,15 @@ impl SavedTail {
         }
     }
 
+    /// Removes the segment with the `.log` file `path` from its log, and saves that file. The caller fsyncs the directory.
+    pub(crate) fn move_segment(&mut self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
+        // An index without its log would look like a lost segment.
+        for extension in ["index", "timeindex", "txnindex"] {
+            remove_if_exists(fs, &path.with_extension(extension))?;
+        }
+        self.move_file(fs, path, fs.metadata(path)?.len)
+    }
+
     /// Saves a whole segment file by renaming it. Deletes an empty one.
     pub(crate) fn move_file(&mut self, fs: &dyn Fs, path: &Path, size: u64) -> io::Result<()> {
         if size == 0 {

@@ -176,7 +176,7 @@ fn producer_state_is_never_replayed_across_lost_batches() {
     disk.mem.remove_file(&names::path(TestDisk::path(), Offset(2), ".snapshot")).unwrap();
     assert!(disk.try_open().unwrap_err().is_damage());
     let open = OpenLogParams { clean_shutdown: false, ..disk.open_log() };
-    let log = Log::open_truncated(&Arc::new(disk.context()), &open).unwrap();
+    let log = Log::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
     assert_eq!(log.log_end_offset(), Offset(1));
     assert!(disk.names().contains(&format!("{:020}.log.cut-0.damaged", 2)), "{:?}", disk.names());
 }
@@ -318,6 +318,6 @@ fn a_truncation_at_a_lost_segment_keeps_its_compacted_predecessor() {
     record_checksums(&disk, &[0, 4]);
     disk.mem.remove_file(&path(4)).unwrap();
     let open = OpenLogParams { clean_shutdown: false, ..disk.open_log() };
-    let log = Log::open_truncated(&Arc::new(disk.context()), &open).unwrap();
+    let log = Log::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
     assert_eq!((log.log_end_offset(), &file_of(&disk, 0)[..]), (Offset(4), compacted));
 }

@@ -39,7 +39,7 @@ fn flip(disk: &TestDisk, offset: i64, position: usize) {
 
 /// Opens the log, and returns its end offset and the number of batches that are set aside.
 fn salvage(disk: &TestDisk) -> Result<(i64, i64), OpenLogError> {
-    let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log())?;
+    let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log(), false)?;
     let set_aside = disk.names().into_iter().filter(|name| is_damaged(name));
     let sizes = set_aside.map(|name| disk.mem.metadata(&TestDisk::path().join(name)).unwrap().len);
     Ok((log.log_end_offset().0, sizes.sum::<u64>().div_ceil(batch(1, 0).size() as u64) as i64))
@@ -112,8 +112,27 @@ fn sets_aside_neither_intact_batches_nor_earlier_saved_tails() {
 fn ignores_a_start_offset_only_beyond_the_recovery_point() {
     for (checkpointed, start) in [(3, 3), (8, 8), (9, 0)] {
         let disk = TestDisk { log_start_offset: Offset(checkpointed), ..four_segments() };
-        let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log()).unwrap();
+        let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log(), false).unwrap();
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(start), Offset(8)));
+    }
+}
+
+/// DeleteRecords can precede the first checkpoint of the recovery point.
+#[test]
+fn the_last_copy_keeps_a_start_offset_beyond_the_recovery_point() {
+    let (log_start_offset, recovery_point) = (Offset(3), Offset::ZERO);
+    let disk = TestDisk { log_start_offset, recovery_point, ..four_segments() };
+    let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log(), true).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(8)));
+}
+
+#[test]
+fn only_the_last_copy_of_a_live_backup_opens_without_a_middle_segment() {
+    for is_last_copy in [false, true] {
+        let disk = four_segments();
+        disk.mem.remove_file(&segment(2)).unwrap();
+        let opened = Log::open_copied(&Arc::new(disk.context()), &disk.open_log(), is_last_copy);
+        assert_eq!(opened.ok().map(|log| log.log_end_offset()), is_last_copy.then_some(Offset(8)));
     }
 }
 
@@ -130,7 +149,7 @@ fn a_log_without_segments_starts_like_a_new_replica() {
 fn an_io_error_is_no_reason_to_truncate_further() {
     let disk = four_segments();
     flip(&disk, 5, RECORD);
-    let rule = FaultRule::next(Op::Read, 1, Fault::Io);
+    let rule = FaultRule::next(Op::Open, 1, Fault::Io);
     disk.faulty.add(FaultRule { path_contains: "leader-epoch".to_owned(), ..rule });
     assert!(matches!(salvage(&disk), Err(OpenLogError::Io { .. })));
     assert_eq!(salvage(&disk).unwrap(), (8, 0));

@@ -71,6 +71,7 @@ fn old_offsets_do_not_apply_after_a_repair() {
         topic_id: topic_id(1),
         config: Arc::default(),
         allowed_loss: AllowedLoss::Tail,
+        is_last_copy: false,
         is_patched: false,
         now_ms: 0,
     }));

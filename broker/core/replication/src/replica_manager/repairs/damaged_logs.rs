@@ -38,8 +38,11 @@ impl ReplicaManager {
             return None;
         }
         let is_replicated = topic.partition(partition.partition)?.replicas.len() > 1;
-        let reopen =
-            |loss| self.logs.reopen_damaged(self.reopening(partition, topic.id, config, loss));
+        let is_last_copy = accepts_loss || !is_replicated;
+        let reopen = |loss| {
+            let request = self.reopening(partition, topic.id, config, loss);
+            self.logs.reopen_damaged(Reopening { is_last_copy, ..request })
+        };
         if accepts_loss && reopen(AllowedLoss::Tail)
             || reopen(AllowedLoss::UncopiedEnd)
             || is_replicated && reopen(AllowedLoss::Nothing)
@@ -70,6 +73,7 @@ impl ReplicaManager {
             topic_id,
             config: config.clone(),
             allowed_loss,
+            is_last_copy: false,
             is_patched: false,
             now_ms,
         }
