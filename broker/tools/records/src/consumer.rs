@@ -379,7 +379,7 @@ impl Consumer {
             // A new leader can be behind for a moment, but a truncated log may never reach the end of the range.
             return Ok(PartitionOutcome::EndsEarly(early_end_error(&partition, end, until)));
         }
-        let fetched = match Fetched::read(data, (from, until), self.isolation) {
+        let fetched = match Fetched::read_valid_prefix(data, (from, until), self.isolation) {
             Ok(fetched) => fetched,
             Err(error) => return Err(ConsumeError::Unreadable { partition, offset: from, error }),
         };

@@ -90,7 +90,28 @@ impl Fetched {
         (from, until): (i64, Option<i64>),
         isolation: Isolation,
     ) -> Result<Self, UnreadableRecords> {
-        let partition = data.partition_index;
+        let mut this = Self { until, ..Self::deleted(data.partition_index, from, from) };
+        this.select(data, isolation).map(|()| this)
+    }
+
+    /// Like [`Self::read`], but ends before an invalid batch unless that is the first one.
+    pub(super) fn read_valid_prefix(
+        data: PartitionData,
+        (from, until): (i64, Option<i64>),
+        isolation: Isolation,
+    ) -> Result<Self, UnreadableRecords> {
+        let mut this = Self { until, ..Self::deleted(data.partition_index, from, from) };
+        match this.select(data, isolation) {
+            Err(error) if this.next_offset == from => Err(error),
+            _ => Ok(this),
+        }
+    }
+
+    fn select(
+        &mut self,
+        data: PartitionData,
+        isolation: Isolation,
+    ) -> Result<(), UnreadableRecords> {
         let bytes = match data.records {
             Some(Records::Memory(bytes)) => legacy::convert(bytes, NO_PARTITION_LEADER_EPOCH)?,
             _ => Bytes::new(),
@@ -101,8 +122,6 @@ impl Fetched {
         // Descending order, so that `pop` returns the earliest transaction.
         aborted.sort_unstable_by(|a, b| b.cmp(a));
         let mut aborted_producers = HashSet::new();
-        let mut this = Self::deleted(partition, from, from);
-        this.until = until;
         for batch in split_batches(bytes) {
             let batch = match batch {
                 Ok(batch) => batch,
@@ -124,13 +143,13 @@ impl Fetched {
             let is_aborted = isolation == Isolation::ReadCommitted
                 && header.attributes.is_transactional()
                 && aborted_producers.contains(&header.producer_id);
-            if !is_control && !is_aborted && header.last_offset() >= from {
+            if !is_control && !is_aborted && header.last_offset() >= self.from {
                 batch.view().verify_checksum()?;
-                this.batches.push(batch);
+                self.batches.push(batch);
             }
-            this.next_offset = this.next_offset.max(header.next_offset());
+            self.next_offset = self.next_offset.max(header.next_offset());
         }
-        Ok(this)
+        Ok(())
     }
 
     /// Creates a result without records, which reports that the offsets from `from` to `start` were deleted.

@@ -69,6 +69,18 @@ fn an_unclean_election_restarts_a_sole_replica_with_what_remains() {
 }
 
 #[test]
+fn consume_prints_the_records_before_a_corrupt_batch_and_names_its_offset() {
+    let node = Node::new();
+    let broker = start_with(&node, &["orders"], &[]);
+    let segment = node.data().join("orders-0").join(FIRST);
+    let in_sixth_batch = fs::metadata(&segment).unwrap().len() * 55 / 100;
+    std::os::unix::fs::FileExt::write_all_at(&open(&segment), b"y", in_sixth_batch).unwrap();
+    let consumed = run_cli(&broker.bootstrap(), "consume orders -n 10");
+    assert_eq!(consumed.stdout.lines().count(), 5);
+    assert!(consumed.stderr.contains("offset 5: the batch is corrupt"), "{}", consumed.stderr);
+}
+
+#[test]
 fn an_election_fails_if_no_leader_appears() {
     let node = Node::new();
     start_with(&node, &["orders"], &[]).stop();
@@ -138,7 +150,9 @@ fn serves_a_live_backup(restore: fn(&Path, &Path, &Path)) {
 fn the_leftovers_of_an_earlier_copy_revive_no_key() {
     let mut cluster = Cluster::start(&[("log.cleaner.backoff.ms", "50")]);
     cluster.wait_until_healthy();
-    let topics = [("sole".to_owned(), &[1][..]), ("replicated".to_owned(), &LEADER)];
+    let topics =
+        [("copied", &[1][..]), ("elected", &[1]), ("repaired", &[1]), ("replicated", &LEADER)]
+            .map(|(topic, replicas)| (topic.to_owned(), replicas));
     create(&cluster, &topics, &[("min.cleanable.dirty.ratio", "0")]);
     let (mixed, exact) =
         (cluster.directory_of(1).join("mixed"), cluster.directory_of(1).join("exact"));
@@ -157,8 +171,12 @@ fn the_leftovers_of_an_earlier_copy_revive_no_key() {
             (!second.exists()).then_some(())
         });
     }
+    let last_offset = |cluster: &Cluster, topic: &str| {
+        read_all(&cluster.bootstrap(), topic).last().map(|record| record.offset)
+    };
+    let last_offsets = topics.each_ref().map(|(topic, _)| last_offset(&cluster, topic));
     cluster.stop(1);
-    copy(&dir_of(&cluster, 1, "sole"), &exact);
+    copy(&dir_of(&cluster, 1, "copied"), &exact);
     for (topic, _) in &topics {
         let (dir, mixed) = (dir_of(&cluster, 1, topic), mixed.join(format!("{topic}-0")));
         copy_over(&dir, &mixed);
@@ -168,14 +186,21 @@ fn the_leftovers_of_an_earlier_copy_revive_no_key() {
     let _ =
         cluster.broker(1).process().wait_for_line("copy the directory again with `rsync --delete`");
     let _ = cluster.broker(1).process().wait_for_line("Repairing a damaged log");
-    run_cli_until(&cluster.bootstrap(), "doctor", "sole-0: no leader");
+    run_cli_until(&cluster.bootstrap(), "doctor", "cluster elect --unclean");
+    let _ = run_cli(&cluster.bootstrap(), "cluster elect --unclean --yes elected").ok();
+    wait_until("the replicated log is repaired", || {
+        let partitions = tests::runbook::partitions(&cluster.bootstrap(), "replicated")?;
+        (partitions[0].isr_nodes.len() == LEADER.len()).then_some(())
+    });
 
     cluster.stop(1);
-    fs::remove_dir_all(dir_of(&cluster, 1, "sole")).unwrap();
-    copy(&exact, &dir_of(&cluster, 1, "sole"));
+    fs::remove_dir_all(dir_of(&cluster, 1, "copied")).unwrap();
+    copy(&exact, &dir_of(&cluster, 1, "copied"));
+    run_offline(["storage", "repair"], &cluster.data_of(1));
     cluster.start_all();
     wait_for_no_problem(&cluster.bootstrap());
-    for (topic, _) in &topics {
+    for ((topic, _), last) in topics.iter().zip(last_offsets) {
+        assert_eq!(last_offset(&cluster, topic), last, "{topic}");
         tests::runbook::on_every_replica(&cluster.bootstrap(), topic, |_| {
             let records = read_all(&cluster.bootstrap(), topic);
             assert!(records.iter().all(|it| !(4..7).contains(&it.offset)), "{topic}");
