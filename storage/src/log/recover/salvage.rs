@@ -137,7 +137,13 @@ impl Log {
         open.recovery_point = Offset::ZERO;
         let log = match log {
             Some(log) => log,
-            None => Self::open(Arc::clone(context), &open)?.0,
+            None => {
+                for base in bases {
+                    damaged::remove_bad_blocks(fs, &names::path(&open.path, base, LOG_SUFFIX))
+                        .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;
+                }
+                Self::open(Arc::clone(context), &open)?.0
+            }
         };
         set_aside_tails(fs, &open.path, &before)
             .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;

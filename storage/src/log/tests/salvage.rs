@@ -65,6 +65,17 @@ fn truncates_only_as_far_as_the_log_needs_to_open() {
     }
 }
 
+/// Without producer snapshots, recovery also reads the segments before the recovery point.
+#[test]
+fn truncates_at_a_bad_block_before_the_recovery_point() {
+    let disk = four_segments();
+    for name in disk.names().iter().filter(|name| name.ends_with(".snapshot")) {
+        disk.mem.remove_file(&TestDisk::path().join(name)).unwrap();
+    }
+    disk.mem.break_block(&segment(2), 0);
+    assert_eq!(salvage(&disk).unwrap().0, 2);
+}
+
 #[test]
 fn either_checkpoint_reveals_a_damaged_offset_of_the_last_batch() {
     // The last batch ends at 24 instead of 8. The last two cases are a follower that has copied such a gap.
