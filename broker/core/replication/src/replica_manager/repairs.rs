@@ -93,7 +93,9 @@ impl Repairs {
     /// Waits until `due`, or until there is new work. Returns the partitions that have become suspect.
     async fn wait(&self, replicas: &ReplicaManager, due: Instant) -> Vec<TopicPartition> {
         let suspects = poll_fn(|context| {
-            let suspects = replicas.logs().take_suspects(context.waker());
+            let mut suspects = replicas.logs().take_suspects(context.waker());
+            // A failed attempt to open a log makes it suspect, which must not start the next attempt at once.
+            suspects.retain(|partition| !replicas.logs().is_damaged(partition));
             if suspects.is_empty() { Poll::Pending } else { Poll::Ready(suspects) }
         });
         tokio::select! {
