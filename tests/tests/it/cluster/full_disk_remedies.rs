@@ -203,8 +203,6 @@ fn retention_frees_an_active_segment_that_ends_with_uncommitted_records() {
     set("retention.ms", "-1");
     small.cluster.start_all();
     small.cluster.wait_until_healthy();
-    // Node 3 keeps the older records if their deletion was not confirmed yet.
-    small.run(&format!("topic trim orders --before {RECORDS_TO_FREE} --yes"));
     let kept = wait_until("the remaining records are committed", || {
         Some(read_all(&bootstrap, "orders")).filter(|records| records.len() == UNCOMMITTED)
     });
@@ -224,6 +222,10 @@ impl SmallCluster {
             ("log.retention.ms", "-1"),
         ]);
         disks.iter().for_each(|(id, disk)| cluster.move_to(*id, &disk.path()));
+        // A full disk must apply the retention at once, but a leader with free space waits for its next check.
+        for id in NODES.into_iter().filter(|id| !full.contains(id)) {
+            cluster.configure(id, "log.retention.check.interval.ms", "200");
+        }
         cluster.start_all();
         cluster.wait_until_healthy();
         let mut client = Client::connect(&cluster.bootstrap_of(1));
