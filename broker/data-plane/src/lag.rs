@@ -28,7 +28,7 @@ use storage::log::read::ReadError;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::transaction::blocked_readers::readers::BlockedPartition;
+use crate::transaction::blocked_readers::readers::{self, BlockedPartition, TransactionHealth};
 use crate::transaction::context::TransactionContext;
 
 /// The longest time for which one request may read logs.
@@ -203,11 +203,18 @@ impl LagMeter {
                         let position = (partitions.len(), lags.len());
                         remote.push(RemoteSearch { led: led.clone(), from, position });
                     }
-                    lags.push(led.lag(from, found.ok(), now_ms));
+                    let is_held = found.as_ref().is_ok_and(|it| self.is_held(&led, from, *it));
+                    lags.push(OffsetLag { is_held, ..led.lag(from, found.ok(), now_ms) });
                 }
                 if !is_client {
                     log = Some(led.state(&held));
                     clients.extend(query.clients.iter().map(|it| self.client_state(&led, it)));
+                    // The consumers may wait at a follower, which would leave the transaction unknown here.
+                    let is_elsewhere = clients.iter().any(|it: &ClientState| it.fetch_offset < 0);
+                    if is_elsewhere && lags.iter().any(|it| it.is_held) {
+                        let blocked = std::iter::once((&led.replica, led.stable_end));
+                        readers::report(&self.transactions, None, blocked);
+                    }
                 }
             }
             partitions.push(LagResult { lags, log, clients });
@@ -284,6 +291,15 @@ impl LagMeter {
         Ok(found)
     }
 
+    /// Returns whether the record that the search at `from` has found is hidden by an open transaction.
+    fn is_held(&self, led: &LedLog, from: Offset, found: NextRecord) -> bool {
+        // The cache has only the results below the last stable offset.
+        let stable = self.cache.lock().get((from, led.version));
+        from <= led.stable_end
+            && matches!(found, NextRecord::Timestamp(_))
+            && !matches!(stable, Some(NextRecord::Timestamp(_)))
+    }
+
     async fn search_remote(&self, search: &RemoteSearch, deadline: Instant) -> Option<NextRecord> {
         let (tier, led, from) = (self.tier.as_ref()?, &search.led, search.from);
         let partition = (led.version.topic_id, led.version.partition);
@@ -330,7 +346,8 @@ impl LedLog {
         };
         if let Some(BlockedPartition { transaction, waited, .. }) = held.iter().find(is_own) {
             state.blocked_ms = i64::try_from(waited.as_millis()).unwrap_or(i64::MAX);
-            state.is_hanging = transaction.transactional_id.is_none();
+            state.is_hanging = transaction.state == TransactionHealth::Hanging;
+            state.is_disconnected = transaction.state == TransactionHealth::Disconnected;
             // The response and the messages repeat the ID for each partition, and a truncated one would be useless.
             let id = transaction.transactional_id.as_ref();
             state.transactional_id = id.filter(|id| truncate_id(id).len() == id.len()).cloned();
@@ -348,7 +365,7 @@ fn lag(from: Offset, end: Offset, found: Option<NextRecord>, now_ms: i64) -> Off
         Some(NextRecord::Timestamp(timestamp @ 0..)) => now_ms.saturating_sub(timestamp).max(0),
         _ => -1,
     };
-    OffsetLag { records: end.0.saturating_sub(from.0).max(0), time_ms, retention_percent: 0 }
+    OffsetLag { records: end.0.saturating_sub(from.0).max(0), time_ms, ..OffsetLag::default() }
 }
 
 #[cfg(test)]

@@ -144,9 +144,13 @@ pub(crate) async fn handle(
     let transactional_id = request.transactional_id.clone();
     let may_write_as =
         |id: &StrBytes| broker.allows(context, Operation::Write, Resource::TransactionalId(id));
-    if has_transactional(&request) && !transactional_id.as_ref().is_some_and(may_write_as) {
+    let is_transactional = has_transactional(&request);
+    if is_transactional && !transactional_id.as_ref().is_some_and(may_write_as) {
         let response = error_response(&request, ErrorCode::TransactionalIdAuthorizationFailed);
         return ProduceReply { response, acks, gave_way: None };
+    }
+    if let Some(id) = transactional_id.as_ref().filter(|_| is_transactional) {
+        broker.held_back().readers().on_write(id, &context.connection);
     }
     let mut produce = ProduceContext::new(broker, context, required_acks);
     let mut response = with_group_commit(|| produce.append_all(request));

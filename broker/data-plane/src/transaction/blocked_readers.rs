@@ -11,6 +11,7 @@ use broker_client::Client;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_coordinator::transaction::view::TransactionFilter;
 use broker_replication::inter_broker::client_for;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::messages::{describe_transactions, list_transactions};
 
 use crate::transaction::context::TransactionContext;
@@ -33,53 +34,61 @@ impl BlockedReaders {
 struct Coordinators {
     local: TransactionCoordinator,
     remote: Vec<Client>,
+    /// Whether every partition of `__transaction_state` has a leader.
+    is_complete: bool,
 }
+
+/// A coordinator has not responded, so the transaction may exist although it was not found.
+struct Unavailable;
+
+type Lookup = Result<Option<describe_transactions::TransactionState>, Unavailable>;
 
 fn coordinators(context: &TransactionContext) -> Coordinators {
     let image = context.node.image();
     let remote =
         image.brokers.unfenced().filter_map(|peer| client_for(&context.node, peer.id)).collect();
-    Coordinators { local: context.transactions.clone(), remote }
+    let topic = image.topics.by_name(TRANSACTION_STATE_TOPIC);
+    let is_complete = topic.is_none_or(|it| it.partitions().all(|it| it.leader.is_some()));
+    Coordinators { local: context.transactions.clone(), remote, is_complete }
 }
 
-/// Finds and describes a producer's transaction.
-async fn transaction_of(
-    coordinators: &Coordinators,
-    producer_id: i64,
-) -> Option<describe_transactions::TransactionState> {
+/// Finds and describes a producer's transaction. Returns `None` only if no coordinator has one.
+async fn transaction_of(coordinators: &Coordinators, producer_id: i64) -> Lookup {
+    let mut is_complete = coordinators.is_complete;
     let mut found = find_locally(&coordinators.local, producer_id).await;
     for client in &coordinators.remote {
-        if found.is_some() {
-            break;
+        match found {
+            Ok(Some(_)) => break,
+            _ => is_complete &= found.is_ok(),
         }
         found = find_remotely(client, producer_id).await;
     }
-    found
+    match found? {
+        Some(open) if open.error_code == 0 => Ok(Some(open)),
+        None if is_complete => Ok(None),
+        _ => Err(Unavailable),
+    }
 }
 
-async fn find_locally(
-    coordinator: &TransactionCoordinator,
-    producer_id: i64,
-) -> Option<describe_transactions::TransactionState> {
+async fn find_locally(coordinator: &TransactionCoordinator, producer_id: i64) -> Lookup {
     let filter =
         TransactionFilter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
-    let listed = coordinator.list(&[], filter).await.ok()?.pop()?;
-    coordinator.describe(vec![listed.transactional_id]).await.pop()
+    let mut listed = coordinator.list(&[], filter).await.map_err(|_| Unavailable)?;
+    let Some(listed) = listed.pop() else { return Ok(None) };
+    Ok(coordinator.describe(vec![listed.transactional_id]).await.pop())
 }
 
-async fn find_remotely(
-    client: &Client,
-    producer_id: i64,
-) -> Option<describe_transactions::TransactionState> {
+async fn find_remotely(client: &Client, producer_id: i64) -> Lookup {
     let list = list_transactions::Request {
         producer_id_filters: vec![producer_id],
         duration_filter: -1,
         ..Default::default()
     };
-    let listed = client.call(0, &list).await.ok()?.transaction_states.pop()?;
+    let listed = client.call(0, &list).await.ok().filter(|response| response.error_code == 0);
+    let Some(listed) = listed.ok_or(Unavailable)?.transaction_states.pop() else { return Ok(None) };
     let transactional_ids = vec![listed.transactional_id];
     let describe = describe_transactions::Request { transactional_ids };
-    client.call(0, &describe).await.ok()?.transaction_states.pop()
+    Ok(client.call(0, &describe).await.map_err(|_| Unavailable)?.transaction_states.pop())
 }
 
 /// Returns the seconds until the coordinator aborts a transaction.

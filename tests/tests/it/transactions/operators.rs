@@ -99,9 +99,11 @@ fn assert_blocked_readers_reported(
         assert_eq!(log.iter().filter(matches).count(), 1, "{parts:?} is not in: {log:?}");
     }
     let metrics = metrics(address);
+    // Each topic is named after the state of its transaction.
     for (topic, id) in [("hanging", ""), ("open", "writer")] {
         let partition_labels = format!("topic=\"{topic}\",partition=\"0\"");
-        let holder_labels = format!("transactional_id=\"{id}\",producer_id=\"{producer_id}\"");
+        let holder_labels =
+            format!("transactional_id=\"{id}\",producer_id=\"{producer_id}\",state=\"{topic}\"");
         let sample =
             format!("barnabas_blocked_readers_seconds{{{partition_labels},{holder_labels}}} ");
         let seconds = metrics.lines().find_map(|line| line.strip_prefix(&sample)?.parse().ok());

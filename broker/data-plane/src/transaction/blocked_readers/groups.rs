@@ -89,7 +89,8 @@ struct BlockedGroupReport {
 impl BlockedGroupReport {
     async fn log(self, coordinators: Coordinators) {
         let Self { group, offset, producer_id, now_ms, grace_ms } = self;
-        let Some(open) = transaction_of(&coordinators, producer_id).await else {
+        let Ok(open) = transaction_of(&coordinators, producer_id).await else { return };
+        let Some(open) = open else {
             return tracing::warn!(
                 %group, offset, producer_id,
                 "A group's offsets are blocked by an open transaction that no coordinator knows. \

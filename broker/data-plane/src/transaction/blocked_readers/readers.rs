@@ -5,11 +5,13 @@
 //! for this partition, needs a manual abort and is always logged.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::hash::BuildHasher as _;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use broker_coordinator::runtime::owned::owned_str;
 use broker_replication::Partition;
+use broker_security::context::ConnectionInfo;
 use node_common::prometheus::exposition::Exposition;
 use node_common::task::spawn;
 use parking_lot::Mutex;
@@ -28,6 +30,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The table is cleared when it reaches this size.
 const PARTITIONS_MAX: usize = 1000;
+/// The same limit for the connections of transactional producers.
+const PRODUCERS_MAX: usize = 10_000;
 
 /// The partitions in which `read_committed` consumers are blocked.
 #[derive(Debug, Clone, Default)]
@@ -36,6 +40,8 @@ pub struct BlockedPartitions(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     blocked: HashMap<TopicPartition, BlockedAt>,
+    /// The connection of each producer's last write, by the hash of its transactional ID.
+    producers: HashMap<u64, Weak<ConnectionInfo>>,
     last_logged: Option<Instant>,
 }
 
@@ -45,23 +51,29 @@ struct BlockedAt {
     at: Offset,
     since: Instant,
     last_request: Instant,
-    lookup: TransactionLookup,
-}
-
-/// The state of the lookup of the blocking transaction.
-#[derive(Debug, PartialEq, Eq)]
-enum TransactionLookup {
-    NotStarted,
-    Started,
-    Done(BlockingTransaction),
+    /// When to look up the transaction. It is `None` once a coordinator has described it.
+    next_lookup: Option<Instant>,
+    transaction: Option<BlockingTransaction>,
 }
 
 /// The transaction that blocks consumers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockingTransaction {
     pub producer_id: i64,
-    /// `None`: the transaction hangs, and no coordinator will end it.
+    /// `None` if no coordinator of this cluster knows the transaction.
     pub transactional_id: Option<StrBytes>,
+    pub state: TransactionHealth,
+}
+
+/// Whether an open transaction can be expected to commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TransactionHealth {
+    /// It is within its timeout, and nothing shows that its producer has failed.
+    Open,
+    /// The connection of its producer's last write to this broker is closed.
+    Disconnected,
+    /// No coordinator will end it.
+    Hanging,
 }
 
 /// A partition with blocked consumers, the blocking transaction and the wait so far.
@@ -74,8 +86,8 @@ pub struct BlockedPartition {
 }
 
 impl BlockedPartitions {
-    /// Records a fetch that was blocked at the last stable offset `at`. Returns whether to look up the transaction now,
-    /// which happens once.
+    /// Records a fetch that was blocked at the last stable offset `at`. Returns whether to look up the transaction now.
+    /// Lookups are repeated until one finds it, because a coordinator that moves can be missed.
     fn on_blocked(&self, partition: &TopicPartition, at: Offset, now: Instant) -> bool {
         let blocked = &mut self.0.lock().blocked;
         let known = blocked.get_mut(partition);
@@ -89,27 +101,45 @@ impl BlockedPartitions {
                 at,
                 since: now,
                 last_request: now,
-                lookup: TransactionLookup::NotStarted,
+                next_lookup: Some(now + LOG_AFTER),
+                transaction: None,
             };
             blocked.insert(partition.clone(), entry);
             return false;
         };
         entry.last_request = now;
-        let is_due =
-            entry.lookup == TransactionLookup::NotStarted && now - entry.since >= LOG_AFTER;
+        let is_due = entry.next_lookup.is_some_and(|at| now >= at);
         if is_due {
-            entry.lookup = TransactionLookup::Started;
+            entry.next_lookup = Some(now + LOG_AFTER);
         }
         is_due
     }
 
-    fn set_transaction(&self, partitions: &[TopicPartition], transaction: &BlockingTransaction) {
-        let blocked = &mut self.0.lock().blocked;
-        for partition in partitions {
-            if let Some(entry) = blocked.get_mut(partition) {
-                entry.lookup = TransactionLookup::Done(transaction.clone());
-            }
+    /// Records the connection on which a transactional producer writes.
+    pub(crate) fn on_write(&self, transactional_id: &str, connection: &Arc<ConnectionInfo>) {
+        let producers = &mut self.0.lock().producers;
+        if producers.len() >= PRODUCERS_MAX {
+            producers.clear();
         }
+        producers.insert(producers.hasher().hash_one(transactional_id), Arc::downgrade(connection));
+    }
+
+    /// Stores the result of a lookup, and returns whether it is new for any of the partitions.
+    fn set_transaction(
+        &self,
+        partitions: &[(TopicPartition, Offset)],
+        transaction: &BlockingTransaction,
+    ) -> bool {
+        let blocked = &mut self.0.lock().blocked;
+        let mut is_new = false;
+        for (partition, at) in partitions {
+            let Some(entry) = blocked.get_mut(partition).filter(|it| it.at == *at) else {
+                continue;
+            };
+            is_new |= entry.transaction.replace(transaction.clone()).as_ref() != Some(transaction);
+            entry.next_lookup.take_if(|_| transaction.transactional_id.is_some());
+        }
+        is_new
     }
 
     /// Rate-limits the log lines about transactions that will time out.
@@ -124,14 +154,19 @@ impl BlockedPartitions {
 
     /// Returns the blocked partitions whose transaction has been looked up.
     pub fn held(&self, now: Instant) -> Vec<BlockedPartition> {
-        let blocked = &mut self.0.lock().blocked;
+        let State { blocked, producers, .. } = &mut *self.0.lock();
         blocked.retain(|_, entry| now - entry.last_request < IDLE_TIMEOUT);
         let held = blocked.iter().filter_map(|(partition, entry)| {
-            let TransactionLookup::Done(transaction) = &entry.lookup else { return None };
+            let mut transaction = entry.transaction.clone()?;
+            let id = transaction.transactional_id.as_deref();
+            let connection = id.and_then(|id| producers.get(&producers.hasher().hash_one(id)));
+            if connection.is_some_and(|connection| connection.strong_count() == 0) {
+                transaction.state = TransactionHealth::Disconnected;
+            }
             Some(BlockedPartition {
                 partition: partition.clone(),
                 last_stable_offset: entry.at,
-                transaction: transaction.clone(),
+                transaction,
                 waited: now - entry.since,
             })
         });
@@ -152,6 +187,8 @@ pub fn report<'a>(
         let key = partition.topic_partition();
         if tracker.on_blocked(key, at, now)
             && let Some(producer_id) = partition.log().and_then(|log| log.blocking_producer(at))
+            // The transactions of a mirror topic have their coordinators in the source cluster.
+            && context.node.image().mirrors.read_only(&partition.topic_id()).is_none()
         {
             by_producer.entry(producer_id.0).or_default().push((Arc::clone(partition), at));
         }
@@ -184,20 +221,21 @@ struct BlockedReaderReport {
 
 impl BlockedReaderReport {
     async fn log(&self, producer_id: i64, mut blocked: Vec<(Arc<Partition>, Offset)>) {
-        let open = transaction_of(&self.coordinators, producer_id).await;
+        let Ok(open) = transaction_of(&self.coordinators, producer_id).await else { return };
         // The coordinator does not report a transaction that has ended during the lookup, which would look hanging.
         blocked.retain(|(partition, at)| {
             partition.log().is_some_and(|log| log.blocking_producer(*at).is_some())
         });
-        let partitions = blocked.iter().map(|(partition, _)| partition.topic_partition().clone());
-        let is_known = |partition: &TopicPartition| {
+        let partitions = blocked.iter().map(|(it, at)| (it.topic_partition().clone(), *at));
+        let is_known = |(partition, _): &(TopicPartition, Offset)| {
             open.as_ref().is_some_and(|open| has_partition(open, partition))
         };
         let (known, hanging): (Vec<_>, Vec<_>) = partitions.partition(is_known);
-        if let (Some(open), Some(partition)) = (&open, known.first()) {
-            let transactional_id = Some(owned_str(&open.transactional_id));
-            self.tracker
-                .set_transaction(&known, &BlockingTransaction { producer_id, transactional_id });
+        let transaction =
+            |transactional_id, state| BlockingTransaction { producer_id, transactional_id, state };
+        if let (Some(open), Some((partition, _))) = (&open, known.first()) {
+            let id = owned_str(&open.transactional_id);
+            self.tracker.set_transaction(&known, &transaction(Some(id), TransactionHealth::Open));
             if self.tracker.may_log(Instant::now()) {
                 let open_ms = self.now_ms.saturating_sub(open.transaction_start_time_ms);
                 tracing::info!(
@@ -209,14 +247,14 @@ impl BlockedReaderReport {
                 );
             }
         }
-        if let Some(partition) = hanging.first() {
-            self.tracker.set_transaction(
-                &hanging,
-                &BlockingTransaction { producer_id, transactional_id: None },
-            );
+        if let Some((partition, _)) = hanging.first()
+            && self
+                .tracker
+                .set_transaction(&hanging, &transaction(None, TransactionHealth::Hanging))
+        {
             tracing::warn!(
                 client_id = %self.client_id, %partition, partitions = hanging.len(), producer_id,
-                "A read_committed consumer is blocked by a transaction that no reachable \
+                "A read_committed consumer is blocked by a transaction that no \
                  coordinator knows for this partition. Run `barnabas txn open`"
             );
         }
@@ -234,14 +272,21 @@ fn has_partition(
 /// Writes how long a transaction has blocked the consumers of a partition.
 pub fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
     let BlockedPartition { partition, transaction, waited, .. } = held;
+    let state = match transaction.state {
+        TransactionHealth::Open => "open",
+        TransactionHealth::Disconnected => "disconnected",
+        TransactionHealth::Hanging => "hanging",
+    };
     let labels = [
         ("topic", &*partition.topic),
         ("partition", &*partition.partition.to_string()),
         ("transactional_id", transaction.transactional_id.as_deref().unwrap_or_default()),
         ("producer_id", &*transaction.producer_id.to_string()),
+        ("state", state),
     ];
     let help = "How long read_committed consumers have been blocked by an open transaction, if more than \
-         5 s. A transaction without a transactional id is hanging: no coordinator will end it.";
+         5 s. The state is open, disconnected if its producer has closed its connection, or hanging if no \
+         coordinator will end it.";
     out.gauge("barnabas_blocked_readers_seconds", help, &labels, waited.as_secs_f64());
 }
 
@@ -250,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_wait_triggers_one_lookup() {
+    fn long_wait_triggers_lookups_until_the_transaction_is_found() {
         let (tracker, start) = (BlockedPartitions::default(), Instant::now());
         let partition = TopicPartition::new("t", 0);
         let at = |seconds| start + Duration::from_secs(seconds);
@@ -260,14 +305,26 @@ mod tests {
             Offset(second as i64),
             at(second)
         )));
-        let lookups =
-            (20..60).filter(|second| tracker.on_blocked(&partition, Offset(7), at(*second)));
-        assert_eq!(lookups.collect::<Vec<_>>(), [25]);
-        assert_eq!(tracker.held(at(59)), []);
+        let lookups = |seconds: std::ops::Range<u64>| {
+            Vec::from_iter(seconds.filter(|it| tracker.on_blocked(&partition, Offset(7), at(*it))))
+        };
+        assert_eq!(lookups(20..35), [25, 30]);
+        assert_eq!(tracker.held(at(34)), []);
 
-        let transaction =
-            BlockingTransaction { producer_id: 3, transactional_id: Some("writer".into()) };
-        tracker.set_transaction(&[partition.clone(), TopicPartition::new("gone", 0)], &transaction);
+        let partitions =
+            [(partition.clone(), Offset(7)), (TopicPartition::new("gone", 0), Offset(7))];
+        let mut transaction = BlockingTransaction {
+            producer_id: 3,
+            transactional_id: None,
+            state: TransactionHealth::Hanging,
+        };
+        assert!(tracker.set_transaction(&partitions, &transaction));
+        assert_eq!(lookups(35..40), [35]);
+        assert!(!tracker.set_transaction(&partitions, &transaction));
+        transaction.transactional_id = Some("writer".into());
+        transaction.state = TransactionHealth::Open;
+        assert!(tracker.set_transaction(&partitions, &transaction));
+        assert_eq!(lookups(40..60), [0; 0]);
         let waited = Duration::from_secs(40);
         let held =
             BlockedPartition { partition, last_stable_offset: Offset(7), transaction, waited };
