@@ -277,6 +277,8 @@ pub struct GroupConfig {
 pub struct OffsetsConfig {
     /// `barnabas.offsets.commit.new.partitions`
     pub commits_new_partitions: bool,
+    /// `barnabas.lag.stall.timeout.ms`
+    pub stall_timeout_ms: i64,
     pub offset_metadata_max_bytes: usize,
     pub offsets_commit_timeout_ms: u64,
     pub offsets_retention_ms: i64,

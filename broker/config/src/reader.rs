@@ -369,6 +369,7 @@ impl<'a> Reader<'a> {
     pub(super) fn offsets(&self, warnings: &mut Vec<String>) -> OffsetsConfig {
         OffsetsConfig {
             commits_new_partitions: self.flag("barnabas.offsets.commit.new.partitions"),
+            stall_timeout_ms: self.number("barnabas.lag.stall.timeout.ms"),
             offset_metadata_max_bytes: self.size("offset.metadata.max.bytes"),
             offsets_commit_timeout_ms: self.unsigned("offsets.commit.timeout.ms"),
             offsets_retention_ms: in_ms("minutes", self.number("offsets.retention.minutes")),

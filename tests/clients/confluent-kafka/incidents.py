@@ -1,9 +1,10 @@
 """Runs applications with each cause of lag, and healthy ones that resemble them, until the input ends.
 
-Each group reads the topic with its name. The argument is the bootstrap address.
+Each group reads the topic with its name. The argument is the bootstrap address. Further arguments name one function to run.
 """
 
 import os
+import subprocess
 import sys
 import threading
 import time
@@ -13,6 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 SERVERS = {"bootstrap.servers": sys.argv[1]}
 BAD_OFFSET = 20
+IMPATIENT = {"session.timeout.ms": 10_000, "max.poll.interval.ms": 20_000}
 
 
 def consumer(group, configs=None):
@@ -61,9 +63,9 @@ def rebalance(group):
 
 
 def drop_topic(group):
-    client = consumer(group)
+    client = consumer(group, IMPATIENT)
     commit_start(client, group)
-    client.subscribe(["healthy"])
+    client.subscribe(["quiet"])
     while True:
         client.poll(1)
 
@@ -91,6 +93,23 @@ def stop(group):
     client.close()
 
 
+def work(group):
+    """Needs longer than the stall timeout of the broker for one record, but stays within its poll interval."""
+    client = consumer(group, {"enable.auto.offset.store": False})
+    client.subscribe([group])
+    while True:
+        if record := client.poll(1):
+            time.sleep(90 if record.offset() == 200 else 0)
+            client.store_offsets(record)
+
+
+def die(group):
+    """Exits without leaving the group, after it has kept up for a while."""
+    threading.Thread(target=consume, args=(group, IMPATIENT), daemon=True).start()
+    time.sleep(50)
+    os._exit(0)
+
+
 def commit_start(client, topic):
     while True:
         try:
@@ -109,27 +128,41 @@ def produce(topics):
         time.sleep(0.2)
 
 
-def open_transaction(topic):
-    producer = Producer({**SERVERS, "transactional.id": "writer", "transaction.timeout.ms": 900_000})
+def open_transaction(topic, transactional_id):
+    producer = Producer({**SERVERS, "transactional.id": transactional_id, "transaction.timeout.ms": 900_000})
     producer.init_transactions()
     producer.begin_transaction()
     producer.produce(topic, b"open", partition=0)
     producer.flush()
+    if topic == "blocked":
+        os._exit(0)
     threading.Event().wait()
 
 
-TOPICS = "stuck stuck-848 crashing blocked slow throttled rebalancing unassigned stopped healthy assigned rare".split()
+def in_process(*arguments):
+    subprocess.run([sys.executable, __file__, sys.argv[1], *arguments], check=True)
+
+
+if len(sys.argv) > 2:
+    globals()[sys.argv[2]](*sys.argv[3:])
+
+TOPICS = "stuck stuck-848 crashing blocked slow throttled rebalancing unassigned job healthy assigned rare".split()
+TOPICS += ["killed", "waiting", "worker"]
 admin = AdminClient(SERVERS)
-for created in admin.create_topics([NewTopic(topic, 2) for topic in TOPICS]).values():
+for created in admin.create_topics([NewTopic(topic, 2) for topic in [*TOPICS, "quiet"]]).values():
     created.result()
 # A group accepts this commit only before its first member joins.
 commit_start(consumer("rebalancing"), "rebalancing")
 for target, *arguments in [
     (produce, TOPICS),
-    (retry_bad_record, "stuck", {"session.timeout.ms": 10_000}),
-    (retry_bad_record, "stuck-848", {"group.protocol": "consumer"}),
+    (retry_bad_record, "stuck", IMPATIENT),
+    (retry_bad_record, "stuck-848", {"group.protocol": "consumer", "max.poll.interval.ms": 20_000}),
     (crash_on_first_record, "crashing"),
-    (open_transaction, "blocked"),
+    (in_process, "die", "killed"),
+    (work, "worker"),
+    (open_transaction, "waiting", "checkpointing"),
+    (consume, "waiting"),
+    (in_process, "open_transaction", "blocked", "writer"),
     (consume, "blocked"),
     (consume, "uncommitted", {"isolation.level": "read_uncommitted"}, ["blocked"]),
     (consume, "slow", None, None, 0.125),
@@ -137,7 +170,7 @@ for target, *arguments in [
     (consume, "rebalancing", {"enable.auto.commit": False}),
     (rebalance, "rebalancing"),
     (drop_topic, "unassigned"),
-    (stop, "stopped"),
+    (stop, "job"),
     (consume, "healthy"),
     (assign, "assigned"),
     (commit_rarely, "rare"),

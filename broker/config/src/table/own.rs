@@ -101,6 +101,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.jaas.file").implemented(
         "A JAAS file with KafkaServer { ... }; sections, for SASL listeners that have no \
          sasl.jaas.config. KAFKA_OPTS=-Djava.security.auth.login.config=FILE also sets it."),
+    long("barnabas.lag.stall.timeout.ms").default("300000").range(1000, 86_400_000).cluster_wide().implemented(
+        "How long the members of a group may make no progress before they count as stuck. A longer \
+         max.poll.interval.ms of a member takes precedence. A group that has kept up for this long counts as a \
+         service, and is reported if it stops."),
     string("barnabas.log.format").default("text").one_of(&["text", "json"]).implemented(
         "The format of the log lines on stderr."),
     string("barnabas.log.level").default("info").valid(Validator::LogLevels).implemented(

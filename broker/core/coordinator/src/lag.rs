@@ -2,9 +2,10 @@
 //!
 //! The group's coordinator and the partition leaders fill in a [`GroupSample`]. [`GroupHistory::observe`] adds it to the
 //! `history` of the group, and `cause` turns both into a [`Diagnosis`]. The history is lost when the coordinator moves,
-//! so every rule needs positive evidence.
+//! except for the group's `habit`, so every rule needs positive evidence.
 
 mod cause;
+mod habit;
 mod history;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use node_common::terminal;
 use protocol_codec::StrBytes;
+use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue as Habit;
 use protocol_codec::messages::describe_lag::{ClientState, LogState, OffsetLag};
 
 pub use self::cause::{Cause, Diagnosis, Guard, Restricted, Step};
@@ -23,11 +25,18 @@ pub use self::history::{Finding, GroupHistory};
 /// The length to which the reason of a rebalance is truncated.
 const REASON_BYTES_MAX: usize = 256;
 
-/// A part of the reason that the Java client sends when it leaves because of `max.poll.interval.ms` (KIP-800).
-const POLL_TIMEOUT_REASON: &str = "poll timeout has expired";
-
 /// A topic name and a partition number.
 pub type PartitionKey = (StrBytes, i32);
+
+/// The time of a sample, and the config that applies to it.
+#[derive(Clone, Copy, Debug)]
+pub struct Round {
+    /// On the monotonic clock.
+    pub now_ms: i64,
+    pub wall_ms: i64,
+    /// `barnabas.lag.stall.timeout.ms`
+    pub timeout_ms: i64,
+}
 
 /// The state of a group at one time.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +46,10 @@ pub struct GroupSample {
     pub members: usize,
     /// The generation of a classic group, or the group epoch.
     pub epoch: i32,
+    /// The longest rebalance timeout of the members, which most clients take from `max.poll.interval.ms`.
+    pub poll_interval_ms: i64,
+    /// `None` until the group has kept up for a while.
+    pub habit: Option<Habit>,
     pub rebalances: Rebalances,
     /// Whether the members wait for a new assignment.
     pub is_rebalancing: bool,
@@ -97,25 +110,41 @@ pub struct Rebalances {
     reasons: [Option<Arc<str>>; 2],
     /// The number of times that the last member has left.
     emptied: u32,
-    /// The number of members that have left because of a poll timeout.
-    poll_timeouts: u32,
+    departures: u32,
+    /// Whether the last member to depart was removed because of a timeout.
+    is_timeout: bool,
 }
 
 impl Rebalances {
     /// Records the reason of a membership change, which may contain text from a client.
     pub(crate) fn record(&mut self, reason: &str) {
-        let is_poll_timeout = reason.contains(POLL_TIMEOUT_REASON);
-        self.poll_timeouts = self.poll_timeouts.wrapping_add(u32::from(is_poll_timeout));
         let mut reason = terminal::escape(reason);
-        while reason.len() > REASON_BYTES_MAX {
-            reason.pop();
-        }
+        reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
         self.reasons = [Some(reason.into()), self.reasons[0].take()];
+    }
+
+    /// Records that a member has left, or has been removed.
+    pub(crate) fn record_departure(&mut self, is_timeout: bool) {
+        self.departures = self.departures.wrapping_add(1);
+        self.is_timeout = is_timeout;
+    }
+
+    /// Returns whether the Java client has recently left because of `max.poll.interval.ms` (KIP-800).
+    fn has_poll_timeout(&self) -> bool {
+        self.reasons.iter().flatten().any(|reason| reason.contains("poll timeout has expired"))
     }
 
     /// Records that the last member has left.
     pub(crate) fn record_empty(&mut self) {
         self.emptied = self.emptied.wrapping_add(1);
+    }
+}
+
+impl GroupSample {
+    /// Returns the last time at which the group had a member or a commit. Old clients choose the time of a commit.
+    fn active_ms(&self, wall_ms: i64) -> Option<i64> {
+        let last_ms = self.last_commit_ms.max(self.empty_since_ms).map(|ms| ms.min(wall_ms).max(0));
+        if self.members > 0 { Some(wall_ms) } else { last_ms }
     }
 }
 
@@ -130,9 +159,12 @@ impl PartitionSample {
         Some(self.leader.as_ref()?.lag.records.saturating_sub(self.done).max(0))
     }
 
-    /// Returns whether the owner uses `read_committed`, and its last fetch was at an open transaction.
-    fn is_fetch_blocked(&self) -> bool {
-        self.leader.as_ref().and_then(|it| it.client.as_ref()).is_some_and(|it| it.is_blocked)
+    /// Returns whether the group waits for an open transaction. A consumer that has fetched beyond it does not.
+    fn is_held(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| match self.committed {
+            Some(_) => leader.lag.is_held && self.fetch_offset() <= Some(leader.log.stable_offset),
+            None => leader.client.as_ref().is_some_and(|client| client.is_blocked),
+        })
     }
 
     /// Returns the offset of the owner's last fetch.

@@ -42,7 +42,10 @@ pub(crate) async fn handle(
                 let Some(first) = rest.first() else { break };
                 let is_last = is_summary
                     || shown == ENTRIES_PER_CAUSE_MAX
-                    || matches!(first.diagnosis.cause, Cause::Inactive | Cause::Rebalancing);
+                    || matches!(
+                        first.diagnosis.cause,
+                        Cause::Stopped | Cause::Inactive | Cause::Rebalancing
+                    );
                 let covered;
                 (covered, rest) = rest.split_at(if is_last { rest.len() } else { 1 });
                 let listed = covered.iter().take(if is_summary { 1 } else { usize::MAX });

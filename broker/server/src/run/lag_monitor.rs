@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker_coordinator::lag::{
-    GroupHistory, GroupSample, LeaderSample, PartitionKey, PartitionSample,
+    GroupHistory, GroupSample, LeaderSample, PartitionKey, PartitionSample, Round,
 };
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::NO_OFFSET;
@@ -254,14 +254,21 @@ fn publish_causes(
     histories: &mut BTreeMap<StrBytes, GroupHistory>,
     groups: &mut [GroupSample],
 ) {
-    let (now_ms, wall_ms) = (broker.clock().monotonic_ms(), broker.clock().wall_ms());
-    // A group without a history can only be found inactive, so the most active groups get theirs first.
+    let round = Round {
+        now_ms: broker.clock().monotonic_ms(),
+        wall_ms: broker.clock().wall_ms(),
+        timeout_ms: broker.config().offsets.stall_timeout_ms,
+    };
+    // A group without a history can only be found stopped or inactive, so the most active groups get theirs first.
     groups.order_by_key(|group| Reverse((group.members > 0, group.last_commit_ms)));
     let (mut before, mut room) = (std::mem::take(histories), HISTORIES_MAX);
     let mut causes = BTreeMap::new();
     for group in &*groups {
         let mut history = before.remove(&group.id).unwrap_or_default();
-        let findings = history.observe(group, now_ms, wall_ms);
+        let findings = history.observe(group, round);
+        if let Some(habit) = history.habit.clone().filter(|_| history.habit != group.habit) {
+            broker.groups().set_habit(&group.id, habit);
+        }
         if !findings.is_empty() {
             causes.insert(group.id.clone(), findings);
         }

@@ -29,9 +29,10 @@ use crate::commands::{Doctor, run_cli, run_cli_until};
 use crate::web_console::{commit, get_json, produce};
 
 /// The groups of `incidents.py` whose lag is a problem, with the cause.
-const INCIDENTS: [(&str, &str); 8] = [
+const INCIDENTS: [(&str, &str); 9] = [
     ("blocked", "blocked"),
-    ("crashing", "stuck"),
+    ("crashing", "rebalancing"),
+    ("killed", "stopped"),
     ("rebalancing", "rebalancing"),
     ("slow", "slow"),
     ("stuck", "stuck"),
@@ -39,6 +40,9 @@ const INCIDENTS: [(&str, &str); 8] = [
     ("throttled", "throttled"),
     ("unassigned", "unassigned"),
 ];
+
+/// A config with which a member that has a short poll interval is stuck within a minute.
+const STALL_TIMEOUT: (&str, &str) = ("barnabas.lag.stall.timeout.ms", "40000");
 
 fn causes(client: &mut Client) -> Vec<LagCause> {
     client.call(0, &Request::default()).causes
@@ -69,7 +73,8 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
     let mut python = Command::new(workspace().join("tests/clients/run"));
     let _ = output_of(python.env("PROGRAM", "incidents.py").arg("confluent-kafka"), "").ok();
     // The other two coordinators have no HTTP listener.
-    let (mut cluster, http) = (Cluster::new(&[]), format!("127.0.0.1:{}", free_port()));
+    let (mut cluster, http) =
+        (Cluster::new(&[STALL_TIMEOUT]), format!("127.0.0.1:{}", free_port()));
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     cluster.wait_until_healthy();
@@ -90,11 +95,16 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
         }
         missing.is_empty().then_some(())
     });
-    let doctor = run_cli_until(at, "doctor", "1 group with lag is inactive: stopped (for ");
-    for group in ["healthy", "uncommitted", "assigned", "rare"] {
+    let doctor = run_cli_until(at, "doctor", "1 group with lag is inactive: job (for ");
+    for group in ["healthy", "uncommitted", "assigned", "rare", "waiting", "worker"] {
         assert!(!doctor.contains(&format!("group {group} ")), "{doctor}");
     }
     assert!(doctor.contains("group stuck lags on stuck-0 (stuck)"), "{doctor}");
+    let verdict = run_cli(at, "doctor").failed();
+    assert!(verdict.contains("no problem in the cluster"), "{verdict}");
+    assert!(!doctor.contains("txn abort") && !doctor.contains("group skip"), "{doctor}");
+    let _ = run_cli(at, "doctor --cluster-only").ok();
+    let _ = run_cli_until(at, "group describe waiting", "it is within its timeout");
     let _ = run_cli_until(at, "group describe rare", "rare-0 (unknown)");
 
     let stuck = describe(at, "stuck");
@@ -105,9 +115,15 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
     follow_remedies(at);
     drop(applications);
     let _ = run_cli_until(at, "group describe stuck", "Empty");
-    stuck.run("group skip", "--yes");
+    let _ = run_cli(at, "group skip stuck --topic stuck:0 --yes").ok();
     assert_eq!(describe(at, "stuck")["topics"][0]["partitions"][0]["committed_offset"], 21);
     stuck.wait_until_gone();
+
+    // The next coordinator also knows that the group was a service.
+    let coordinator = cluster.coordinator("killed", 0);
+    cluster.stop(coordinator);
+    let _ = run_cli_until(at, "group describe killed", "(stopped)");
+    let _ = run_cli(at, "group delete killed --yes").ok();
 }
 
 /// Follows the remedies that work while the applications of `incidents.py` run.
@@ -116,10 +132,11 @@ fn follow_remedies(at: &str) {
     let throttled = doctor.find("(throttled)");
     assert!(throttled.run("quota list", "").contains("throttled"));
     let _ = run_cli(at, "quota remove --client throttled --yes").ok();
-    let blocked = doctor.find("its producer has the transactional ID writer");
-    blocked.run("txn abort", "--yes");
-    let unassigned = doctor.find("no member subscribes to topic unassigned");
-    unassigned.run("group delete-offsets", "--yes");
+    let blocked = doctor.find("its producer has disconnected");
+    assert!(blocked.run("txn describe", "").contains("writer"));
+    let _ = run_cli(at, "txn abort writer --yes").ok();
+    let unassigned = doctor.find("no member subscribes to the topic");
+    let _ = run_cli(at, "group delete-offsets unassigned --topic unassigned --yes").ok();
     for finding in [throttled, blocked, unassigned] {
         finding.wait_until_gone();
     }
@@ -143,7 +160,7 @@ fn the_suggested_command_aborts_a_hanging_transaction() {
     wait_until("the transaction blocks the group", || {
         let _ = member.heartbeat(client);
         let _ = client.call(12, &read);
-        causes(client).into_iter().find(|cause| cause.message.contains("a hanging transaction"))
+        causes(client).into_iter().find(|cause| cause.message.contains("it is hanging"))
     });
 
     let hanging = Doctor::at(&node.bootstrap()).find("no coordinator will end it");
@@ -158,7 +175,7 @@ fn the_suggested_command_aborts_a_hanging_transaction() {
 #[ignore = "needs a minute; run ./test full"]
 fn share_group_is_stuck_and_a_transactional_id_needs_its_own_permission() {
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
-    let node = secured.node();
+    let node = secured.node().with(STALL_TIMEOUT.0, STALL_TIMEOUT.1);
     let broker = node.start();
     let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
     let [mut admin, mut alice] = ["admin", "alice"].map(connect);
@@ -187,7 +204,10 @@ fn share_group_is_stuck_and_a_transactional_id_needs_its_own_permission() {
         Some(causes(&mut admin)).filter(|causes| causes.len() == 2)
     });
     assert_eq!([&*all[0].cause, &*all[1].cause], ["blocked", "stuck"]);
-    assert!(all[0].message.ends_with("transactional ID writer"), "{all:?}");
+    assert!(
+        all[0].message.ends_with("transactional ID is writer") && !all[0].is_problem,
+        "{all:?}"
+    );
     let visible = causes(&mut alice);
     assert_eq!(visible.iter().map(|it| &*it.cause).collect::<Vec<_>>(), ["blocked"]);
     assert!(!format!("{visible:?}").contains("writer"), "{visible:?}");
@@ -203,7 +223,14 @@ fn streams_group_that_repeats_its_commit_is_stuck() {
     let topic = create_topic(client, "orders", 1, &[("retention.ms", "-1")]);
     produce(client, "orders", &["a", "b"]);
     wait_for_coordinator(client, GROUP_KEY_TYPE, "words");
+    // The test would time out with the default.
+    let _ = run_cli(
+        &broker.bootstrap(),
+        &format!("config set --all-brokers {}={} --yes", STALL_TIMEOUT.0, STALL_TIMEOUT.1),
+    )
+    .ok();
     let mut heartbeat = streams_join_request("words", "m", "orders");
+    heartbeat.rebalance_timeout_ms = 20_000;
     let joined = join_until_assigned(client, &heartbeat);
     (heartbeat.topology, heartbeat.member_epoch) = (None, joined.member_epoch);
     heartbeat.active_tasks = joined.active_tasks;

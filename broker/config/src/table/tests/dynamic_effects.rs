@@ -19,6 +19,8 @@ const NOT_DYNAMIC: [&str; 4] = [
 const DYNAMIC_EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.tier.max.lag.ms", "tests/tests/it/effects.rs", "topic_defaults_apply_dynamically"),
     ("barnabas.state.max.bytes", "tests/tests/it/security/state_limits.rs", "offsets_and_transactional_ids_are_limited_per_principal"),
+    ("barnabas.lag.stall.timeout.ms",
+     "tests/tests/it/api/describe_lag_causes.rs", "streams_group_that_repeats_its_commit_is_stuck"),
     ("barnabas.offsets.commit.new.partitions",
      "tests/tests/it/new_partitions.rs", "config_restores_kafkas_behaviour"),
     ("producer.id.expiration.ms", "tests/tests/it/effects.rs", "idle_producers_expire_as_configured"),

@@ -73,6 +73,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("controller.quorum.request.timeout.ms controller.socket.timeout.ms",
      "broker/network/quorum/src/peers.rs",
      "commands_and_raft_messages_time_out_as_configured"),
+    ("barnabas.lag.stall.timeout.ms",
+     "tests/tests/it/api/describe_lag_causes.rs", "streams_group_that_repeats_its_commit_is_stuck"),
     ("barnabas.offsets.commit.new.partitions",
      "tests/tests/it/new_partitions.rs", "config_restores_kafkas_behaviour"),
     ("barnabas.mirror.config.dir",

@@ -4,6 +4,7 @@
 //! state machine. Handlers resolve topics and authorize requests first. Protocol-specific entry points are in
 //! `consumer/api.rs`, `streams/api.rs` and `share/api.rs`.
 
+use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::messages::{
     delete_groups, describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit,
     offset_delete, offset_fetch, sync_group,
@@ -182,6 +183,11 @@ impl GroupCoordinator {
             Ok(GroupResponse::Copied(result)) => result,
             other => Err(reply_error(other)),
         }
+    }
+
+    /// Stores the habit of a group, without waiting. If that fails, the next sample has the previous habit.
+    pub fn set_habit(&self, group_id: &StrBytes, habit: GroupHabitValue) {
+        drop(self.submit(group_id, |token| Event::SetHabit(token, group_id.clone(), habit)));
     }
 
     /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology::TopicInfo;
 use protocol_codec::messages::{
     consumer_group_describe, consumer_group_heartbeat, delete_groups, describe_groups, heartbeat,
@@ -109,6 +110,8 @@ pub enum Event {
     TxnOffsetCommit(Token, TxnCommit),
     EndTransaction(Token, EndTransaction),
     TopicsDeleted(Vec<DeletedTopic>),
+    /// Stores how a group usually runs, unless it has been deleted.
+    SetHabit(Token, StrBytes, GroupHabitValue),
 }
 
 impl Event {
@@ -144,7 +147,8 @@ impl Event {
             | Event::ShareStates { .. }
             | Event::TxnOffsetCommit(..)
             | Event::EndTransaction(..)
-            | Event::TopicsDeleted(_) => false,
+            | Event::TopicsDeleted(_)
+            | Event::SetHabit(..) => false,
         }
     }
 }
@@ -206,6 +210,7 @@ pub enum GroupResponse {
     ShareStates(Result<(i32, StatePartitions), StatesError>),
     /// Fails if the marker is fenced or a duplicate.
     TransactionEnded(Result<(), ErrorCode>),
+    HabitSet,
 }
 
 /// The outcome of one event of the group state machine.

@@ -35,6 +35,7 @@ use broker_config::BrokerConfig;
 use controller::MetadataImage;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::StrBytes;
+use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::messages::heartbeat;
 use storage::Verifications;
 
@@ -67,6 +68,8 @@ pub struct GroupMachine {
     /// Ordered, like the offsets, so that the same events always produce the same records.
     groups: BTreeMap<StrBytes, Group>,
     offsets: Offsets,
+    /// By group ID. The fixed charge of a group covers its entry.
+    habits: BTreeMap<StrBytes, GroupHabitValue>,
     producers: ProducerCache,
     /// Transactions that are being verified before their first commit in this partition.
     verifications: Verifications,
@@ -96,6 +99,7 @@ impl StateMachine for GroupMachine {
             image: Arc::default(),
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
+            habits: BTreeMap::new(),
             producers: ProducerCache::default(),
             verifications: Verifications::default(),
             timers: Timers::default(),
@@ -127,6 +131,10 @@ impl StateMachine for GroupMachine {
             GroupRecord::PartitionCount { key, value } => {
                 self.offsets.set_partition_count(key, value.as_ref());
             }
+            GroupRecord::Habit { key, value: Some(value) } => {
+                self.habits.insert(owned_str(&key.group), value.clone());
+            }
+            GroupRecord::Habit { key, value: None } => _ = self.habits.remove(&key.group),
         }
     }
 
@@ -140,7 +148,8 @@ impl StateMachine for GroupMachine {
             GroupRecord::Offset { value: None, .. }
             | GroupRecord::Group { .. }
             | GroupRecord::Modern { .. }
-            | GroupRecord::PartitionCount { .. } => {
+            | GroupRecord::PartitionCount { .. }
+            | GroupRecord::Habit { .. } => {
                 self.replay(&record);
             }
         }
@@ -326,6 +335,11 @@ impl GroupMachine {
             Event::TaskDone { group_id, epoch, result } => {
                 self.on_task_result(now, &mut out, &group_id, epoch, result);
             }
+            Event::SetHabit(token, group_id, habit) => {
+                let exists = self.groups.contains_key(&group_id);
+                out.records.extend(exists.then(|| GroupRecord::habit(&group_id, Some(habit))));
+                out.reply(token, GroupResponse::HabitSet);
+            }
             Event::TopicsDeleted(topics) => {
                 let mut ctx = context!(self, now, &mut out);
                 offsets::delete::delete_of_topics(&mut ctx, &self.offsets, &topics);
@@ -341,6 +355,10 @@ impl GroupMachine {
 
     pub(super) fn offsets(&self) -> &Offsets {
         &self.offsets
+    }
+
+    pub(super) fn habit(&self, group_id: &str) -> Option<&GroupHabitValue> {
+        self.habits.get(group_id)
     }
 
     fn on_timer(&mut self, now: Now, out: &mut Outcome, timer: TimerKey) {

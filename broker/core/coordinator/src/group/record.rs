@@ -1,14 +1,15 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka 4.4 writes them.
 //!
 //! A key starts with an `int16` record type: 0 and 1 are offsets, 2 is a classic group, and 3 and above belong to
-//! KIP-848 style groups, except for our own type 10000, a partition count. A value starts with its `int16` schema version.
+//! KIP-848 style groups, except for our own types from 10000 on. A value starts with its `int16` schema version.
 //! A record without a value is a tombstone. Unknown types from later releases are skipped.
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{
-    GroupMetadataKey, GroupMetadataValue, Key, LegacyOffsetCommitKey, LegacyOffsetCommitValue,
-    OffsetCommitKey, OffsetCommitValue, PartitionCountKey, PartitionCountValue, Value,
+    GroupHabitKey, GroupHabitValue, GroupMetadataKey, GroupMetadataValue, Key,
+    LegacyOffsetCommitKey, LegacyOffsetCommitValue, OffsetCommitKey, OffsetCommitValue,
+    PartitionCountKey, PartitionCountValue, Value,
 };
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 
@@ -24,7 +25,8 @@ const GROUP_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_VERSION: i16 = 4;
 /// Version of all values of KIP-848 style groups.
 const MODERN_VALUE_VERSION: i16 = 0;
-const PARTITION_COUNT_VALUE_VERSION: i16 = 0;
+/// Version of the values of our own record types.
+const OWN_VALUE_VERSION: i16 = 0;
 /// The only version of the offset value that holds an expiry of its own.
 const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
@@ -39,12 +41,18 @@ pub enum GroupRecord {
     Modern { key: Key, value: Option<Value> },
     /// The partition count of a topic that a group consumes, or its tombstone.
     PartitionCount { key: PartitionCountKey, value: Option<PartitionCountValue> },
+    /// How a group usually runs, or its tombstone. See [`crate::lag`].
+    Habit { key: GroupHabitKey, value: Option<GroupHabitValue> },
 }
 
 impl GroupRecord {
     pub(super) fn group(group_id: &StrBytes, value: Option<GroupMetadataValue>) -> Self {
         let key = GroupMetadataKey { group: group_id.clone() };
         GroupRecord::Group { key, value }
+    }
+
+    pub(super) fn habit(group_id: &StrBytes, value: Option<GroupHabitValue>) -> Self {
+        GroupRecord::Habit { key: GroupHabitKey { group: group_id.clone() }, value }
     }
 
     pub(super) fn offset(
@@ -80,10 +88,14 @@ impl MachineRecord for GroupRecord {
                 Ok((key.encode()?, value.transpose()?))
             }
             GroupRecord::PartitionCount { key, value } => {
-                let encode =
-                    |value| Value::PartitionCount(value).encode(PARTITION_COUNT_VALUE_VERSION);
+                let encode = |value| Value::PartitionCount(value).encode(OWN_VALUE_VERSION);
                 let value = value.clone().map(encode).transpose()?;
                 Ok((Key::PartitionCount(key.clone()).encode()?, value))
+            }
+            GroupRecord::Habit { key, value } => {
+                let encode = |value| Value::GroupHabit(value).encode(OWN_VALUE_VERSION);
+                let value = value.clone().map(encode).transpose()?;
+                Ok((Key::GroupHabit(key.clone()).encode()?, value))
             }
         }
     }
@@ -114,6 +126,10 @@ impl MachineRecord for GroupRecord {
                 GroupRecord::PartitionCount { key, value: Some(value) }
             }
             (Key::PartitionCount(key), _) => GroupRecord::PartitionCount { key, value: None },
+            (Key::GroupHabit(key), Some(Value::GroupHabit(value))) => {
+                GroupRecord::Habit { key, value: Some(value) }
+            }
+            (Key::GroupHabit(key), _) => GroupRecord::Habit { key, value: None },
             (key, value) => GroupRecord::Modern { key, value },
         }))
     }

@@ -20,11 +20,11 @@ pub(super) fn sample(
     offsets: Option<&GroupOffsets>,
     spare: &mut usize,
 ) -> GroupSample {
-    let (epoch, rebalances) = match group {
-        Group::Classic(group) => (group.generation, &group.rebalances),
-        Group::Consumer(group) => (group.epochs.group, &group.live.rebalances),
-        Group::Streams(group) => (group.epochs.group, &group.live.rebalances),
-        Group::Share(group) => (group.epochs.group, &group.live.rebalances),
+    let (epoch, rebalances, poll_interval_ms) = match group {
+        Group::Classic(it) => (it.generation, &it.rebalances, it.rebalance_timeout_ms()),
+        Group::Consumer(it) => (it.epochs.group, &it.live.rebalances, it.rebalance_timeout_ms()),
+        Group::Streams(it) => (it.epochs.group, &it.live.rebalances, it.rebalance_timeout_ms()),
+        Group::Share(it) => (it.epochs.group, &it.live.rebalances, 0),
     };
     let mut classic_members = group.classic().into_iter().flat_map(|group| group.members.values());
     let awaited =
@@ -33,6 +33,7 @@ pub(super) fn sample(
         id: group.id().clone(),
         members: group.member_count(),
         epoch,
+        poll_interval_ms: poll_interval_ms.into(),
         rebalances: rebalances.clone(),
         is_rebalancing: group.is_rebalancing(),
         awaited_member: awaited.map(|member| member.id.clone()),

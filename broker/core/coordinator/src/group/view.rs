@@ -73,8 +73,9 @@ impl GroupCoordinator {
     /// assigned partitions without an offset.
     pub fn samples(&self, image: &MetadataImage, mut uncommitted_max: usize) -> Vec<GroupSample> {
         let mut samples = Vec::new();
-        self.visit(|GroupView { group, offsets, .. }| {
-            samples.push(sample((self.config(), image), group, offsets, &mut uncommitted_max));
+        self.visit(|GroupView { group, offsets, machine }| {
+            let sample = sample((self.config(), image), group, offsets, &mut uncommitted_max);
+            samples.push(GroupSample { habit: machine.habit(group.id()).cloned(), ..sample });
         });
         samples
     }

@@ -9,18 +9,18 @@ use std::sync::Arc;
 use node_common::sort::OrderBy as _;
 use protocol_codec::StrBytes;
 
-use super::cause::{self, Activity, Cause, Diagnosis, Evidence, Stall};
+use super::cause::{self, Activity, Cause, Diagnosis, Evidence, Load, Stall};
+use super::habit::{self, Run};
 use super::trend::{Point, Trend};
-use super::{GroupSample, LeaderSample, PartitionKey, PartitionSample};
+use super::{GroupSample, Habit, PartitionKey, PartitionSample, Rebalances, Round};
 
-/// The shortest wait that is reported. With the interval between samples, an incident shows within a minute.
+/// The shortest wait that is reported.
 const TOLERANCE_MS_MIN: i64 = 40_000;
 
 /// The shortest wait that counts as a pause, and the shortest backlog from which a group can be falling behind.
 const PAUSE_MS: i64 = 15_000;
 
-/// A group without members is inactive after this time without a commit, unless its commit interval is known. The lag
-/// alerts need 10 minutes to fire.
+/// A group without members is inactive after this time without a commit, unless its commit interval is known.
 const UNKNOWN_INTERVAL_MS: i64 = 8 * 60_000;
 
 /// A longer time between the commits of a group without members is a pause, and not its commit interval.
@@ -29,14 +29,11 @@ const COMMIT_INTERVAL_MS_MAX: i64 = 30 * 60_000;
 /// The restarts of a crash loop are less than this apart. Kubernetes backs off for up to 5 minutes.
 const RESTART_INTERVAL_MS_MAX: i64 = 6 * 60_000;
 
-/// A rebalance or the progress of another partition counts as current for this long.
+/// A rebalance counts as current for this long.
 const RECENT_MS: i64 = 30_000;
 
 /// Missed records are reported for this long, because the consumer removes the evidence with its next commit.
 const MISSED_MS: i64 = 5 * 60_000;
-
-/// The number of intervals between advances after which they count as regular.
-const INTERVALS_MIN: u8 = 3;
 
 /// The cause of a group's lag in one partition.
 #[derive(Clone, Debug)]
@@ -44,22 +41,26 @@ pub struct Finding {
     pub partition: PartitionKey,
     /// The lag in records, or 0 if it is unknown.
     pub records: i64,
+    /// The time for which records have waited without progress.
+    pub stalled_ms: i64,
     pub diagnosis: Arc<Diagnosis>,
 }
 
 /// The history of one group. Its size is proportional to the number of partitions in the last sample.
 #[derive(Debug, Default)]
 pub struct GroupHistory {
+    /// The habit after the last sample, which the caller must store if it differs from that of the sample.
+    pub habit: Option<Habit>,
+    run: Run,
+    active_ms: Option<i64>,
     epoch: Option<i32>,
     epoch_changed_ms: Option<i64>,
-    rebalancing_since_ms: Option<i64>,
-    /// Whether the members were already running when this broker became the coordinator.
-    is_inherited: bool,
-    emptied: u32,
-    /// The number of times that the group has become empty in quick succession, and the time of the last.
-    restarts: Option<(u32, i64)>,
-    poll_timeouts: u32,
-    poll_timeout_ms: Option<i64>,
+    /// The counters of the last sample.
+    rebalances: Rebalances,
+    /// The time of the last departure of a member, while it can be part of a crash loop.
+    departed_ms: Option<i64>,
+    /// Whether the group has become empty since the previous sample.
+    has_emptied: bool,
     last_commit_ms: Option<i64>,
     /// The usual time between commits without members.
     commit_interval_ms: Option<i64>,
@@ -73,18 +74,15 @@ struct PartitionHistory {
     first_end: Option<i64>,
     /// The end offsets of the last two samples, the older first.
     ends: [i64; 2],
-    /// The current time without progress despite lag.
     wait: Option<Wait>,
     /// The last time at which something other than the consumer prevented progress.
     excused_ms: i64,
     caught_up_ms: Option<i64>,
-    /// Set while the position is more than two samples behind the end: the time, the epoch and the lag when that began.
-    behind: Option<(i64, i32, i64)>,
+    /// Set while the position is more than two samples behind the end: the time and the epoch when that began.
+    behind: Option<(i64, i32)>,
     /// The time and the size of the last advance.
     advance: Option<(i64, i64)>,
     usual_wait_ms: i64,
-    usual_interval_ms: i64,
-    intervals: u8,
     commit_ms: i64,
     /// The last time at which a commit repeated the offset.
     repeated_ms: Option<i64>,
@@ -95,13 +93,12 @@ struct PartitionHistory {
     trend: Trend,
 }
 
-/// The start of a wait, with the end offset and the counters of [`Rebalances`](super::Rebalances) then.
+/// A time without progress despite lag, with the end offset at its start.
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     since_ms: i64,
     end: i64,
-    emptied: u32,
-    poll_timeouts: u32,
+    departures: u32,
 }
 
 impl GroupHistory {
@@ -111,7 +108,7 @@ impl GroupHistory {
         if sample.is_share {
             return;
         }
-        let may_restart = self.restarts.is_some() || sample.rebalances.emptied > self.emptied;
+        let may_restart = self.departed_ms.is_some() || sample.rebalances != self.rebalances;
         for (key, history) in self.partitions.iter().filter(|(_, it)| it.position.is_none()) {
             // A consumer that crashes on its first record leaves neither an offset nor an assignment behind.
             if may_restart && (sample.members == 0 || sample.is_rebalancing) {
@@ -123,43 +120,40 @@ impl GroupHistory {
         }
     }
 
-    /// Adds a sample, and returns the findings in the order of their causes and then by descending lag. `now_ms` is
-    /// monotonic, and `wall_ms` is in milliseconds since the Unix epoch.
-    pub fn observe(&mut self, group: &GroupSample, now_ms: i64, wall_ms: i64) -> Vec<Finding> {
+    /// Adds a sample, and returns the findings in the order of their causes and then by descending lag.
+    pub fn observe(&mut self, group: &GroupSample, round: Round) -> Vec<Finding> {
+        let now_ms = round.now_ms;
+        self.observe_pause(group, round);
         self.observe_group(group, now_ms);
         let mut before = std::mem::take(&mut self.partitions);
+        let usual_wait_ms = group.habit.as_ref().map_or(0, |habit| habit.wait_ms);
         for (key, sample) in &group.partitions {
-            let mut history = before.remove(key).unwrap_or_default();
-            match &sample.leader {
-                Some(leader) => history.observe(self, sample, leader, now_ms),
-                None => history.excused_ms = now_ms,
-            }
+            let new = || Box::new(PartitionHistory { usual_wait_ms, ..Default::default() });
+            let mut history = before.remove(key).unwrap_or_else(new);
+            history.observe(self, sample, now_ms);
             self.partitions.insert(key.clone(), history);
         }
-        let activity = self.activity(group, now_ms, wall_ms);
-        let mut consumed: BTreeMap<&StrBytes, (usize, f64)> = BTreeMap::new();
+        self.observe_run(group, round);
+        let activity = self.activity(group, round);
+        let mut loads: BTreeMap<Option<&StrBytes>, Load> = BTreeMap::new();
         for (sample, history) in group.partitions.values().zip(self.partitions.values()) {
-            let Some(owner) = &sample.owner else { continue };
-            let (partitions, rate) = consumed.entry(&owner.member_id).or_default();
-            (*partitions, *rate) = (*partitions + 1, *rate + history.trend.consumed());
+            let load = loads.entry(sample.owner.as_ref().map(|it| &it.member_id)).or_default();
+            load.partitions += 1;
+            load.consumed += history.trend.consumed();
+            load.is_busy |= history.worked_ms() > Some(now_ms - activity.timeout_ms);
         }
         let mut findings = Vec::new();
         for ((key, sample), history) in group.partitions.iter().zip(self.partitions.values_mut()) {
-            let owner = sample.owner.as_ref().and_then(|owner| consumed.get(&owner.member_id));
-            let evidence = Evidence {
-                group,
-                activity: &activity,
-                key,
-                sample,
-                stall: history.stall(group, self.epoch_changed_ms, now_ms),
-                owner_load: owner.copied().unwrap_or_default(),
-            };
+            let load = &loads[&sample.owner.as_ref().map(|it| &it.member_id)];
+            let stall = history.stall(group, self.epoch_changed_ms, now_ms);
+            let evidence = Evidence { group, activity: &activity, key, sample, stall, load };
             let Some(diagnosis) = cause::diagnose(&evidence) else { continue };
-            if matches!(diagnosis.cause, Cause::Blocked | Cause::Throttled | Cause::Inactive) {
+            if matches!(diagnosis.cause, Cause::Throttled | Cause::Stopped | Cause::Inactive) {
                 history.excused_ms = now_ms;
             }
+            let stalled_ms = evidence.stalled_ms(diagnosis.cause);
             let records = sample.records().unwrap_or(0);
-            findings.push(Finding { partition: key.clone(), records, diagnosis });
+            findings.push(Finding { partition: key.clone(), records, stalled_ms, diagnosis });
         }
         findings.order_by_key(|it| (it.diagnosis.rank(), Reverse(it.records)));
         findings
@@ -167,26 +161,16 @@ impl GroupHistory {
 
     fn observe_group(&mut self, group: &GroupSample, now_ms: i64) {
         match self.epoch.replace(group.epoch) {
-            None => {
-                self.is_inherited = group.members > 0 && group.rebalances.reasons[0].is_none();
-                self.emptied = group.rebalances.emptied;
-            }
+            None => self.commit_interval_ms = group.habit.as_ref().map(|habit| habit.wait_ms),
             Some(epoch) if epoch != group.epoch => self.epoch_changed_ms = Some(now_ms),
             Some(_) => {}
         }
-        self.rebalancing_since_ms =
-            group.is_rebalancing.then(|| self.rebalancing_since_ms.unwrap_or(now_ms));
-        self.restarts = self.restarts.filter(|(_, ms)| now_ms - ms < RESTART_INTERVAL_MS_MAX);
-        let emptied = group.rebalances.emptied.saturating_sub(self.emptied);
-        if emptied > 0 {
-            let earlier = self.restarts.map_or(0, |(count, _)| count);
-            self.restarts = Some((earlier.saturating_add(emptied), now_ms));
+        let before = std::mem::replace(&mut self.rebalances, group.rebalances.clone());
+        self.has_emptied = group.rebalances.emptied > before.emptied;
+        self.departed_ms.take_if(|ms| now_ms - *ms >= RESTART_INTERVAL_MS_MAX);
+        if group.rebalances.departures > before.departures {
+            self.departed_ms = Some(now_ms);
         }
-        self.emptied = group.rebalances.emptied;
-        if group.rebalances.poll_timeouts > self.poll_timeouts {
-            self.poll_timeout_ms = Some(now_ms);
-        }
-        self.poll_timeouts = group.rebalances.poll_timeouts;
         let previous = std::mem::replace(&mut self.last_commit_ms, group.last_commit_ms);
         if !commits_without_members(group) {
             self.commit_interval_ms = None;
@@ -199,49 +183,69 @@ impl GroupHistory {
         }
     }
 
-    fn activity(&self, group: &GroupSample, now_ms: i64, wall_ms: i64) -> Activity {
-        let age_ms = |time_ms: i64| wall_ms.saturating_sub(time_ms).max(0);
-        let limit_ms = match self.commit_interval_ms {
+    /// Returns the time without a commit after which a group without members is no longer running.
+    fn idle_limit_ms(&self, group: &GroupSample) -> i64 {
+        match self.commit_interval_ms {
             Some(interval_ms) => TOLERANCE_MS_MIN.max(3 * interval_ms),
             None if commits_without_members(group) => UNKNOWN_INTERVAL_MS,
             None => TOLERANCE_MS_MIN,
-        };
+        }
+    }
+
+    fn observe_pause(&mut self, group: &GroupSample, round: Round) {
+        self.habit.clone_from(&group.habit);
+        let previous_ms = std::mem::replace(&mut self.active_ms, group.active_ms(round.wall_ms));
+        if let Some((from_ms, to_ms)) = previous_ms.zip(self.active_ms)
+            && to_ms - from_ms >= round.timeout_ms.max(self.idle_limit_ms(group))
+        {
+            self.run = Run::default();
+            self.habit.iter_mut().for_each(|it| habit::pause(it, from_ms, to_ms));
+        }
+    }
+
+    fn observe_run(&mut self, group: &GroupSample, round: Round) {
+        let histories = || self.partitions.values();
+        let advanced_ms = histories().filter_map(|it| Some(it.advance?.0)).max().unwrap_or(0);
+        if advanced_ms == round.now_ms {
+            let lags = group.partitions.values().map(PartitionSample::records).zip(histories());
+            let backlog =
+                lags.filter_map(|(lag, it)| it.behind.and(lag)).fold(0, i64::saturating_add);
+            self.run.advance(backlog, round.wall_ms);
+        }
+        let waiting_ms = histories().filter_map(|it| it.wait).map(|it| it.since_ms).min();
+        let has_hung = waiting_ms.is_some_and(|ms| round.now_ms - ms.max(advanced_ms) >= RECENT_MS);
+        if let Some(active_ms) = self.active_ms.filter(|_| self.run.has_followed) {
+            let habit = self.habit.get_or_insert(habit::first(group, round.timeout_ms, active_ms));
+            if self.has_emptied && (group.rebalances.is_timeout || has_hung) {
+                habit.steady_from_ms = habit.steady_from_ms.min(active_ms);
+            }
+        }
+        let wait_ms = histories().map(|it| it.usual_wait_ms).chain(self.commit_interval_ms).max();
+        self.habit.iter_mut().zip(wait_ms).for_each(|(it, ms)| habit::set_wait(it, ms));
+    }
+
+    fn activity(&self, group: &GroupSample, round: Round) -> Activity {
+        let Round { now_ms, wall_ms, timeout_ms } = round;
+        let age_ms = |time_ms: i64| wall_ms.saturating_sub(time_ms).max(0);
         // The members of a killed application stay until their sessions expire, so the commit is the better sign of life.
         let quiet_ms = group.last_commit_ms.or(group.empty_since_ms).map(age_ms);
-        let is_inactive = group.members == 0 && quiet_ms.is_none_or(|ms| ms >= limit_ms);
-        let idle_ms = group.last_commit_ms.max(group.empty_since_ms).map(age_ms);
-        let is_recent = |ms: i64| now_ms - ms < RECENT_MS;
-        let histories = || self.partitions.values();
-        let regular = histories().filter(|history| history.intervals >= INTERVALS_MIN);
+        let is_idle =
+            group.members == 0 && quiet_ms.is_none_or(|ms| ms >= self.idle_limit_ms(group));
+        let is_service = habit::is_service(group, self.habit.as_ref(), wall_ms);
         Activity {
-            inactive: is_inactive.then(|| Arc::new(cause::inactive(group, idle_ms))),
-            idle_ms: idle_ms.unwrap_or(0),
+            idle: is_idle
+                .then(|| Arc::new(cause::idle(group, is_service, self.active_ms.map(age_ms)))),
+            quiet_ms: quiet_ms.unwrap_or(0),
+            timeout_ms: timeout_ms.max(group.poll_interval_ms + PAUSE_MS),
             is_running: group.members > 0 || self.commit_interval_ms.is_some(),
-            is_inherited: self.is_inherited,
-            restarts: self.restarts.map_or(0, |(count, _)| count),
-            has_poll_timeout: (self.poll_timeout_ms)
-                .is_some_and(|ms| now_ms - ms < RESTART_INTERVAL_MS_MAX),
-            stalled_partitions: (histories().filter_map(|history| history.wait))
-                .filter(|wait| !is_recent(wait.since_ms))
-                .count(),
-            rebalancing_ms: self.rebalancing_since_ms.map_or(0, |ms| now_ms - ms),
-            has_just_rebalanced: self.epoch_changed_ms.is_some_and(is_recent),
-            interval_ms: regular.map(|history| history.usual_interval_ms).min(),
-            others_keep_up: histories().any(|history| {
-                history.behind.is_none() && history.advance.is_some_and(|(ms, _)| is_recent(ms))
-            }),
+            has_just_rebalanced: self.epoch_changed_ms.is_some_and(|ms| now_ms - ms < RECENT_MS),
         }
     }
 }
 
 impl PartitionHistory {
-    fn observe(
-        &mut self,
-        group: &GroupHistory,
-        sample: &PartitionSample,
-        leader: &LeaderSample,
-        now_ms: i64,
-    ) {
+    fn observe(&mut self, group: &GroupHistory, sample: &PartitionSample, now_ms: i64) {
+        let Some(leader) = &sample.leader else { return self.excused_ms = now_ms };
         let (log, end) = (&leader.log, leader.log.end_offset);
         let position = sample.committed.map(|offset| offset.saturating_add(sample.done));
         let previous_commit_ms = std::mem::replace(&mut self.commit_ms, sample.commit_ms);
@@ -258,21 +262,20 @@ impl PartitionHistory {
         self.fetch = fetch_offset.filter(|offset| *offset < log.stable_offset).map(|offset| {
             self.fetch.filter(|(previous, _)| *previous == offset).unwrap_or((offset, now_ms))
         });
-        let has_unread = self.fetch.is_some() || sample.is_fetch_blocked();
-        let has_lag = sample.records() > Some(0) || position.is_none() && has_unread;
-        let wait = Wait {
-            since_ms: now_ms,
-            end,
-            emptied: group.emptied,
-            poll_timeouts: group.poll_timeouts,
-        };
-        self.wait = has_lag.then(|| self.wait.unwrap_or(wait));
+        let has_unread = sample.records() > Some(0) || position.is_none() && self.fetch.is_some();
+        let has_lag = has_unread && !sample.is_held();
+        let mut wait = self.wait.unwrap_or(Wait { since_ms: now_ms, end, departures: 0 });
+        // An application that stores its offsets elsewhere always waits, also through a rolling restart.
+        let is_fault = group.has_emptied || group.rebalances.has_poll_timeout();
+        let counts = group.departed_ms == Some(now_ms) && (position.is_some() || is_fault);
+        let is_needed = group.departed_ms.is_some() && sample.unassigned != Some(false);
+        wait.departures = if is_needed { wait.departures + u32::from(counts) } else { 0 };
+        self.wait = has_lag.then_some(wait);
         if !has_lag {
             self.caught_up_ms = Some(now_ms);
         }
         let is_behind = has_lag && (position.is_none() || position < Some(self.ends[0]));
-        let backlog = (now_ms, group.epoch.unwrap_or(0), sample.records().unwrap_or(0));
-        self.behind = is_behind.then(|| self.behind.unwrap_or(backlog));
+        self.behind = is_behind.then(|| self.behind.unwrap_or((now_ms, group.epoch.unwrap_or(0))));
         self.ends = if is_first { [first_end; 2] } else { [self.ends[1], end] };
 
         // A single offset is usually the marker of the last transaction, which many clients do not commit.
@@ -293,41 +296,35 @@ impl PartitionHistory {
         self.trend.add(point);
         // Members commit early in a rebalance, and an operator who skips a record has stopped them.
         let wait_ms = point.ms - since_ms.max(changed_ms);
-        match self.advance.replace((point.ms, step)) {
-            Some((previous_ms, _)) if previous_ms > changed_ms => {
-                self.usual_wait_ms = learn(self.usual_wait_ms, wait_ms);
-                self.usual_interval_ms = learn(self.usual_interval_ms, point.ms - previous_ms);
-                self.intervals = self.intervals.saturating_add(1);
-            }
-            _ => self.usual_wait_ms = self.usual_wait_ms.max(wait_ms),
-        }
+        let is_settled =
+            self.advance.replace((point.ms, step)).is_some_and(|(ms, _)| ms > changed_ms);
+        let learned_ms = learn(self.usual_wait_ms, wait_ms);
+        self.usual_wait_ms = learned_ms.max(if is_settled { 0 } else { self.usual_wait_ms });
+    }
+
+    /// Returns when the partition last advanced while it was behind.
+    fn worked_ms(&self) -> Option<i64> {
+        Some(self.advance?.0).filter(|ms| self.behind.is_some_and(|(since_ms, _)| *ms > since_ms))
     }
 
     fn stall(&self, group: &GroupSample, epoch_changed_ms: Option<i64>, now_ms: i64) -> Stall {
         let since_ms = self.wait.map_or(now_ms, |wait| wait.since_ms);
         let settled_ms = since_ms.max(self.excused_ms).max(epoch_changed_ms.unwrap_or(0));
-        let (behind_since_ms, epoch, initial_backlog) =
-            self.behind.unwrap_or((now_ms, group.epoch, 0));
-        let was_behind =
-            self.advance.is_some_and(|(advanced_ms, _)| advanced_ms - behind_since_ms >= PAUSE_MS);
-        let emptied = self.wait.map_or(group.rebalances.emptied, |wait| wait.emptied);
+        let (behind_since_ms, epoch) = self.behind.unwrap_or((now_ms, group.epoch));
+        let was_behind = self.worked_ms().is_some_and(|ms| ms - behind_since_ms >= PAUSE_MS);
         Stall {
+            usual_wait_ms: self.usual_wait_ms,
             tolerance_ms: TOLERANCE_MS_MIN.max(self.usual_wait_ms * 3 / 2),
             waited_ms: now_ms - since_ms,
-            unexcused_ms: now_ms - since_ms.max(self.excused_ms),
             settled_ms: now_ms - settled_ms,
             behind_ms: now_ms - behind_since_ms,
-            initial_backlog,
             was_caught_up: self.caught_up_ms.is_some_and(|ms| now_ms - ms < TOLERANCE_MS_MIN),
             last_step: self.advance.map(|(_, step)| step),
             has_new_records: self.wait.is_some_and(|wait| self.ends[1] > wait.end),
             repeated_for_ms: self.repeated_ms.map_or(0, |ms| ms - settled_ms),
             fetch_stalled_ms: self.fetch.map_or(0, |(_, ms)| now_ms - ms),
             rebalances: group.epoch.saturating_sub(epoch),
-            restarts: group.rebalances.emptied.saturating_sub(emptied),
-            poll_timeouts: (self.wait).map_or(0, |wait| {
-                group.rebalances.poll_timeouts.saturating_sub(wait.poll_timeouts)
-            }),
+            departures: self.wait.map_or(0, |wait| wait.departures),
             missed: self.missed.filter(|(_, ms)| now_ms - ms < MISSED_MS).map(|(count, _)| count),
             falling_behind: self.trend.falling_behind().filter(|_| was_behind),
         }

@@ -1,15 +1,20 @@
 //! Incidents, and healthy applications that resemble them, as sequences of samples.
 
+mod services;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol_codec::messages::describe_lag::{ClientState, LogState, OffsetLag};
 
 use super::{
-    Cause, Finding, GroupHistory, GroupSample, Guard, LeaderSample, Owner, PartitionSample,
+    Cause, Finding, GroupHistory, GroupSample, Guard, LeaderSample, Owner, PartitionSample, Round,
 };
 
 const STEP_S: i64 = 5;
+
+/// A member with the default `max.poll.interval.ms` is not stuck after this time, but is one minute later.
+const QUIET_S: i64 = 280;
 
 /// One partition, with its log and its consumer.
 #[derive(Clone, Default)]
@@ -62,7 +67,12 @@ impl Partition {
 
 impl World {
     fn new(partitions: usize) -> Self {
-        let mut group = GroupSample { id: "g".into(), members: 1, ..GroupSample::default() };
+        let mut group = GroupSample {
+            id: "g".into(),
+            members: 1,
+            poll_interval_ms: 300_000,
+            ..GroupSample::default()
+        };
         group.rebalances.record("member m joined");
         let partitions = vec![Partition::default(); partitions];
         let history = GroupHistory::default();
@@ -81,7 +91,11 @@ impl World {
     }
 
     fn rebalance(&mut self, members: usize, reason: &str) {
-        (self.group.members, self.group.epoch) = (members, self.group.epoch + 1);
+        if members < self.group.members || reason.contains("left") {
+            self.group.rebalances.record_departure(reason.contains("expiration"));
+        }
+        self.group.members = members;
+        self.group.epoch += 1;
         self.group.rebalances.record(reason);
         self.group.empty_since_ms = (members == 0).then_some(self.now_s * 1000);
         if members == 0 {
@@ -116,14 +130,18 @@ impl World {
             let it = &self.partitions[*index as usize];
             let (end, retention_percent) = (it.log.end_offset, it.retention_percent);
             let records = (end - sample.measured_at().max(it.log.start_offset)).max(0);
+            let is_held = records > 0 && it.open.is_some() && sample.committed == it.open;
             sample.leader = (!it.is_offline).then(|| LeaderSample {
                 log: Arc::new(LogState { stable_offset: it.open.unwrap_or(end), ..it.log.clone() }),
                 // The records have old event times.
-                lag: OffsetLag { records, time_ms: 86_400_000, retention_percent },
+                lag: OffsetLag { records, time_ms: 86_400_000, retention_percent, is_held },
                 client: sample.owner.as_ref().map(|_| Box::new(it.client.clone())),
             });
         }
-        self.findings = self.history.observe(&group, self.now_s * 1000, self.now_s * 1000);
+        let now_ms = self.now_s * 1000;
+        let round = Round { now_ms, wall_ms: now_ms, timeout_ms: 300_000 };
+        self.findings = self.history.observe(&group, round);
+        self.group.habit.clone_from(&self.history.habit);
     }
 
     /// Calls `step` before each sample, and returns all causes that were reported.
@@ -155,6 +173,17 @@ impl World {
         assert!(diagnosis.message.contains(text), "{}", diagnosis.message);
     }
 
+    /// Asserts that partition 0 is stuck once its consumer has exceeded its poll interval, and not before.
+    #[track_caller]
+    fn becomes_stuck(&mut self, text: &str, mut step: impl FnMut(&mut Self)) {
+        self.stays_healthy(QUIET_S, &mut step);
+        self.shows(Cause::Stuck, text, step);
+    }
+
+    fn has_problem(&self) -> bool {
+        self.findings.iter().any(|finding| finding.diagnosis.is_problem)
+    }
+
     fn commands(&self) -> Vec<&str> {
         self.findings[0].diagnosis.steps.iter().map(|(_, command)| command.as_str()).collect()
     }
@@ -177,35 +206,35 @@ impl World {
 #[test]
 fn stuck_consumer_is_found_by_each_kind_of_evidence() {
     let mut world = World::healthy(1);
-    world.shows(Cause::Stuck, "usually commits every 5 s", World::hang);
+    world.becomes_stuck("usually commits much sooner", World::hang);
     let show = "barnabas consume t -p 0 --from 550 -n 10 --format '%p@%o %k: %v\\n'";
-    assert_eq!(world.commands(), [show, "barnabas group skip g --topic t:0 --offset 550"]);
+    assert_eq!(world.commands(), [show]);
 
-    World::new(1).shows(Cause::Stuck, "client c at ::1 keeps committing", |world| {
+    World::new(1).becomes_stuck("client c at ::1 keeps committing", |world| {
         world.hang();
         world.partitions[0].commit(7, world.now_s);
     });
-    World::new(2).shows(Cause::Stuck, "has committed no offset", World::hang);
-    World::new(1).shows(Cause::Stuck, "fetches no further records", |world| {
+    World::new(2).becomes_stuck("has stayed at offset 0", World::hang);
+    World::new(1).becomes_stuck("fetches no further records", |world| {
         (world.partitions[0].log.end_offset, world.partitions[0].client.fetch_offset) = (10, 3);
     });
     let mut world = World::new(1);
     (world.group.is_share, world.partitions[0].committed) = (true, Some(0));
-    world.shows(Cause::Stuck, "acknowledge no records", World::hang);
+    world.becomes_stuck("acknowledge no records", World::hang);
     assert_eq!(world.commands().len(), 1);
 }
 
 #[test]
-fn crash_loop_is_stuck_with_or_without_a_commit() {
+fn crash_loop_is_found_with_or_without_a_commit() {
     for mut world in [World::healthy(1), World::new(1)] {
         world.run(55, |world| {
             world.hang();
             world.rebalance(usize::from(world.now_s % 10 == 5), "a restart");
         });
         let diagnosis = &world.findings[0].diagnosis;
-        assert!(diagnosis.message.contains("has left the group"), "{diagnosis:?}");
-        assert!(diagnosis.message.contains("the latest reasons are: a restart"), "{diagnosis:?}");
-        assert_eq!(diagnosis.cause, Cause::Stuck);
+        assert!(diagnosis.message.contains("members keep leaving"), "{diagnosis:?}");
+        assert!(diagnosis.message.contains("the latest change was: a restart"), "{diagnosis:?}");
+        assert_eq!(diagnosis.cause, Cause::Rebalancing);
     }
 }
 
@@ -217,7 +246,7 @@ fn crash_loop_blames_no_partition_and_advises_no_skip() {
         world.rebalance(usize::from(world.now_s % 10 == 5), "a restart");
     });
     let message = &world.findings[0].diagnosis.message;
-    assert!(message.contains("any of the 3 stalled partitions, at or after"), "{message}");
+    assert!(message.contains("any stalled partition, at or after"), "{message}");
     let search = "barnabas consume t -p 0 --from 550 --undecodable -n 1 --format '%p@%o\\n'";
     assert_eq!(world.commands(), [search]);
 }
@@ -238,11 +267,6 @@ fn poll_timeouts_are_rebalancing_with_any_number_of_members() {
             assert!(world.commands().is_empty());
         }
     }
-
-    // The only member hangs for ever.
-    let mut world = World::healthy(1);
-    world.rebalance(0, REASON);
-    world.shows(Cause::Inactive, "poll timeout has expired", World::hang);
 }
 
 #[test]
@@ -251,10 +275,10 @@ fn next_bad_record_is_found_as_fast_after_a_skip() {
     world.run(1_200, World::hang);
     world.rebalance(0, "member m left");
     world.run(120, |_| {});
-    assert_eq!(world.findings[0].diagnosis.cause, Cause::Inactive);
+    assert_eq!(world.findings[0].diagnosis.cause, Cause::Stopped);
     world.rebalance(1, "member m joined");
     world.stays_healthy(10, World::keep_up);
-    world.shows(Cause::Stuck, "stayed at offset", World::hang);
+    world.becomes_stuck("stayed at offset", World::hang);
 }
 
 #[test]
@@ -283,8 +307,7 @@ fn new_coordinator_waits_for_a_long_batch() {
     world.partitions[0].commit(0, 0);
     world.partitions[0].fetch();
     world.partitions[0].produce(1_000);
-    world.stays_healthy(290, |_| {});
-    world.shows(Cause::Stuck, "fetches no further records", |_| {});
+    world.becomes_stuck("fetches no further records", |_| {});
 }
 
 #[test]
@@ -334,10 +357,17 @@ fn open_transaction_blocks_only_read_committed_consumers() {
             }
         });
         assert_eq!(world.findings[0].diagnosis.cause, Cause::Blocked);
+        assert!(world.has_problem());
         assert_eq!(world.commands()[1], "barnabas txn abort --partition t:0");
         world.partitions[0].log.is_hanging = false;
         world.partitions[0].log.transactional_id = Some("w".into());
-        world.shows(Cause::Blocked, "an open transaction at offset 600", |_| {});
+        for is_disconnected in [false, true] {
+            world.partitions[0].log.is_disconnected = is_disconnected;
+            world.run(600, |world| _ = block(world));
+            world.shows(Cause::Blocked, "an open transaction at offset 600", |_| {});
+            assert_eq!(world.has_problem(), is_disconnected);
+            assert!(!format!("{:?}", world.findings).contains("abort"), "{:?}", world.findings);
+        }
         let restricted = world.findings[0].diagnosis.restricted.as_ref().unwrap();
         assert_eq!(restricted.guard, Guard::TransactionalId("w".into()));
 
@@ -428,7 +458,8 @@ fn rebalances_are_a_cause_only_if_they_delay_the_group() {
     });
     let mut world = World::healthy(1);
     (world.group.is_rebalancing, world.group.awaited_member) = (true, Some("x".into()));
-    world.shows(Cause::Rebalancing, "waits for member x", World::hang);
+    world.stays_healthy(90, World::hang);
+    assert!(world.findings[0].diagnosis.message.contains("waits for member x"));
 
     let mut world = World::healthy(1);
     world.rebalance(0, "member m left");
@@ -449,15 +480,20 @@ fn throttled_unassigned_and_expired_partitions() {
         world.partitions[0].consume(10, world.now_s);
     });
     assert!(!world.findings[0].diagnosis.is_problem, "the group catches up");
-    world.run(30, World::hang);
+    world.run(50, World::hang);
     assert!(world.findings[0].diagnosis.is_problem);
 
-    let mut world = World::healthy(2);
-    world.partitions[0].unassigned = Some(false);
-    world.shows(Cause::Unassigned, "no member subscribes to topic t", World::hang);
-    assert!(world.findings[0].diagnosis.is_problem);
-    world.run(3_600, World::hang);
-    assert!(!world.findings[0].diagnosis.is_problem);
+    // Only an application that consumes its other topics has dropped one on purpose.
+    for (partitions, is_subscribed, is_problem) in
+        [(1, false, true), (2, false, false), (2, true, true)]
+    {
+        let mut world = World::healthy(partitions);
+        world.partitions[0].unassigned = Some(is_subscribed);
+        world.shows(Cause::Unassigned, "subscribe", World::hang);
+        assert!(!world.has_problem());
+        world.run(QUIET_S, World::hang);
+        assert_eq!(world.has_problem(), is_problem);
+    }
 
     let mut world = World::healthy(1);
     world.run(5, |world| {
@@ -476,16 +512,7 @@ fn throttled_unassigned_and_expired_partitions() {
 }
 
 #[test]
-fn stopped_applications_and_mirrored_groups_are_inactive() {
-    let mut world = World::healthy(1);
-    world.rebalance(0, "member m left");
-    world.shows(Cause::Inactive, "for 55 s; its last change was: member m left", World::hang);
-
-    let mut world = World::new(1);
-    world.group.members = 0;
-    world.stays_healthy(60, World::keep_up);
-    world.shows(Cause::Inactive, "no members and no commits", World::hang);
-
+fn mirrored_groups_are_inactive() {
     let mut world = World::new(1);
     (world.group.members, world.group.has_copied_offsets) = (0, true);
     world.shows(Cause::Inactive, "a mirror has copied its offsets", World::keep_up);
@@ -498,10 +525,12 @@ fn long_names_are_not_repeated_for_each_partition() {
     let size = |world: &World| format!("{:?}", world.findings[0].diagnosis).len();
     let mut world = World::healthy(1);
     world.group.id = long.as_str().into();
-    world.shows(Cause::Stuck, "usually commits", World::hang);
+    world.becomes_stuck("usually commits", World::hang);
     assert!(size(&world) < 2_000);
     (world.group.is_rebalancing, world.group.awaited_member) = (true, Some(long.into()));
     world.run(60, World::hang);
-    assert!(world.findings[0].diagnosis.message.contains("'... to rejoin"));
+    world.rebalance(1, "member m joined");
+    world.run(60, World::hang);
+    assert!(world.findings[0].diagnosis.message.contains("'... to finish"));
     assert!(size(&world) < 2_000);
 }

@@ -9,6 +9,7 @@ use std::time::Instant;
 use broker_coordinator::group::metrics;
 use broker_coordinator::group::metrics::GroupGauges;
 use broker_coordinator::group::view::PROTOCOLS;
+use broker_coordinator::lag::Finding;
 use broker_coordinator::runtime::budget::StateBudget;
 use broker_coordinator::share::state::NO_OFFSET;
 use broker_metrics::kafka;
@@ -86,16 +87,33 @@ fn time_lags(broker: &Broker, out: &mut Exposition) {
 
 /// Writes the causes of the last background sample.
 fn causes(broker: &Broker, out: &mut Exposition) {
-    let help = "The partitions in which the group's lag has this cause.";
+    let count_help = "The partitions in which the group's lag has this cause.";
+    let stall_help =
+        "The time for which records have waited without progress. Only problems have a series.";
     for (group, findings) in broker.lag().causes.load_full().iter() {
-        let mut counts: BTreeMap<(&str, &str), u32> = BTreeMap::new();
-        for finding in findings {
-            *counts.entry((&*finding.partition.0, finding.diagnosis.cause.name())).or_default() +=
-                1;
+        let mut totals: BTreeMap<(&str, &str), (u32, Option<i64>)> = BTreeMap::new();
+        for Finding { partition, stalled_ms, diagnosis, .. } in findings {
+            let (count, longest_ms) =
+                totals.entry((&partition.0, diagnosis.cause.name())).or_default();
+            *count += 1;
+            *longest_ms = diagnosis.is_problem.then_some(*stalled_ms).max(*longest_ms);
         }
-        for ((topic, cause), count) in counts {
+        for ((topic, cause), (count, longest_ms)) in totals {
             let labels = [("consumergroup", &**group), ("topic", topic), ("cause", cause)];
-            out.gauge("barnabas_consumergroup_lagging_partitions", help, &labels, f64::from(count));
+            out.gauge(
+                "barnabas_consumergroup_lagging_partitions",
+                count_help,
+                &labels,
+                f64::from(count),
+            );
+            if let Some(ms) = longest_ms {
+                out.gauge(
+                    "barnabas_consumergroup_stalled_seconds",
+                    stall_help,
+                    &labels,
+                    ms as f64 / 1e3,
+                );
+            }
         }
     }
 }

@@ -24,6 +24,7 @@ pub(crate) fn leave(
     }
     let mut results = request.members.iter().zip(&responses);
     if let Some((left, _)) = results.find(|(_, r)| r.error_code == i16::from(ErrorCode::None)) {
+        group.rebalances.record_departure(false);
         match group.state {
             GroupState::Stable | GroupState::CompletingRebalance => {
                 prepare_or_complete(ctx, group, &leave_reason(left));

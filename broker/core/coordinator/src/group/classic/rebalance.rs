@@ -114,6 +114,7 @@ fn drop_missing_members(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
         group.members.values().filter(is_missing).map(|m| m.id.clone()).collect();
     if !missing.is_empty() {
         let count = missing.len();
+        group.rebalances.record_departure(true);
         info!("Group {} removed {count} dynamic members who have not rejoined", group.id);
     }
     for member_id in missing {

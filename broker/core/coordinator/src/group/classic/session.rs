@@ -27,6 +27,7 @@ pub(crate) fn on_session_timer(
             Some(_) | None => return,
         }
         info!("Member {member_id} in group {} has failed, removing it from the group", group.id);
+        group.rebalances.record_departure(true);
         if let Some(member) = group.remove(member_id) {
             ctx.on_member_removed(&group.id, member);
         }

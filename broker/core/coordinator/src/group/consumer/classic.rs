@@ -311,6 +311,7 @@ pub(crate) fn leave(
         ));
         if found.is_ok() {
             group.live.rebalances.record(&leave_reason(identity));
+            group.live.rebalances.record_departure(false);
         }
         leaving.extend(found.ok().filter(|id| !leaving.contains(id)));
     }

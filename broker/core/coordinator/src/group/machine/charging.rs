@@ -50,6 +50,7 @@ impl GroupMachine {
                 GroupRecord::PartitionCount { key, .. } => {
                     self.charges.mark(&key.group, Change::Offsets)
                 }
+                GroupRecord::Habit { .. } => {}
                 GroupRecord::Group { key, .. } => self.charges.mark(&key.group, Change::Group),
                 // The charge for the target assignment covers these. Every member writes one in every rebalance, so
                 // measuring the group would take quadratic time. The next cleanup releases revoked partitions.

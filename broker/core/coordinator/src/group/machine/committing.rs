@@ -210,6 +210,8 @@ impl GroupMachine {
                 offsets::delete::delete_all(&mut ctx, &self.offsets, group_id);
                 let group = self.groups.get(group_id);
                 ctx.out.records.extend(group.map(Group::tombstones).unwrap_or_default());
+                let habit = self.habits.get(group_id);
+                ctx.out.records.extend(habit.map(|_| GroupRecord::habit(group_id, None)));
                 info!("The group {group_id} was deleted");
             }
             results.push(describe::delete_result(group_id, error));
@@ -224,6 +226,8 @@ impl GroupMachine {
             let nothing_left = offsets::expire::expire(&mut ctx, group, &self.offsets);
             if nothing_left && group.is_idle() {
                 ctx.out.records.extend(group.tombstones());
+                let habit = self.habits.get(group.id());
+                ctx.out.records.extend(habit.map(|_| GroupRecord::habit(group.id(), None)));
             }
         }
     }

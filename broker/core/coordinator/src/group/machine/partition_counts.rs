@@ -49,7 +49,9 @@ impl GroupMachine {
                 GroupRecord::Group { key, .. } => &key.group,
                 GroupRecord::Modern { key: Key::ConsumerGroupMetadata(key), .. } => &key.group_id,
                 GroupRecord::Modern { key: Key::StreamsGroupMetadata(key), .. } => &key.group_id,
-                GroupRecord::Modern { .. } | GroupRecord::PartitionCount { .. } => continue,
+                GroupRecord::Modern { .. }
+                | GroupRecord::PartitionCount { .. }
+                | GroupRecord::Habit { .. } => continue,
             };
             groups.entry(group_id.clone()).or_default().all = true;
         }

@@ -192,3 +192,22 @@ fn a_partition_has_a_pending_producer_until_the_transaction_ends() {
     machine.replay_end(7, true);
     assert_eq!(producers(&machine), [None, None]);
 }
+
+#[test]
+fn a_habit_ends_with_its_group() {
+    let set = || Event::SetHabit(Token(1), "g".into(), Default::default());
+    for is_deleted in [true, false] {
+        let mut machine = GroupMachine::new(Arc::new(GroupConfig::default()));
+        assert_eq!(machine.handle(NOW, set()).records, []);
+        assert_eq!(commit(&mut machine, 0, Verification::Off), Ok(1));
+        machine.replay_end(7, true);
+        machine.handle(NOW, set());
+        assert!(machine.habit("g").is_some());
+        if is_deleted {
+            machine.handle(NOW, Event::DeleteGroups(Token(2), vec!["g".into()]));
+        } else {
+            machine.on_time(Now::exact(i64::from(i32::MAX), i64::from(i32::MAX)));
+        }
+        assert!(machine.groups.is_empty() && machine.habit("g").is_none());
+    }
+}

@@ -122,6 +122,11 @@ impl<P: Protocol> ModernGroup<P> {
         (self.members.is_empty() && at_ms > 0).then_some(at_ms)
     }
 
+    /// Returns the longest rebalance timeout of the members, or 0 if there are none.
+    pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
+        self.members.values().map(|it| P::rebalance_timeout_ms(&it.metadata)).max().unwrap_or(0)
+    }
+
     pub(crate) fn target(&self, member_id: &str) -> Arc<PartitionSet<P::Resource>> {
         self.targets.get(member_id).cloned().unwrap_or_default()
     }

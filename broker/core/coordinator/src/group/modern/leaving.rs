@@ -39,6 +39,7 @@ pub(crate) fn leave<P: Protocol>(
     } else {
         info!("[GroupId {}] Member {member_id} has left the {} group", group.id, P::NAME);
         group.live.rebalances.record(&format!("member {member_id} left"));
+        group.live.rebalances.record_departure(false);
         remove(ctx, group, std::slice::from_ref(member_id));
     }
     Ok(())
@@ -75,6 +76,7 @@ pub(crate) fn expire<P: Protocol>(
         info!("[GroupId {}] Member {member_id} fenced from the group because {reason}", group.id);
         let reason = reason.trim_end_matches('.');
         group.live.rebalances.record(&format!("member {member_id} was removed because {reason}"));
+        group.live.rebalances.record_departure(true);
         remove(ctx, group, std::slice::from_ref(member_id));
     }
 }

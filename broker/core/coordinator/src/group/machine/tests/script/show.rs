@@ -41,6 +41,7 @@ fn show_record(record: &GroupRecord) -> String {
             )
         }
         GroupRecord::Modern { key, value } => show_modern(key, value.as_ref()),
+        GroupRecord::Habit { key, value } => format!("habit of {}: {value:?}", key.group),
         GroupRecord::PartitionCount { key, value: None } => {
             format!("tombstone of count {} {}", key.group, key.topic)
         }
