@@ -5,7 +5,7 @@
 //! of a stopped node.
 //!
 //! Data goes to stdout and everything else to stderr. The exit code is 0 for success, 1 for failure, 2 for invalid
-//! usage, 3 if a check found a problem and 78 if a node has an invalid configuration.
+//! usage, 3 if a check found a problem, 4 if only an application has one, and 78 if a node has an invalid configuration.
 
 mod access;
 mod acl;
@@ -108,7 +108,7 @@ const EXAMPLES: &str = "Examples:\n  barnabas\n      Run a single node on localh
      barnabas produce greetings; barnabas consume greetings\n      Produce a record to the local \
      node and consume it.\n  kafka-topics.sh --bootstrap-server localhost:9092 --list\n      Use \
      the standard Kafka tools.\n\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 a check \
-     found a problem, 78 a node has an invalid configuration.";
+     found a problem, 4 only an application has a problem, 78 a node has an invalid configuration.";
 
 /// A Kafka-compatible message broker in one small binary.
 ///
@@ -175,7 +175,7 @@ enum Command {
     /// Diagnose problems with a cluster, a config file or this machine, and suggest fixes.
     ///
     /// Run it where your clients run, with the same -b address: it tests every address that the brokers advertise. The
-    /// exit code is 3 if a problem was found, and 0 if there is only advice.
+    /// exit code is 3 if the cluster has a problem, 4 if only its applications have one, and otherwise 0.
     Doctor(DoctorArgs),
     /// Inspect and manage the nodes of a cluster.
     #[command(subcommand)]

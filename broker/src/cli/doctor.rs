@@ -42,6 +42,9 @@ pub(super) struct DoctorArgs {
     /// machine. The exit code is 3 if an item has a problem, and otherwise 1 if an item could not be checked.
     #[arg(long)]
     production: bool,
+    /// Omit the problems of applications, such as a stopped consumer. Use it for the check in a rolling restart.
+    #[arg(long)]
+    cluster_only: bool,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -60,9 +63,13 @@ impl DoctorArgs {
             }
             Err(reason) => return Err(Failure::new(reason)),
         };
+        if self.cluster_only {
+            report.findings.retain(|it| it.level != Level::Application && it.check != Check::Lag);
+        }
         if !self.production {
             self.output.show(&report)?;
-            return require_no_problems(report.problems());
+            require_no_problems(report.count(Level::Problem))?;
+            return require_healthy_applications(report.count(Level::Application));
         }
         let checklist = Checklist::new(cluster.as_ref(), &nodes, report);
         self.output.show(&checklist)?;
@@ -178,7 +185,11 @@ impl Printable for Report {
             return Style::Good.paint("No problems found.") + "\n";
         }
         let mut lines = Vec::new();
-        for (level, style) in [(Level::Problem, Style::Bad), (Level::Advice, Style::Warning)] {
+        for (level, style) in [
+            (Level::Problem, Style::Bad),
+            (Level::Application, Style::Bad),
+            (Level::Advice, Style::Warning),
+        ] {
             let label = style.paint(<&str>::from(level));
             let findings = self.findings.iter().filter(|finding| finding.level == level);
             lines.extend(
@@ -203,6 +214,14 @@ fn require_no_problems(problems: usize) -> Result<(), Failure> {
     Err(Failure::of_kind(FailureKind::Unhealthy, message))
 }
 
+fn require_healthy_applications(problems: usize) -> Result<(), Failure> {
+    if problems == 0 {
+        return Ok(());
+    }
+    let message = format!("found no problem in the cluster, but {problems} in its applications");
+    Err(Failure::of_kind(FailureKind::UnhealthyApplication, message))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -213,11 +232,16 @@ mod tests {
         assert_eq!(report.text(), "No problems found.\n");
         report.findings.push(Finding::advice(Check::Machine, "swap"));
         report.add(Check::Disks, Err("denied".to_owned()));
-        assert_eq!(report.problems(), 0);
-        report.findings.push(Finding::problem(Check::Groups, "lag"));
-        assert_eq!(report.problems(), 1);
-        assert_eq!(report.text(), "problem: lag\nadvice: swap\nnot checked: disks: denied\n");
+        report.findings.push(Finding::application(Check::Groups, "lag"));
+        assert_eq!(report.count(Level::Problem), 0);
+        report.findings.push(Finding::problem(Check::Disks, "full"));
+        assert_eq!(report.count(Level::Problem), 1);
+        let text = "problem: full\napplication: lag\nadvice: swap\nnot checked: disks: denied\n";
+        assert_eq!(report.text(), text);
         let json = serde_json::to_string(&report).unwrap();
-        assert!(json.contains(r#"{"level":"problem","check":"groups","message":"lag"}"#), "{json}");
+        assert!(
+            json.contains(r#"{"level":"application","check":"groups","message":"lag"}"#),
+            "{json}"
+        );
     }
 }

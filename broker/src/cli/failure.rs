@@ -35,6 +35,8 @@ pub(super) enum FailureKind {
     Usage = 2,
     /// A check ran and found a problem.
     Unhealthy = 3,
+    /// The cluster is healthy, but one of its applications has a problem.
+    UnhealthyApplication = 4,
     /// The reader closed stdout, which is not an error.
     Closed = 0,
 }

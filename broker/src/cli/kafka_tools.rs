@@ -119,7 +119,10 @@ impl ToolCall {
         failure::exit(result.map_err(|failure| match failure.kind {
             // Kafka's tools use exit code 1 for all errors.
             FailureKind::Usage => Failure { kind: FailureKind::Failed, ..failure },
-            FailureKind::Failed | FailureKind::Unhealthy | FailureKind::Closed => failure,
+            FailureKind::Failed
+            | FailureKind::Unhealthy
+            | FailureKind::UnhealthyApplication
+            | FailureKind::Closed => failure,
         }))
     }
 

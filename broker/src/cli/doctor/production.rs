@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use broker_admin::doctor::Report;
 use broker_admin::doctor::checklist::{self, CLUSTER_ITEMS, ClusterFacts, Line, Status};
+use broker_admin::doctor::{Level, Report};
 use node_common::sort::{CollectBTree as _, OrderBy as _};
 use node_common::terminal;
 use serde::Serialize;
@@ -67,7 +67,7 @@ impl Checklist {
     /// Returns the number of problems in the checklist and in the other findings.
     pub(super) fn problems(&self) -> usize {
         let problems = self.lines().filter(|line| line.outcome.status == Status::Problem);
-        problems.count() + self.rest.problems()
+        problems.count() + self.rest.count(Level::Problem)
     }
 
     /// Returns whether every item of the cluster and of the examined nodes was checked.

@@ -88,7 +88,7 @@ impl From<&Finding> for Outcome {
     fn from(finding: &Finding) -> Self {
         match finding.level {
             Level::Problem => Self::problem(&finding.message),
-            Level::Advice => Self::advice(&finding.message),
+            Level::Application | Level::Advice => Self::advice(&finding.message),
         }
     }
 }

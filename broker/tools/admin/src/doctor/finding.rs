@@ -14,8 +14,10 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(into = "&'static str")]
 pub enum Level {
-    /// Something is broken or is about to break.
+    /// The cluster is broken or is about to break.
     Problem,
+    /// An application is broken, but the cluster works.
+    Application,
     /// It works and may be intentional.
     Advice,
 }
@@ -33,7 +35,6 @@ pub enum Check {
     Clocks,
     Addresses,
     Groups,
-    /// The lag of applications. A script that checks only the brokers can ignore these findings.
     Lag,
     Limits,
     Balancer,
@@ -65,6 +66,11 @@ impl Finding {
         Self { level: Level::Problem, check, message: message.into() }
     }
 
+    /// Returns a finding with the level `Application`.
+    pub fn application(check: Check, message: impl Into<String>) -> Self {
+        Self { level: Level::Application, check, message: message.into() }
+    }
+
     /// Returns a finding with the level `Advice`.
     pub fn advice(check: Check, message: impl Into<String>) -> Self {
         Self { level: Level::Advice, check, message: message.into() }
@@ -91,9 +97,9 @@ impl Report {
         self.not_checked.extend(other.not_checked);
     }
 
-    /// Returns the number of findings with the level `Problem`.
-    pub fn problems(&self) -> usize {
-        self.findings.iter().filter(|finding| finding.level == Level::Problem).count()
+    /// Returns the number of findings with this level.
+    pub fn count(&self, level: Level) -> usize {
+        self.findings.iter().filter(|finding| finding.level == level).count()
     }
 }
 
@@ -107,6 +113,7 @@ impl From<Level> for &'static str {
     fn from(level: Level) -> Self {
         match level {
             Level::Problem => "problem",
+            Level::Application => "application",
             Level::Advice => "advice",
         }
     }

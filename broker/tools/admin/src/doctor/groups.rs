@@ -38,7 +38,7 @@ async fn check_dlq(cluster: &Cluster, group: &str) -> Option<Finding> {
     let topic = configs::value(cluster, &resource, "errors.deadletterqueue.topic.name").await;
     let topic = topic.filter(|topic| !topic.is_empty())?;
     let reason = dead_letters::check_dlq_topic(cluster, &topic).await.ok()??;
-    Some(Finding::problem(
+    Some(Finding::application(
         Check::Groups,
         format!("topic {topic} cannot receive the DLQ records of group {group}: {reason}"),
     ))
@@ -50,7 +50,8 @@ fn evaluate(groups: &GroupCauses) -> Vec<Finding> {
     for (group, causes) in groups {
         for cause in causes {
             match &*cause.cause {
-                "unknown" => {}
+                // Neither needs any action. The transactions of a healthy producer can stay open for minutes.
+                "unknown" | "blocked" if !cause.is_problem => {}
                 "inactive" => inactive.push((cause.idle_ms, group.as_str())),
                 _ => findings.push(finding(group, cause)),
             }
@@ -66,7 +67,7 @@ fn finding(group: &str, cause: &LagCause) -> Finding {
     for step in &cause.steps {
         message.extend(["; ", &step.purpose, ", run ", &step.command]);
     }
-    let level = if cause.is_problem { Level::Problem } else { Level::Advice };
+    let level = if cause.is_problem { Level::Application } else { Level::Advice };
     Finding { level, check: Check::Lag, message }
 }
 

@@ -18,7 +18,9 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let mut report = Report::default();
     for status in &topics {
         let problems = problems(status).into_iter();
-        report.findings.extend(problems.map(|message| Finding::problem(Check::Schedule, message)));
+        report
+            .findings
+            .extend(problems.map(|message| Finding::application(Check::Schedule, message)));
         let (topic, missing) = (&status.topic, status.unavailable_partitions.len());
         if missing > 0 {
             let reason =
