@@ -195,7 +195,7 @@ declare namespace Api {
   }
 
   interface Report {
-    findings: { level: "problem" | "advice"; check: string; message: string }[];
+    findings: { level: "problem" | "application" | "advice"; check: string; message: string }[];
     not_checked: { check: string; reason: string }[];
   }
 

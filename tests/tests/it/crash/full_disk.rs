@@ -100,7 +100,7 @@ fn the_cli_and_the_console_report_a_full_disk() {
 
     fs::remove_file(&ballast).unwrap();
     wait_until("the check passes", || health().success.then_some(()));
-    browser.run("await having('#health', 'Healthy');");
+    browser.run("await having('#health', 'Cluster healthy');");
 }
 
 /// Creates a topic and returns the error code.

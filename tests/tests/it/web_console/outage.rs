@@ -73,7 +73,7 @@ fn check_load(address: &str, to_broker_3: &mut Client) {
 }
 
 fn check_healthy_views(browser: &mut Browser) {
-    browser.run("await having('#health', 'Healthy'); await having('.findings', '');");
+    browser.run("await having('#health', 'Cluster healthy'); await having('.findings', '');");
     browser.run("await until(() => all('.chart canvas').length === 5);");
     browser.resize(PHONE_WIDTH, 800);
     for (path, expected) in VIEWS {
@@ -83,13 +83,15 @@ fn check_healthy_views(browser: &mut Browser) {
         assert!(width.as_u64().unwrap() <= PHONE_WIDTH.into(), "#/{path} is {width} px wide");
     }
     browser.resize(1280, 800);
-    browser.run("await having('#health', 'Healthy'); await until(() => !all('#alerts *').length);");
+    browser.run(
+        "await having('#health', 'Cluster healthy'); await until(() => !all('#alerts *').length);",
+    );
 }
 
 /// Without a quorum, the metadata still lists the dead brokers as unfenced leaders.
 fn check_views_without_quorum(cluster: &mut Cluster, browser: &mut Browser) {
     browser.run(
-        "await having('#health', 'Outage'); await having('#alerts', 'No active controller');
+        "await having('#health', 'Cluster outage'); await having('#alerts', 'No active controller');
          await having('#alerts', 'Brokers 2, 3 are unreachable'); await having('#alerts', 'orders-0');",
     );
     for (path, _) in VIEWS {
@@ -141,7 +143,7 @@ fn every_view_reports_health_and_staleness() {
     );
     cluster.start_all();
     browser.run(
-        "await having('#health', 'Healthy'); await having('main', '3 of 3');
+        "await having('#health', 'Cluster healthy'); await having('main', '3 of 3');
          await until(() => !document.querySelector('.stale') && !all('#alerts *').length);",
     );
     browser.assert_no_page_errors();

@@ -168,7 +168,7 @@ mod ecosystem {
                 (samples >= if updates_docs { 30 } else { 4 }).then_some(())
             });
             let rankings = browser.run(
-                "await having('#health', 'Healthy'); await having('.findings', '');
+                "await having('#health', 'Cluster healthy'); await having('.findings', '');
                  await until(() => all('.chart canvas').length === 5 && all('.columns tbody tr').length === 10);
                  return all('.columns tbody').map((body) => body.querySelector('a').textContent).join();",
             );

@@ -1,4 +1,4 @@
-// The health of the cluster, which every view shows: an indicator in the header and an alert above the view.
+// The health of the cluster and of its applications. Every view shows indicators in the header and alerts above it.
 
 import { get } from "./api.js";
 import { notice } from "./components.js";
@@ -14,7 +14,10 @@ const RETRY_BACKOFF_MS = 10_000;
 const PARTITIONS_LISTED_MAX = 3;
 const GROUPS_LISTED_MAX = 5;
 
-export const healthIndicator = h("a", { id: "health", href: "#/" });
+const clusterIndicator = h("a", { id: "health", href: "#/" });
+const applicationIndicator = h("a", { id: "application-health", href: "#/groups?sort=cause", hidden: true });
+
+export const healthIndicators = [clusterIndicator, applicationIndicator];
 
 const updates = new EventTarget();
 
@@ -58,11 +61,22 @@ function groupProblem({ group_problems: groups, group_problem_count: count }) {
   /** @type {[string, string][]} */
   const links = groups.slice(0, GROUPS_LISTED_MAX).map(({ group, cause }) => [`${group} (${cause})`, groupUrl(group)]);
   if (count > links.length) links.push([`${count - links.length} more`, "#/groups?sort=cause"]);
-  return ["warning", `${formatCount(count, "lagging group")}.`, "See the cause and the next steps for", links];
+  return ["warning", `${formatCount(count, "consumer group")} with a problem.`, "See the cause and the next steps for", links];
 }
 
 /**
- * Returns the problems in a response of /api/overview as [tone, summary, explanation], the most severe first.
+ * Returns the problems of applications in a response of /api/overview. They do not affect the health of the cluster.
+ * @param {Api.Overview} cluster
+ */
+export const findApplicationProblems = (cluster) =>
+  [
+    groupProblem(cluster),
+    firstOf("Some groups cannot be checked.", cluster.group_errors),
+    firstOf("Delayed delivery needs attention.", cluster.delivery_problems),
+  ].filter(Boolean);
+
+/**
+ * Returns the problems of the cluster in a response of /api/overview, the most severe first.
  * @param {Api.Overview} cluster
  */
 export function findProblems(cluster) {
@@ -133,10 +147,7 @@ export function findProblems(cluster) {
       `${formatCount(cluster.under_replicated_count, "under-replicated partition")}.`,
       `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`,
     ],
-    groupProblem(cluster),
-    firstOf("Some groups cannot be checked.", cluster.group_errors),
     firstOf("A limit is near.", cluster.limit_problems),
-    firstOf("Delayed delivery needs attention.", cluster.delivery_problems),
     firstOf("Mirroring needs attention.", cluster.mirror_problems),
   ];
   return problems.filter(Boolean);
@@ -148,14 +159,18 @@ export function findProblems(cluster) {
  * @param {string} title
  */
 function showIndicator(tone, text, title) {
-  Object.assign(healthIndicator, { className: tone, textContent: text, title });
+  Object.assign(clusterIndicator, { className: tone, textContent: text, title });
+  applicationIndicator.hidden = true;
 }
 
-/** @param {Problem[]} problems */
-function showProblems(problems) {
+/**
+ * Shows one alert for each list of problems that is not empty.
+ * @param {Problem[][]} lists
+ */
+function showProblems(...lists) {
   // A screen reader announces every change of the alert, so an unchanged one is left alone.
-  if (alertText === String(problems)) return;
-  alertText = String(problems);
+  if (alertText === String(lists)) return;
+  alertText = String(lists);
   /** @param {Problem} problem */
   const item = ([tone, summary, explanation, links = []]) =>
     h(
@@ -165,21 +180,32 @@ function showProblems(problems) {
       ` ${explanation}`,
       links.map(([label, href], index) => [" ", h("a", { href }, label), index + 1 < links.length ? "," : "."]),
     );
-  render(byId("alerts"), problems.length > 0 && notice(problems[0][0], h("ul", {}, problems.map(item))));
+  render(
+    byId("alerts"),
+    lists.map((problems) => problems.length > 0 && notice(problems[0][0], h("ul", {}, problems.map(item)))),
+  );
 }
+
+/** @param {Problem[]} problems */
+const summarize = (problems) => problems.map(([, text]) => text).join(" ");
 
 /** @param {Api.Overview} cluster */
 function showHealth(cluster) {
   const problems = findProblems(cluster);
-  const summary = problems.map(([, text]) => text).join(" ");
-  if (problems.length === 0)
-    showIndicator(
-      "ok",
-      "Healthy",
-      "All brokers are online. The partitions that you may describe are fully replicated, and their groups have no problems.",
-    );
-  else showIndicator(problems[0][0], problems[0][0] === "critical" ? "Outage" : "Degraded", summary);
-  showProblems(problems);
+  const applications = findApplicationProblems(cluster);
+  const tone = problems[0]?.[0] ?? "ok";
+  showIndicator(
+    tone,
+    `Cluster ${tone === "ok" ? "healthy" : tone === "critical" ? "outage" : "degraded"}`,
+    summarize(problems) || "All brokers are online, and the partitions that you may describe are fully replicated.",
+  );
+  Object.assign(applicationIndicator, {
+    hidden: applications.length === 0,
+    className: "warning",
+    textContent: "Check applications",
+    title: summarize(applications),
+  });
+  showProblems(problems, applications);
 }
 
 /**
@@ -215,7 +241,7 @@ export function monitorHealth(signal, onSessionExpired) {
   // The next user may not be allowed to see the same topics.
   signal.addEventListener("abort", () => {
     latest = null;
-    showProblems([]);
+    showProblems();
   });
   showIndicator("neutral", "Checking…", "");
   poll(REFRESH_INTERVAL_MS, signal, reportError, refresh);

@@ -4,7 +4,7 @@ import { connectionStatus, get, post } from "./api.js";
 import { notice } from "./components.js";
 import { byId, h, render } from "./dom.js";
 import { capitalize, formatDuration, isLocalTime, setLocalTime, timeZoneName } from "./format.js";
-import { healthIndicator, monitorHealth } from "./health.js";
+import { healthIndicators, monitorHealth } from "./health.js";
 import { icon } from "./icons.js";
 import { loginPanel, restoreLocation } from "./login.js";
 import { overviewView } from "./overview.js";
@@ -131,7 +131,7 @@ function renderHeader(session, activeName) {
       h("span", {}, "Barnabas"),
     ),
     session.cluster_name && h("strong", { class: "cluster-name", title: session.cluster_name }, session.cluster_name),
-    hasAccess() && healthIndicator,
+    hasAccess() && healthIndicators,
     h("nav", {}, hasAccess() ? PAGES.map(navLink) : []),
     h(
       "div",

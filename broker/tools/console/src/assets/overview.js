@@ -16,7 +16,7 @@ import {
 } from "./components.js";
 import { h, render } from "./dom.js";
 import { formatByteRate, formatCompact, formatMillis, formatNumber, formatRate, formatTime } from "./format.js";
-import { findProblems, onHealth } from "./health.js";
+import { findApplicationProblems, findProblems, onHealth } from "./health.js";
 import { brokerUrl, groupUrl, topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { dataTable, mirrorInUrl } from "./table.js";
@@ -197,7 +197,7 @@ function findingList({ findings, not_checked: skipped }) {
    */
   const item = (label, text) => h("li", {}, label, h("span", {}, text));
   /**
-   * @param {"problem" | "advice"} level
+   * @param {"problem" | "application" | "advice"} level
    * @param {Tone} tone
    */
   const withLevel = (level, tone) =>
@@ -209,6 +209,7 @@ function findingList({ findings, not_checked: skipped }) {
       ? item(badge("passed", "ok"), skipped.length ? "The other checks found no problems." : "No problems found.")
       : null,
     withLevel("problem", "critical"),
+    withLevel("application", "warning"),
     withLevel("advice", "info"),
     skipped.map(({ check, reason }) => item(badge("skipped"), `${check}: ${reason}`)),
   );
@@ -226,7 +227,7 @@ function doctorSection({ signal, onError }) {
   let run = new AbortController();
   onHealth(signal, (cluster) => {
     // Counts are ignored, because they change continuously during a recovery.
-    const problems = findProblems(cluster)
+    const problems = [...findProblems(cluster), ...findApplicationProblems(cluster)]
       .map(([, summary]) => summary.replace(/^[\d,]+/, ""))
       .join();
     if (problems === previousProblems) return;
