@@ -1,5 +1,6 @@
 # Prometheus alert rules for Barnabas. See docs/operate/monitoring.md.
 #
+# The severities `critical` and `warning` concern the cluster, and `application` a broken application on a working cluster.
 # The labels `namespace` (optional) and `job` identify a cluster. The annotation `runbook` is a path in the repository.
 #
 # Rules for rare events compare a counter with its earlier value. increase() would miss an event that precedes the
@@ -88,13 +89,13 @@ groups:
           summary: The broker cannot upload to the object store, so its disk keeps growing. Run barnabas doctor.
           runbook: docs/operate/tiered-storage.md#troubleshooting
 
-      - alert: BarnabasDeliveryLate
-        expr: max without (instance, pod, partition) (barnabas_schedule_overdue_seconds > 60 or barnabas_schedule_blocked == 1)
+      - alert: BarnabasRegistryUnavailable
+        expr: barnabas_registry_available == 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
-          summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
-          runbook: docs/develop/delayed-delivery.md#troubleshooting
+          summary: The schema registry cannot read its topic. Run barnabas doctor.
+          runbook: docs/develop/schema-registry.md#troubleshooting
 
       - alert: BarnabasMirrorStalled
         expr: |-
@@ -320,7 +321,7 @@ groups:
           summary: A certificate revocation list expires in less than 6 hours.
           runbook: docs/operate/security.md#revoking-certificates
 
-  - name: barnabas-clients
+  - name: barnabas-applications
     rules:
       # A coordinator exports no lag for a partition without a local replica, so the leader's offset is used instead.
       - record: barnabas:consumergroup_lag:sum
@@ -341,58 +342,59 @@ groups:
             )
           )
 
+      # The lag of a group that makes no progress grows too, but the next alerts cover that case.
       - alert: BarnabasConsumerLagGrowing
         expr: |-
           min_over_time(barnabas:consumergroup_lag:sum[10m])
             > max_over_time(barnabas:consumergroup_lag:sum[10m] offset 15m)
-          unless on (namespace, job, consumergroup) barnabas_consumergroup_lagging_partitions{cause="inactive"}
+          and on (namespace, job, consumergroup, topic) max_over_time(barnabas_consumergroup_lag_seconds[1m]) > 300
+          and on (namespace, job, consumergroup, topic) changes(kafka_consumergroup_current_offset[10m]) > 0
         for: 10m
-        labels: {severity: warning}
+        labels: {severity: application}
         annotations:
           summary: A group consumes more slowly than producers write.
-          runbook: docs/operate/consumer-lag.md
+          runbook: docs/operate/consumer-lag.md#find-the-cause
 
-      - alert: BarnabasConsumerTimeLag
+      # The range of one minute bridges the move of a coordinator or a leader.
+      - alert: BarnabasConsumerStopped
         expr: |-
-          max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lag_seconds) > 900
-          unless on (namespace, job, consumergroup) barnabas_consumergroup_lagging_partitions{cause="inactive"}
-        for: 10m
-        labels: {severity: warning}
+          max by (namespace, job, consumergroup) (
+            max_over_time(barnabas_consumergroup_stalled_seconds{cause="stopped"}[1m])
+          ) > 240
+        for: 2m
+        labels: {severity: application}
         annotations:
-          summary: A group has not consumed a record that is more than 15 minutes old.
-          runbook: docs/operate/consumer-lag.md
+          summary: An application that was consuming steadily has stopped or hung, and records are waiting.
+          runbook: docs/operate/consumer-lag.md#stopped-applications
 
       - alert: BarnabasConsumerStuck
-        expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lagging_partitions{cause="stuck"}) > 0
-        for: 5m
-        labels: {severity: warning}
+        expr: |-
+          max by (namespace, job, consumergroup) (
+            max_over_time(barnabas_consumergroup_stalled_seconds{cause=~"stuck|rebalancing|unassigned|throttled"}[1m])
+          ) > 240
+        for: 2m
+        labels: {severity: application}
         annotations:
-          summary: A running consumer makes no progress in a partition.
+          summary: A running application makes no progress in a partition. Run barnabas group describe.
           runbook: docs/operate/consumer-lag.md#find-the-cause
 
       - alert: BarnabasConsumerRecordsExpiring
         expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lagging_partitions{cause="expired"}) > 0
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: application}
         annotations:
           summary: Retention deletes records before a running group consumes them.
           runbook: docs/operate/consumer-lag.md#find-the-cause
 
-      - alert: BarnabasConstantRebalances
-        expr: |-
-          kafka_server_group_coordinator_metrics_group_completed_rebalance_rate
-            + kafka_server_group_coordinator_metrics_consumer_group_rebalance_rate > 0
-        for: 30m
-        labels: {severity: warning}
-        annotations:
-          summary: Group members keep joining and leaving, which causes constant rebalances.
-          runbook: docs/develop/consumer-groups.md
-
       - alert: BarnabasConsumersBlocked
-        expr: barnabas_blocked_readers_seconds > 60
-        labels: {severity: warning}
+        expr: |-
+          max by (namespace, job, topic, transactional_id, state) (
+            max_over_time(barnabas_blocked_readers_seconds{state!="open"}[1m])
+          )
+        for: 6m
+        labels: {severity: application}
         annotations:
-          summary: An open transaction has blocked read_committed consumers for more than a minute.
+          summary: A hanging transaction, or one whose producer has disconnected, blocks read_committed consumers.
           runbook: docs/develop/transactions.md#blocked-consumers
 
       - alert: BarnabasShareRecordsArchived
@@ -400,7 +402,7 @@ groups:
           barnabas_share_records_archived_total > 0
           unless barnabas_share_records_archived_total
             == last_over_time(barnabas_share_records_archived_total[1h] offset 15m)
-        labels: {severity: warning}
+        labels: {severity: info}
         annotations:
           summary: A share group archives records that its members fail to process.
           runbook: docs/develop/share-groups.md
@@ -410,15 +412,15 @@ groups:
           barnabas_share_dead_letter_copies_omitted_total > 0
           unless barnabas_share_dead_letter_copies_omitted_total
             == last_over_time(barnabas_share_dead_letter_copies_omitted_total[1h] offset 15m)
-        labels: {severity: warning}
+        labels: {severity: info}
         annotations:
           summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
           runbook: docs/develop/share-groups.md#dead-letter-queues
 
-      - alert: BarnabasRegistryUnavailable
-        expr: barnabas_registry_available == 0
+      - alert: BarnabasDeliveryLate
+        expr: max without (instance, pod, partition) (barnabas_schedule_overdue_seconds > 60 or barnabas_schedule_blocked == 1)
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: application}
         annotations:
-          summary: The schema registry cannot read its topic. Run barnabas doctor.
-          runbook: docs/develop/schema-registry.md#troubleshooting
+          summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
+          runbook: docs/develop/delayed-delivery.md#troubleshooting

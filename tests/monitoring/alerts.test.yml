@@ -357,84 +357,81 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'barnabas_consumergroup_lag_seconds{job="good"}', values: 30x60}
-      - {series: 'barnabas_consumergroup_lag_seconds{job="bad"}', values: 0+60x60}
-      - {series: 'barnabas_consumergroup_lag_seconds{job="idle"}', values: 0+60x60}
-      - {series: 'barnabas_consumergroup_lagging_partitions{job="idle", cause="inactive"}', values: 1x60}
-      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="slow"}', values: 1x60}
-    alert_rule_test:
-      - eval_time: 30m
-        alertname: BarnabasConsumerTimeLag
-        exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
-            exp_annotations:
-              summary: A group has not consumed a record that is more than 15 minutes old.
-              runbook: docs/operate/consumer-lag.md
-
-  - interval: 1m
-    input_series:
       - {series: 'kafka_consumergroup_lag{job="good"}', values: 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4}
+      - {series: 'kafka_consumergroup_current_offset{job="good"}', values: 0+100x60}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="good"}', values: 0+60x60}
       - {series: 'kafka_consumergroup_lag{job="bad"}', values: 0+100x60}
+      - {series: 'kafka_consumergroup_current_offset{job="bad"}', values: 0+100x60}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="bad"}', values: 0+30x60}
       - {series: 'kafka_consumergroup_lag{job="idle"}', values: 0+100x60}
-      - {series: 'barnabas_consumergroup_lagging_partitions{job="idle", cause="inactive"}', values: 1x60}
-      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="slow"}', values: 1x60}
+      - {series: 'kafka_consumergroup_current_offset{job="idle"}', values: 5x60}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="idle"}', values: 0+60x60}
+      - {series: 'kafka_consumergroup_lag{job="rising-traffic"}', values: 0+1x60}
+      - {series: 'kafka_consumergroup_current_offset{job="rising-traffic"}', values: 0+100x60}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="rising-traffic"}', values: 2x60}
+      - {series: 'kafka_consumergroup_lag{job="nightly-job"}', values: 100000+100x40 103900-100x19}
+      - {series: 'kafka_consumergroup_current_offset{job="nightly-job"}', values: 0x40 200+200x19}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="nightly-job"}', values: 80000x60}
     alert_rule_test:
+      - eval_time: 50m
+        alertname: BarnabasConsumerLagGrowing
+        exp_alerts:
+          - exp_labels: {job: bad, severity: application}
+            exp_annotations:
+              summary: A group consumes more slowly than producers write.
+              runbook: docs/operate/consumer-lag.md#find-the-cause
       - eval_time: 1h
         alertname: BarnabasConsumerLagGrowing
         exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
+          - exp_labels: {job: bad, severity: application}
             exp_annotations:
               summary: A group consumes more slowly than producers write.
-              runbook: docs/operate/consumer-lag.md
+              runbook: docs/operate/consumer-lag.md#find-the-cause
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_consumergroup_stalled_seconds{job="deployment", cause="stopped"}', values: _x6 60+60x2 stale}
+      - {series: 'barnabas_consumergroup_stalled_seconds{job="bad", cause="stopped", instance="old"}', values: 60+60x7 stale}
+      - {series: 'barnabas_consumergroup_stalled_seconds{job="bad", cause="stopped", instance="new"}', values: _x8 540+60x2}
+      - {series: 'barnabas_consumergroup_stalled_seconds{job="bad", cause="stuck"}', values: 60+60x10}
+      - {series: 'barnabas_consumergroup_stalled_seconds{job="good", cause="slow"}', values: 600x10}
       - {series: 'barnabas_consumergroup_lagging_partitions{job="good", cause="inactive"}', values: 1x10}
-      - {series: 'barnabas_consumergroup_lagging_partitions{job="good", cause="unknown"}', values: 1x10}
-      - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="stuck"}', values: 1x10}
       - {series: 'barnabas_consumergroup_lagging_partitions{job="bad", cause="expired"}', values: 1x10}
     alert_rule_test:
       - eval_time: 10m
+        alertname: BarnabasConsumerStopped
+        exp_alerts:
+          - exp_labels: {job: bad, severity: application}
+            exp_annotations:
+              summary: An application that was consuming steadily has stopped or hung, and records are waiting.
+              runbook: docs/operate/consumer-lag.md#stopped-applications
+      - eval_time: 10m
         alertname: BarnabasConsumerStuck
         exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
+          - exp_labels: {job: bad, severity: application}
             exp_annotations:
-              summary: A running consumer makes no progress in a partition.
+              summary: A running application makes no progress in a partition. Run barnabas group describe.
               runbook: docs/operate/consumer-lag.md#find-the-cause
       - eval_time: 10m
         alertname: BarnabasConsumerRecordsExpiring
         exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
+          - exp_labels: {job: bad, severity: application}
             exp_annotations:
               summary: Retention deletes records before a running group consumes them.
               runbook: docs/operate/consumer-lag.md#find-the-cause
 
   - interval: 1m
     input_series:
-      - {series: 'kafka_server_group_coordinator_metrics_group_completed_rebalance_rate{job="good"}', values: 0x60}
-      - {series: 'kafka_server_group_coordinator_metrics_consumer_group_rebalance_rate{job="good"}', values: 0x54 1x5}
-      - {series: 'kafka_server_group_coordinator_metrics_group_completed_rebalance_rate{job="bad"}', values: 0x60}
-      - {series: 'kafka_server_group_coordinator_metrics_consumer_group_rebalance_rate{job="bad"}', values: 1x60}
+      - {series: 'barnabas_blocked_readers_seconds{job="good", state="open"}', values: 0+60x14}
+      - {series: 'barnabas_blocked_readers_seconds{job="restart", state="disconnected"}', values: _x10 660+60x3}
+      - {series: 'barnabas_blocked_readers_seconds{job="bad", state="disconnected"}', values: 0+60x14}
     alert_rule_test:
-      - eval_time: 1h
-        alertname: BarnabasConstantRebalances
-        exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
-            exp_annotations:
-              summary: Group members keep joining and leaving, which causes constant rebalances.
-              runbook: docs/develop/consumer-groups.md
-
-  - interval: 1m
-    input_series:
-      - {series: 'barnabas_blocked_readers_seconds{job="good"}', values: 59x60}
-      - {series: 'barnabas_blocked_readers_seconds{job="bad"}', values: 61x60}
-    alert_rule_test:
-      - eval_time: 1h
+      - eval_time: 13m
         alertname: BarnabasConsumersBlocked
         exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
+          - exp_labels: {job: bad, state: disconnected, severity: application}
             exp_annotations:
-              summary: An open transaction has blocked read_committed consumers for more than a minute.
+              summary: A hanging transaction, or one whose producer has disconnected, blocks read_committed consumers.
               runbook: docs/develop/transactions.md#blocked-consumers
 
   - interval: 1m
@@ -445,7 +442,7 @@ tests:
       - eval_time: 1h
         alertname: BarnabasShareRecordsArchived
         exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
+          - exp_labels: {job: bad, severity: info}
             exp_annotations:
               summary: A share group archives records that its members fail to process.
               runbook: docs/develop/share-groups.md
@@ -458,7 +455,7 @@ tests:
       - eval_time: 1h
         alertname: BarnabasDlqCopiesOmitted
         exp_alerts:
-          - exp_labels: {job: bad, severity: warning}
+          - exp_labels: {job: bad, severity: info}
             exp_annotations:
               summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
               runbook: docs/develop/share-groups.md#dead-letter-queues
@@ -528,11 +525,11 @@ tests:
       - eval_time: 1h
         alertname: BarnabasDeliveryLate
         exp_alerts:
-          - exp_labels: {job: bad, topic: blocked, severity: warning}
+          - exp_labels: {job: bad, topic: blocked, severity: application}
             exp_annotations:
               summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
               runbook: docs/develop/delayed-delivery.md#troubleshooting
-          - exp_labels: {job: bad, topic: late, severity: warning}
+          - exp_labels: {job: bad, topic: late, severity: application}
             exp_annotations:
               summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
               runbook: docs/develop/delayed-delivery.md#troubleshooting

@@ -35,6 +35,7 @@ VARIABLES = {"$namespace": ".*", "$job": "barnabas", "$topic": ".*", "$__rate_in
 EXPORTED_ON_FAILURE = {
     "barnabas_blocked_readers_seconds",
     "barnabas_consumergroup_lagging_partitions",
+    "barnabas_consumergroup_stalled_seconds",
     "barnabas_share_dead_letter_copies_omitted_total",
     "barnabas_share_records_archived_total",
 }
