@@ -13,6 +13,7 @@ mod helm;
 mod monitoring;
 mod network_faults;
 mod old_clients;
+mod paging;
 mod release;
 mod secured_kafka;
 mod streams;
