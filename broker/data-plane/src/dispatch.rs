@@ -15,10 +15,11 @@ use std::time::{Duration, Instant};
 use broker_coordinator::runtime::owned::owned_str;
 use broker_metrics::RequestOutcome;
 use broker_quota::Usage;
-use broker_security::context::{ConnectionInfo, ListenerKind, RequestContext};
+use broker_security::context::{ConnectionInfo, ListenerKind, RequestContext, without_secret};
 use broker_security::sasl::FrameKind;
 use bytes::Bytes;
 use controller::image::client_quotas::QuotaKey;
+use node_common::client_load::truncate_id;
 use protocol_codec::ApiKey;
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::Request;
@@ -68,12 +69,13 @@ pub(crate) fn start<'a>(
     }
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);
-    let header = RequestHeader::decode(&mut reader).map_err(Fault::Header)?;
+    let header =
+        RequestHeader::decode(&mut reader).map_err(|error| header_fault(error, &mut reader))?;
     let (api, version) = (header.api_key, header.api_version);
     let is_served =
         |row: &&Api| row.versions.contains(&version) && row.serves.is_reachable_by(connection);
     let Some((row, handler)) = find(api).filter(is_served).zip(handler_of(broker, api)) else {
-        return Err(Fault::NotServed { api, version });
+        return Err(not_served(&header, connection));
     };
     // A slice would keep the frame, and its part of the memory budget, for as long as the request waits.
     let client_id = match row.waits {
@@ -101,6 +103,36 @@ pub(crate) fn start<'a>(
         Some(rules) => inject::start(rules, handler, broker, context, reader, request_bytes),
     };
     Ok(InFlightRequest::new(row, request_bytes, broker.metrics(), trace, future))
+}
+
+/// `reader` is at the position where decoding the header has failed.
+#[cold]
+fn header_fault(error: DecodeError, reader: &mut Reader) -> Fault {
+    let DecodeError::UnknownApi(key) = error else { return Fault::Header(error) };
+    // The version, the correlation ID and the client ID follow the key in the header of every API.
+    let client_id = reader.i16().and_then(|_| reader.i32()).and_then(|_| reader.string(false));
+    Fault::UnknownApi { client: logged_id(client_id.ok().as_deref()), key }
+}
+
+#[cold]
+fn not_served(header: &RequestHeader, connection: &ConnectionInfo) -> Fault {
+    let RequestHeader { api_key: api, api_version: version, .. } = *header;
+    let client = logged_id(header.client_id.as_deref());
+    match find(api) {
+        Some(row) if !row.serves.is_reachable_by(connection) => {
+            Fault::WrongListener { client, api }
+        }
+        Some(row) => {
+            let (min, max) = row.versions.clone().into_inner();
+            Fault::Version { client, api, version, min, max }
+        }
+        None => Fault::UnknownApi { client, key: api.code() },
+    }
+}
+
+/// Returns the part of a client ID that a log line may show.
+fn logged_id(client_id: Option<&str>) -> Box<str> {
+    truncate_id(without_secret(client_id.unwrap_or_default())).into()
 }
 
 fn handler_of(broker: &Broker, api: ApiKey) -> Option<Handler> {
@@ -321,7 +353,12 @@ fn decode(
     request: &mut dyn RequestBody,
 ) -> Result<(), Fault> {
     let (api, version) = (context.api_key, context.api_version);
-    request.read(reader, version).map_err(|error| Fault::Decode { api, version, error })?;
+    request.read(reader, version).map_err(|error| Fault::Decode {
+        client: logged_id(context.client_id.as_deref()),
+        api,
+        version,
+        error,
+    })?;
     let surplus = reader.remaining();
     if surplus > 0 {
         // Kafka ignores them, and librdkafka sends three after a Metadata request for all topics.

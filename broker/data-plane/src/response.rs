@@ -251,15 +251,39 @@ impl Response {
     }
 }
 
+/// Kafka 4.0 removed the request versions that clients before 2.1 need (KIP-896).
+const OLD_CLIENT_ADVICE: &str = "upgrade the client, or configure it for Kafka 2.1 or newer \
+    (Version in sarama, kafka_version in Telegraf)";
+
+const NEW_CLIENT_ADVICE: &str = "configure the client for Kafka 4.4 or older, or upgrade Barnabas";
+
 /// The reason that a request closes its connection.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    #[error("malformed request: {0}")]
+    #[error(
+        "malformed request header: {0}; check that the client speaks Kafka's protocol and has this listener's \
+         security.protocol"
+    )]
     Header(DecodeError),
-    #[error("malformed {api} request, version {version}: {error}")]
-    Decode { api: ApiKey, version: i16, error: DecodeError },
-    #[error("{api} version {version} is not supported")]
-    NotServed { api: ApiKey, version: i16 },
+    #[error(
+        "client {client:?} sent a malformed {api} request of version {version}: {error}; upgrade its client library"
+    )]
+    Decode { client: Box<str>, api: ApiKey, version: i16, error: DecodeError },
+    #[error(
+        "client {client:?} sent the unknown API key {key}; use a client for Kafka 2.1 to 4.4, and do not connect \
+         Kafka's brokers or controllers to this cluster"
+    )]
+    UnknownApi { client: Box<str>, key: i16 },
+    #[error(
+        "client {client:?} sent {api} version {version}, but this broker supports versions {min} to {max}; {}",
+        if .version < .min { OLD_CLIENT_ADVICE } else { NEW_CLIENT_ADVICE }
+    )]
+    Version { client: Box<str>, api: ApiKey, version: i16, min: i16, max: i16 },
+    #[error(
+        "client {client:?} sent {api}, which this listener does not serve; bootstrap.servers must name broker \
+         listeners, and controller.quorum.voters must name controller listeners"
+    )]
+    WrongListener { client: Box<str>, api: ApiKey },
     #[error("failed to encode the {api} response, version {version}: {error}")]
     Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("the handler of {api} version {version} panicked")]

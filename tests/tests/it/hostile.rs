@@ -165,6 +165,31 @@ fn foreign_protocols_are_named_in_the_log() {
 }
 
 #[test]
+fn unsupported_requests_are_logged_with_their_client_and_a_remedy() {
+    let node = Node::new();
+    let mut broker = node.start();
+    for (api_key, version, problem, remedy) in [
+        (
+            1_i16,
+            3_i16,
+            "Fetch version 3, but this broker supports versions 4 to 18",
+            "kafka_version",
+        ),
+        (1, 99, "Fetch version 99", "Kafka 4.4 or older"),
+        (999, 0, "the unknown API key 999", "Kafka 2.1 to 4.4"),
+        (1, 4, "a malformed Fetch request of version 4", "upgrade"),
+    ] {
+        let mut client = Client::connect(&broker.bootstrap());
+        let rest = b"\0\0\0\x07\0\x04app\n\0";
+        client.send_bare(&[&api_key.to_be_bytes()[..], &version.to_be_bytes(), rest].concat());
+        assert_eq!(client.receive_bare(), None);
+        let line = broker.process().wait_for_line(&format!(r#"client "app\n" sent {problem}"#));
+        assert!(line.contains(remedy), "{line}");
+    }
+    broker.stop();
+}
+
+#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn serves_clients_despite_ten_thousand_idle_connections() {
     let node = Node::new();
