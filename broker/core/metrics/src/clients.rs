@@ -3,6 +3,7 @@
 //! An ordinary request only adds to the counters of its connection. They are moved to the shared table when it is read,
 //! when the connection closes, and at the end of each [`RATE_INTERVAL`]. Errors, throttle times and requests with another
 //! client ID than the connection's first one go to the table directly. Nothing is stored before authentication.
+//! The writes to each topic take the same way to the [table of producers](crate::producers).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,10 +16,11 @@ use node_common::client_load::{CLIENT_ID_BYTES_MAX, ClientTable};
 use node_common::clock::Clock;
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
-use protocol_codec::messages::describe_load::ClientLoad;
-use protocol_codec::{ApiKey, ErrorCode, StrBytes};
+use protocol_codec::messages::describe_load::{ClientLoad, ProducerLoad};
+use protocol_codec::{ApiKey, ErrorCode, StrBytes, Uuid};
 
 use crate::partitions::RATE_INTERVAL;
+use crate::producers::{Names, ProducerTable, Writes};
 
 /// The number of rows with a client ID that a table keeps when it is folded. It is folded above four times as many.
 const NAMED_MAX: usize = 1000;
@@ -27,6 +29,9 @@ const NAMED_MAX: usize = 1000;
 /// random client IDs from creating new series in every scrape.
 const EXPORTED_MAX: usize = 20;
 const EXPORTED_SHARE_MIN: f64 = 0.01;
+
+/// The number of topics whose writes a connection counts itself. Those to further topics go to the shared table directly.
+const CONNECTION_TOPICS_MAX: usize = 256;
 
 /// A longer principal is truncated.
 const PRINCIPAL_BYTES_MAX: usize = 1024;
@@ -75,6 +80,7 @@ struct State {
     /// The amounts since `rotated_at`, and those of the interval before it.
     current: ClientTable,
     previous: ClientTable,
+    producers: ProducerTable,
     rotated_at: Instant,
 }
 
@@ -87,6 +93,8 @@ struct Connection {
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     requests: AtomicU64,
+    /// By topic ID. No other lock is taken while this one is held.
+    writes: Mutex<BTreeMap<Uuid, Writes>>,
     throttled_until: Mutex<Instant>,
 }
 
@@ -105,6 +113,7 @@ impl Default for ClientMetrics {
             last_id: 0,
             current: ClientTable::default(),
             previous: ClientTable::default(),
+            producers: ProducerTable::default(),
             rotated_at: Instant::now(),
         })))
     }
@@ -114,12 +123,7 @@ impl ClientMetrics {
     /// Counts a completed request, unless its client has not authenticated. Only an error reads `clock`.
     pub fn record(&self, context: &RequestContext, outcome: &RequestOutcome, clock: Clock) {
         let client_id = visible_id(context.client_id.as_deref().unwrap_or_default());
-        let slot = context.connection.extensions.get::<OnceLock<Registration>>();
-        let connection = match slot.get() {
-            Some(registration) => &registration.connection,
-            None if context.connection.is_unauthenticated() => return,
-            None => &slot.get_or_init(|| self.register(&context.connection, client_id)).connection,
-        };
+        let Some(connection) = self.connection(context, client_id) else { return };
         let is_error =
             outcome.error_code != 0 && !is_protocol_step(context.api_key, outcome.error_code);
         if !is_error && outcome.throttle.is_zero() && *connection.client_id == *client_id {
@@ -144,6 +148,40 @@ impl ClientMetrics {
         add(&mut self.0.lock().current, load);
     }
 
+    /// Counts a batch that the sender of a Produce request has appended to `topic`.
+    pub fn produced(&self, context: &RequestContext, topic: Uuid, batch: Writes) {
+        let client_id = visible_id(context.client_id.as_deref().unwrap_or_default());
+        let Some(connection) = self.connection(context, client_id) else { return };
+        if *connection.client_id == *client_id {
+            let mut writes = connection.writes.lock();
+            if writes.len() < CONNECTION_TOPICS_MAX {
+                return writes.entry(topic).or_default().add(batch);
+            }
+        }
+        self.0.lock().producers.add(topic, connection.names(client_id.into()), batch);
+    }
+
+    /// Returns the clients that have written to `topic`, with their rates during the last one to two intervals.
+    pub fn producers(&self, topic: Uuid, now: Instant) -> Vec<ProducerLoad> {
+        self.drain();
+        let state = self.0.lock();
+        state.producers.rates(topic, state.seconds(now))
+    }
+
+    /// Returns the counters of the request's connection, or `None` if its client has not authenticated.
+    #[inline]
+    fn connection<'a>(
+        &self,
+        context: &'a RequestContext,
+        client_id: &str,
+    ) -> Option<&'a Connection> {
+        let slot = context.connection.extensions.get::<OnceLock<Registration>>();
+        if slot.get().is_none() && context.connection.is_unauthenticated() {
+            return None;
+        }
+        Some(&slot.get_or_init(|| self.register(&context.connection, client_id)).connection)
+    }
+
     #[cold]
     fn register(&self, info: &ConnectionInfo, client_id: &str) -> Registration {
         let software = info.client_software().map(|(name, version)| format!("{name} {version}"));
@@ -155,6 +193,7 @@ impl ClientMetrics {
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             requests: AtomicU64::new(0),
+            writes: Mutex::default(),
             throttled_until: Mutex::new(info.opened),
         });
         let mut state = self.0.lock();
@@ -166,10 +205,11 @@ impl ClientMetrics {
     }
 
     /// Starts a new interval, and discards the one before the last. It must be called once per [`RATE_INTERVAL`].
-    pub fn rotate(&self, now: Instant) {
+    pub fn rotate(&self, now: Instant, wall_ms: i64) {
         self.drain();
         let mut state = self.0.lock();
         state.previous = std::mem::take(&mut state.current);
+        state.producers.rotate(wall_ms);
         state.rotated_at = now;
     }
 
@@ -177,9 +217,7 @@ impl ClientMetrics {
     fn drain(&self) -> Vec<Arc<Connection>> {
         let connections: Vec<_> = self.0.lock().connections.values().cloned().collect();
         // The lock is released after each one, so that many connections do not delay a new one.
-        for load in connections.iter().filter_map(|connection| connection.take()) {
-            add(&mut self.0.lock().current, load);
-        }
+        connections.iter().for_each(|connection| self.0.lock().collect(connection));
         connections
     }
 
@@ -257,6 +295,17 @@ impl ClientMetrics {
 }
 
 impl State {
+    /// Moves the counts of a connection to the tables.
+    fn collect(&mut self, connection: &Connection) {
+        if let Some(load) = connection.take() {
+            add(&mut self.current, load);
+        }
+        let writes = std::mem::take(&mut *connection.writes.lock());
+        for (topic, writes) in writes {
+            self.producers.add(topic, connection.names(connection.client_id.clone()), writes);
+        }
+    }
+
     /// Returns the time that both tables cover together.
     fn seconds(&self, now: Instant) -> f64 {
         (RATE_INTERVAL + now.saturating_duration_since(self.rotated_at)).as_secs_f64()
@@ -273,6 +322,10 @@ impl Connection {
             software: self.software.clone(),
             ..ClientLoad::default()
         }
+    }
+
+    fn names(&self, client_id: StrBytes) -> Names {
+        [self.principal.clone(), client_id, self.address.clone()]
     }
 
     /// Resets the counters and returns their values, or `None` if there was no request.
@@ -296,9 +349,7 @@ impl Drop for Registration {
     fn drop(&mut self) {
         let mut state = self.state.lock();
         state.connections.remove(&self.id);
-        if let Some(load) = self.connection.take() {
-            add(&mut state.current, load);
-        }
+        state.collect(&self.connection);
     }
 }
 
@@ -343,14 +394,14 @@ mod tests {
             let table = metrics.rates(start + RATE_INTERVAL * intervals);
             table.rows().map(|row| (row.connections, row.bytes_in)).collect::<Vec<_>>()
         };
-        metrics.rotate(start);
+        metrics.rotate(start, 0);
         let context = context("app");
         let outcome = RequestOutcome { request_bytes: 400, ..RequestOutcome::default() };
         metrics.record(&context, &outcome, Clock::new());
         assert_eq!(rates(0), [(1, 20.0)]);
-        metrics.rotate(start + RATE_INTERVAL);
+        metrics.rotate(start + RATE_INTERVAL, 0);
         assert_eq!(rates(2), [(1, 10.0)]);
-        metrics.rotate(start + RATE_INTERVAL * 2);
+        metrics.rotate(start + RATE_INTERVAL * 2, 0);
         assert_eq!(rates(2), [(1, 0.0)]);
         drop(context);
         assert_eq!(rates(2), []);

@@ -15,6 +15,7 @@ pub mod controller;
 pub mod kafka;
 mod partitions;
 mod process;
+mod producers;
 mod requests;
 pub mod runtime;
 mod topics;
@@ -31,6 +32,7 @@ use parking_lot::{Mutex, RwLock};
 
 pub use clients::{ClientMetrics, RequestOutcome, Throttling};
 pub use partitions::{PartitionRates, PartitionTraffic, RATE_INTERVAL};
+pub use producers::Writes;
 pub use requests::RequestMetrics;
 pub use topics::{TopicCounters, TopicMetrics};
 pub use transactions::TransactionMetrics;

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use broker_component::Rejection;
 use broker_config::ValidateCompressed;
+use broker_metrics::Writes;
 use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::produce_wait::DelayedProduce;
@@ -534,8 +535,13 @@ impl<'a> ProduceContext<'a> {
         if !appended.duplicate {
             let metrics = self.broker.metrics();
             let records = u64::try_from(batch.header().records_count).unwrap_or(0);
-            metrics.topics.produced(partition.counters(), records, batch.size() as u64);
-            partition.traffic().produced(records, batch.size() as u64);
+            let bytes = batch.size() as u64;
+            metrics.topics.produced(partition.counters(), records, bytes);
+            partition.traffic().produced(records, bytes);
+            if !self.validator.is_own_write {
+                let writes = Writes { records, bytes, last_ms: now_ms };
+                metrics.clients.produced(self.context, partition.topic_id(), writes);
+            }
         }
         let end = appended.last_offset + 1;
         if self.acks == RequiredAcks::All && partition.has_followers() {

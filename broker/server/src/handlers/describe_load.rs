@@ -1,15 +1,16 @@
-//! DescribeLoad: returns this broker's load history, limits and clients, and the load of the topics, partitions and groups
-//! that the client may describe.
+//! DescribeLoad: returns this broker's load history, limits and clients, and the load and producers of the topics,
+//! partitions and groups that the client may describe.
 
 use std::collections::BTreeSet;
 
 use broker_metrics::PartitionRates;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use node_common::load_history::ResourceHistory;
 use node_common::sort::CollectBTree as _;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_load::{
-    LimitUsage, LoadSample, PartitionLoad, Request, Response,
+    LimitUsage, LoadSample, PartitionLoad, ProducerLoad, Request, Response,
 };
 
 use crate::limits::{self, Limit};
@@ -31,6 +32,9 @@ pub(crate) async fn handle(
     let named: BTreeSet<&str> = request.partitions_of.iter().map(|name| &**name).collect_btree();
     let visible = named.into_iter().filter(|name| may_describe(Resource::Topic(name)));
     let partitions = visible.flat_map(|name| partition_loads(broker, name)).collect();
+    let producers = (request.producers_of.as_deref())
+        .filter(|topic| may_describe(Resource::Cluster) && may_describe(Resource::Topic(topic)))
+        .map(|topic| producers(broker, context, topic));
     let history = broker.metrics().load.read();
     let (mut groups, is_all_lag_visible) = history.visible_lag(
         |group| may_describe(Resource::Group(group)),
@@ -43,17 +47,36 @@ pub(crate) async fn handle(
         lag: if is_all_lag_visible { sample.lag } else { -1 },
         ..sample.clone()
     };
-    let has_samples = request.include_samples && may_describe(Resource::Cluster);
+    let of_broker = || ResourceHistory {
+        samples: history.samples.iter().map(sample).collect(),
+        is_omitted: false,
+    };
+    let selected = match (&request.samples_of_topic, &request.samples_of_group) {
+        (Some(topic), _) => may_describe(Resource::Topic(topic)).then(|| history.of_topic(topic)),
+        (_, Some(group)) if may_describe(Resource::Group(group)) => {
+            history.of_group(group, &|topic| may_describe(Resource::Topic(topic)))
+        }
+        (_, Some(_)) => None,
+        _ => (request.include_samples && may_describe(Resource::Cluster)).then(of_broker),
+    };
     Response {
         is_sampling: history.is_sampling,
-        samples: has_samples.then(|| history.samples.iter().map(sample).collect()),
+        oldest_sample_ms: history.samples.front().map_or(-1, |sample| sample.time_ms),
+        is_history_omitted: selected.as_ref().is_some_and(|it| it.is_omitted),
+        samples: selected.map(|it| it.samples),
         topics: topics.take(limit(request.max_topics)).cloned().collect(),
         groups,
         limits,
         clients,
         partitions,
+        producers,
         ..Default::default()
     }
+}
+
+fn producers(broker: &Broker, context: &RequestContext, topic: &str) -> Vec<ProducerLoad> {
+    let id = broker.image().topics.by_name(topic).map(|topic| topic.id);
+    id.map(|id| broker.metrics().clients.producers(id, context.received)).unwrap_or_default()
 }
 
 /// Returns the rates of the topic's local replicas that have recent traffic.

@@ -1,4 +1,4 @@
-//! The throughput, latency, disk usage and consumer lag of a cluster, summed from the history of each broker.
+//! The throughput, latency, disk usage and consumer lag of a cluster, a topic or a group, summed from the history of each broker.
 //!
 //! Only Barnabas brokers with an HTTP listener keep a history. The results omit all other brokers and those that do
 //! not respond, and they contain only the topics and groups that the user may describe.
@@ -20,6 +20,20 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of topics, and of groups, that each broker contributes to the rankings.
 const RANKED_PER_BROKER: i32 = 1_000;
 
+/// The history of a broker counts as short if it starts this much later than that of another one.
+const SHORT_BY_MS: i64 = 60_000;
+
+/// The subject of a [`History`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject<'a> {
+    /// All load of the brokers.
+    Brokers,
+    /// The traffic of a topic.
+    Topic(&'a str),
+    /// The lag of a group.
+    Group(&'a str),
+}
+
 /// The recent traffic of a topic or a partition, per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct TrafficRate {
@@ -32,7 +46,7 @@ pub struct TrafficRate {
 /// The load of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ClusterLoad {
-    /// `None` if the user lacks Describe permission on the cluster.
+    /// `None` if the user may not describe the subject: the cluster, the topic, or the group and all its topics.
     pub history: Option<History>,
     pub busiest_topics: Vec<BusyTopic>,
     pub lagging_groups: Vec<LaggingGroup>,
@@ -40,6 +54,18 @@ pub struct ClusterLoad {
     pub unreachable_brokers: Vec<i32>,
     /// The brokers that the figures omit because they keep no history.
     pub brokers_without_history: Vec<i32>,
+    /// The brokers that the history of a topic or a group omits, because others use all their memory for histories.
+    pub brokers_at_limit: Vec<i32>,
+    /// The brokers that lack the earlier samples, because they have crashed or are new.
+    pub short_histories: Vec<ShortHistory>,
+}
+
+/// A broker whose history starts later than that of others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ShortHistory {
+    pub broker: i32,
+    /// The time of its oldest sample, in ms since the Unix epoch.
+    pub time_ms: i64,
 }
 
 /// Up to an hour of samples, as columns of equal length. A value is `None` if no broker reported it.
@@ -61,6 +87,8 @@ pub struct History {
     pub disk_average: Vec<Option<f64>>,
     /// The lag of all groups in records. It is `None` if a part of it is unknown or hidden by ACLs.
     pub lag: Vec<Option<i64>>,
+    /// The age of the oldest record that a group has not consumed. Only the history of a group has it.
+    pub time_lag_ms: Vec<Option<f64>>,
 }
 
 /// A topic with its traffic.
@@ -87,20 +115,28 @@ pub async fn topic_rates(
     metadata: &metadata::Response,
 ) -> BTreeMap<String, TrafficRate> {
     let request = Request { max_topics: i32::MAX, ..Default::default() };
-    sum_topics(&collect(cluster, metadata, request).await.0)
+    let brokers: Vec<i32> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
+    sum_topics(&collect(cluster, &brokers, request).await.0)
 }
 
-/// Returns the load of the brokers in `metadata`, with at most `ranked` topics and as many groups.
-pub async fn describe(cluster: &Cluster, metadata: &metadata::Response, ranked: u8) -> ClusterLoad {
-    // The lag of a share group is spread over several brokers, like the traffic of a topic.
-    let per_broker = RANKED_PER_BROKER;
-    let request = Request {
-        include_samples: true,
-        max_topics: per_broker,
-        max_groups: per_broker,
-        ..Default::default()
-    };
-    let (responses, mut load) = collect(cluster, metadata, request).await;
+/// Returns the history of `subject` on `brokers`. For [`Subject::Brokers`], it ranks up to `ranked` topics and groups.
+pub async fn describe(
+    cluster: &Cluster,
+    brokers: &[i32],
+    subject: Subject<'_>,
+    ranked: u8,
+) -> ClusterLoad {
+    let mut request = Request::default();
+    match subject {
+        Subject::Brokers => {
+            request.include_samples = true;
+            request.max_topics = RANKED_PER_BROKER;
+            request.max_groups = RANKED_PER_BROKER;
+        }
+        Subject::Topic(name) => request.samples_of_topic = Some(name.into()),
+        Subject::Group(name) => request.samples_of_group = Some(name.into()),
+    }
+    let (responses, mut load) = collect(cluster, brokers, request).await;
 
     let topics = sum_topics(&responses).into_iter();
     load.busiest_topics = topics.map(|(topic, rate)| BusyTopic { topic, rate }).collect();
@@ -113,29 +149,47 @@ pub async fn describe(cluster: &Cluster, metadata: &metadata::Response, ranked: 
     load.lagging_groups.truncate(ranked.into());
 
     let samples: Option<Vec<_>> = responses.iter().map(|entry| entry.samples.as_deref()).collect();
-    load.history = samples.as_deref().map(sum_samples);
+    load.history = samples.map(|samples| match subject {
+        Subject::Group(_) => sum_samples(&[&join_coordinators(&samples)]),
+        Subject::Brokers | Subject::Topic(_) => sum_samples(&samples),
+    });
     load
 }
 
 /// Returns the responses of the brokers that keep a history, and an empty load that names the other brokers.
 async fn collect(
     cluster: &Cluster,
-    metadata: &metadata::Response,
+    brokers: &[i32],
     request: Request,
 ) -> (Vec<Response>, ClusterLoad) {
-    let requests =
-        metadata.brokers.iter().map(|broker| (broker.node_id, request.clone())).collect();
+    let requests = brokers.iter().map(|id| (*id, request.clone())).collect();
     let (mut responses, mut load) = (Vec::new(), ClusterLoad::default());
     for (id, result) in cluster.monitoring().send_to_each_within(requests, TIMEOUT).await {
         match result {
-            Ok(response) if response.is_sampling => responses.push(response),
+            Ok(response) if response.is_sampling => {
+                load.brokers_at_limit.extend(response.is_history_omitted.then_some(id));
+                load.short_histories
+                    .push(ShortHistory { broker: id, time_ms: response.oldest_sample_ms });
+                responses.push(response);
+            }
             Ok(_) | Err(ClusterError::Unsupported { .. }) => {
                 load.brokers_without_history.push(id);
             }
             Err(_) => load.unreachable_brokers.push(id),
         }
     }
+    let starts = load.short_histories.iter().map(|it| it.time_ms);
+    let oldest_ms = starts.filter(|time_ms| *time_ms >= 0).min().unwrap_or(0);
+    load.short_histories.retain(|it| it.time_ms - oldest_ms > SHORT_BY_MS);
     (responses, load)
+}
+
+/// Joins the samples of the brokers that have coordinated a group. Two of them can report it while it moves.
+fn join_coordinators(brokers: &[&[LoadSample]]) -> Vec<LoadSample> {
+    let mut samples: Vec<LoadSample> = brokers.concat();
+    samples.order_by_key(|sample| (sample.time_ms, Reverse(sample.lag)));
+    samples.dedup_by_key(|sample| sample.time_ms);
+    samples
 }
 
 fn sum_topics(responses: &[Response]) -> BTreeMap<String, TrafficRate> {
@@ -209,6 +263,7 @@ impl History {
         let used = sum(|sample| sample.disk_used_bytes as f64);
         let total = sum(|sample| sample.disk_total_bytes as f64).filter(|total| *total > 0.0);
         self.disk_average.push(used.zip(total).map(|(used, total)| round(used / total)));
+        self.time_lag_ms.push(max(|sample| sample.time_lag_ms as f64));
         let lags = samples.iter().map(|sample| (sample.lag >= 0).then_some(sample.lag));
         self.lag.push(lags.reduce(|a, b| Some(a?.saturating_add(b?))).flatten());
     }
@@ -217,6 +272,19 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_that_two_coordinators_report_counts_once() {
+        let sample = |(slot, lag): (i64, i64)| LoadSample {
+            time_ms: slot * SAMPLE_INTERVAL_MS,
+            lag,
+            ..Default::default()
+        };
+        let old = [(1, 5), (2, 6), (3, -1), (4, -1)].map(sample);
+        let new = [(2, 6), (3, -1), (4, 8)].map(sample);
+        let history = sum_samples(&[&join_coordinators(&[&old, &new])]);
+        assert_eq!(history.lag, [Some(5), Some(6), None, Some(8)]);
+    }
 
     #[test]
     fn sums_brokers_marks_gaps_and_waits_for_the_newest_sample() {

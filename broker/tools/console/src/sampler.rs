@@ -50,8 +50,8 @@ async fn run(broker: Weak<Broker>, clock: Clock) {
         add_disk_usage(&broker, &mut sample);
         let mut history = broker.metrics().load.write();
         let lag = history.lag.unwrap_or(-1);
-        history.push(LoadSample { time_ms, lag, ..sample });
         history.topics = topics;
+        history.push(LoadSample { time_ms, lag, ..sample });
     }
 }
 

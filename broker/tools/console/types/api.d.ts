@@ -23,6 +23,7 @@ declare namespace Api {
     "topics/{topic}": TopicDescription;
     [path: `topics/${string}/summary`]: DetailedTopic;
     [path: `topics/${string}/partitions`]: Partition[];
+    [path: `topics/${string}/producers`]: { producers: Producer[] | null; failed_brokers: number[] };
     [path: `topics/${string}/consumers`]: { groups: Consumer[]; unchecked: number; failed_brokers: number[] };
     [path: `topics/${string}/${"records" | "records/page"}`]: RecordPage;
     [path: `topics/${string}/delete-records`]: PlannedDeletion[];
@@ -179,19 +180,6 @@ declare namespace Api {
     broker: number;
     bytes: number | null;
     leader_bytes: number | null;
-  }
-
-  type Series = keyof Traffic | "produce_p50_ms" | "produce_p99_ms" | "disk_fullest" | "disk_average" | "lag";
-  type History = { time_ms: number[] } & Record<Series, (number | null)[]>;
-  type BusyTopic = Traffic & { topic: string };
-  type LaggingGroup = { group: string; lag: number; partial: boolean };
-
-  interface Load {
-    history: History | null;
-    busiest_topics: BusyTopic[];
-    lagging_groups: LaggingGroup[];
-    unreachable_brokers: number[];
-    brokers_without_history: number[];
   }
 
   interface Report {

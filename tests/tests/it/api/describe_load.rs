@@ -18,6 +18,9 @@ const REQUEST: Request = Request {
     include_limits: true,
     include_clients: true,
     partitions_of: Vec::new(),
+    samples_of_topic: None,
+    samples_of_group: None,
+    producers_of: None,
 };
 
 /// Kafka's codes for resource types.
@@ -101,6 +104,54 @@ fn omits_figures_that_acls_hide() {
     assert!(of_bob.topics.is_empty() && of_bob.groups.is_empty(), "{of_bob:?}");
     let samples = of_bob.samples.unwrap();
     assert!(!samples.is_empty() && samples.iter().all(|sample| sample.lag == -1), "{samples:?}");
+    check_histories_and_producers([admin, alice, bob]);
+    broker.stop();
+}
+
+fn check_histories_and_producers(mut users: [Client; 3]) {
+    let mut call = |request: Request| users.each_mut().map(|user| user.call(0, &request));
+    let mut of_group = |name: &str| {
+        let responses = call(Request { samples_of_group: Some(name.into()), ..Default::default() });
+        responses.map(|it| it.samples.map(|samples| samples.last().unwrap().lag))
+    };
+    assert_eq!(of_group("billing"), [Some(2), Some(2), None]);
+    assert_eq!(of_group("audit"), [Some(3), None, None]);
+    for (topic, expected) in [("public", [true, true, false]), ("secret", [true, false, false])] {
+        let name = Some(topic.into());
+        let responses = call(Request {
+            samples_of_topic: name.clone(),
+            producers_of: name,
+            ..Default::default()
+        });
+        let has_traffic = |it: &Response| it.samples.iter().flatten().any(|it| it.bytes_in > 0.0);
+        assert_eq!(responses.each_ref().map(has_traffic), expected);
+        assert_eq!(responses.map(|it| it.producers.is_some()), [true, false, false]);
+    }
+}
+
+#[test]
+fn names_the_producers_of_each_topic() {
+    let node = Node::new();
+    let broker = node.start();
+    let connect = |client_id| Client::connect(&broker.bootstrap()).named(client_id);
+    let mut client = connect("shop");
+    for topic in ["orders", "other"] {
+        let _ = create_topic(&mut client, topic, 1, &[]);
+    }
+    produce(&mut client, "orders", &["a", "b"]);
+    // A proxy sends the requests of several clients on one connection.
+    let mut client = client.named("proxied");
+    produce(&mut client, "orders", &["c"]);
+    produce(&mut connect("disconnected"), "orders", &["d"]);
+    produce(&mut connect("unrelated"), "other", &["e"]);
+    let request = Request { producers_of: Some("orders".into()), ..Default::default() };
+    let producers = client.call(0, &request).producers.unwrap();
+    let ids: Vec<_> = producers.iter().filter_map(|it| it.client_id.as_deref()).collect();
+    assert_eq!(ids, ["disconnected", "proxied", "shop"]);
+    let shop = &producers[2];
+    assert_eq!(shop.principal.as_deref(), Some("User:ANONYMOUS"));
+    assert_eq!(shop.address.as_deref(), Some("127.0.0.1"));
+    assert!(shop.records_in > producers[1].records_in && shop.last_write_ms > 0, "{producers:?}");
     broker.stop();
 }
 

@@ -15,7 +15,7 @@ const VIEWS: &[(&str, &str)] = &[
     ("topics", "payments"),
     ("topics/payments/records", "12.50"),
     ("topics/payments/partitions", "Leader"),
-    ("topics/orders/consumers", "billing"),
+    ("topics/orders", "billing"),
     ("topics/payments/configs", "retention.ms"),
     ("groups", "billing"),
     ("groups/billing", "orders"),
@@ -27,7 +27,8 @@ const VIEWS: &[(&str, &str)] = &[
     ("security/acls", "authorizer"),
     ("security/quotas", "quota"),
     ("security/check", "Permission check"),
-    ("brokers/1", "log.dirs"),
+    ("brokers/3", "rack-3"),
+    ("brokers/1/configs", "log.dirs"),
 ];
 
 const PHONE_WIDTH: u32 = 390;
@@ -75,6 +76,10 @@ fn check_load(address: &str, to_broker_3: &mut Client) {
 fn check_healthy_views(browser: &mut Browser) {
     browser.run("await having('#health', 'Cluster healthy'); await having('.findings', '');");
     browser.run("await until(() => all('.chart canvas').length === 5);");
+    for (path, charts) in [("groups/billing", 2), ("topics/payments", 2), ("brokers/3", 4)] {
+        visit(browser, path);
+        browser.run(&format!("await until(() => all('.chart canvas').length === {charts});"));
+    }
     browser.resize(PHONE_WIDTH, 800);
     for (path, expected) in VIEWS {
         visit(browser, path);

@@ -68,7 +68,7 @@ fn check_format_hints(browser: &mut Browser) {
          location.hash = '#/topics/keyed/records?key_format=uuid'; await having('.record', 'not decoded');",
     );
     let key = browser.run(
-        "location.hash = '#/topics/__consumer_offsets'; return (await having('.long-key', 'partition')).textContent;",
+        "location.hash = '#/topics/__consumer_offsets/records'; return (await having('.long-key', 'partition')).textContent;",
     );
     assert_eq!(key, r#"{"group":"billing","topic":"orders","partition":0}"#);
 }
@@ -153,7 +153,7 @@ fn browses_records_groups_and_errors() {
     let mut browser = Browser::open(&format!("http://{address}/"));
     browser.record_views();
     browser.run(
-        "(await having('nav a', 'Topics')).click(); (await having('td a', 'orders')).click();",
+        "await click('nav a', 'Topics'); await click('td a', 'orders'); await click('.tabs a', 'Records');",
     );
     // The list contains only the start of a large value. The rest is loaded on click.
     browser.run(

@@ -21,7 +21,7 @@ const VARIABLE_FIELDS: &str = "clock_ms cluster_id delivery_ms directory documen
     explanation high_watermark host id lag last_contact_ms leader_epoch next_delivery_ms now_ms port \
     replicas_after replicas_before timestamp total_bytes usable_bytes used_bytes_after \
     used_bytes_before version \
-    bytes_in bytes_out connections errors new_connections requests time_ms";
+    bytes_in bytes_out connections errors last_write_ms new_connections records_in requests time_ms";
 
 /// A curl command of the page and its output.
 struct Example {

@@ -81,7 +81,7 @@ fn tables_keep_the_focus_the_selection_and_the_order() {
     assert_eq!(focused, "Reset orders-0");
 
     let width = browser.run(
-        "location.hash = '#/topics/orders'; return (await having('.record td:last-child', 'a')).clientWidth;",
+        "location.hash = '#/topics/orders/records'; return (await having('.record td:last-child', 'a')).clientWidth;",
     );
     assert!(width.as_u64() >= Some(600), "a record's value has {width} px");
     browser.assert_no_page_errors();

@@ -138,8 +138,8 @@ impl Console {
         self.shell("barnabas group seek billing --topic orders --to 2 --yes", "");
         self.shell("barnabas group seek unrelated --topic on-2 --to start --yes", "");
         let rows = self.browser.run(
-            "await click('.tabs a', 'Consumers'); await having('td', 'billing');
-             return all('tbody tr').map((row) => [row.cells[0].textContent, row.cells[4].textContent]);",
+            "await click('.tabs a', 'Overview'); await having('td', 'billing'); await having('td', 'barnabas-cli');
+             return all('section:last-child tbody tr').map((row) => [row.cells[0].textContent, row.cells[4].textContent]);",
         );
         assert_eq!(rows, json!([["billing", "4"]]));
     }

@@ -149,7 +149,7 @@ pub(super) async fn rotate_rates(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(RATE_INTERVAL).await;
         blocking::allow(|| {
-            broker.metrics().clients.rotate(Instant::now());
+            broker.metrics().clients.rotate(Instant::now(), broker.clock().wall_ms());
             let now_ms = broker.clock().monotonic_ms();
             broker.replicas().topics().partitions().for_each(|it| it.traffic().rotate(now_ms));
         });

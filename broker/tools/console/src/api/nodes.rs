@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin::disks::{self, Disk};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_data_plane::broker::Broker;
 use node_common::sort::CollectBTree as _;
 use node_common::task::TaskSet;
 use protocol_codec::messages::{api_versions, describe_cluster, metadata};
@@ -89,6 +90,18 @@ pub(super) async fn describe(
         }
     }
     Ok(Brokers { summaries: nodes.into_values().collect(), may_describe_cluster })
+}
+
+/// Returns the IDs of the brokers to which requests can be sent, and those of the other registered brokers.
+pub(super) async fn online_and_fenced(
+    cluster: &Cluster,
+    broker: &Broker,
+) -> Result<(Vec<i32>, Vec<i32>), ClusterError> {
+    let metadata = cluster.metadata(Some(&[])).await?;
+    let online: Vec<i32> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
+    let image = broker.image();
+    let fenced = image.brokers.iter().map(|it| it.id.0).filter(|id| !online.contains(id)).collect();
+    Ok((online, fenced))
 }
 
 /// Returns the unfenced brokers that do not respond. Only an active controller can fence a broker, so the metadata

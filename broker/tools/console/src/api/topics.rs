@@ -3,6 +3,7 @@
 mod consumers;
 mod delete_records;
 mod list;
+mod producers;
 mod schedule;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ pub(super) fn routes() -> Router<HttpState> {
         .route("/topics/{topic}", get(describe))
         .route("/topics/{topic}/summary", get(list::summary))
         .route("/topics/{topic}/consumers", get(consumers::consumers))
+        .route("/topics/{topic}/producers", get(producers::producers))
         .route("/topics/{topic}/schedule", get(schedule::status))
         .route("/topics/{topic}/schedule/pending", get(schedule::pending))
         .route("/topics/{topic}/partitions", get(partitions).merge(post(add_partitions)))

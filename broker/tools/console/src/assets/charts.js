@@ -1,13 +1,18 @@
 // Time series charts. They are drawn by uPlot, which index.html loads as the global `uPlot`.
 
 import { h } from "./dom.js";
-import { formatByteRate, formatCompact, formatSize, formatTime } from "./format.js";
+import { formatByteRate, formatCompact, formatMillis, formatSize, formatTime } from "./format.js";
 
 const AXIS_FONT = "11px system-ui, sans-serif";
 const TIME_SPAN_MIN_MS = 60_000;
 const TIME_STEPS_MS = [15, 30, 60, 120, 300, 600, 900, 1800, 3600].map((seconds) => seconds * 1000);
 // Byte axes use powers of two, so that their labels are round in binary units.
 const BYTE_STEPS = Array.from({ length: 60 }, (_, exponent) => 2 ** exponent);
+const DURATION_STEPS_MS = [
+  ...[0.01, 0.1, 1, 10, 100, 1000].flatMap((unit) => [unit, 2 * unit, 5 * unit]),
+  ...TIME_STEPS_MS,
+  ...[3, 6, 12, ...BYTE_STEPS.map((days) => 24 * days)].map((hours) => hours * 3_600_000),
+];
 
 /** @param {number} milliseconds */
 const timeOfDay = (milliseconds) => formatTime(milliseconds).slice(11, 19);
@@ -80,6 +85,7 @@ function plotOptions({ series, format, max }, onCursor) {
         values: (_, values) => values.map((value) => format(value)),
         size: (_, labels) => 10 + 6.2 * Math.max(0, ...(labels ?? []).map((label) => label.length)),
         ...([formatSize, formatByteRate].includes(format) && { incrs: BYTE_STEPS }),
+        ...(format === formatMillis && { incrs: DURATION_STEPS_MS }),
       },
     ],
     series: [{}, ...series.map(line)],

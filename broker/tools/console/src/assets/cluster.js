@@ -29,7 +29,7 @@ const BROKER_COLUMNS = [
   {
     key: "id",
     label: "Broker",
-    cell: ({ id }) => h("a", { href: brokerUrl(id), title: "Show the configs" }, `Broker ${id}`),
+    cell: ({ id }) => h("a", { href: brokerUrl(id) }, `Broker ${id}`),
   },
   {
     key: "state",

@@ -1,7 +1,7 @@
 // Viewing and editing the configs of a topic or a broker.
 
-import { get, permissions, post } from "./api.js";
-import { badge, notice, pageHeader } from "./components.js";
+import { get, post } from "./api.js";
+import { badge, notice } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { commandButton, h, render, shellQuote } from "./dom.js";
 import { dataTable } from "./table.js";
@@ -11,17 +11,6 @@ import { dataTable } from "./table.js";
  * @type {Partial<Record<Api.Config["source"], string>>}
  */
 const SOURCES = { all_brokers: "cluster-wide", file: "static" };
-
-/**
- * @param {ViewContext} context
- * @param {string} id
- */
-export async function brokerView(context, id) {
-  const container = h("div", {});
-  render(context.main, pageHeader(`Broker ${id}`, { parent: ["Cluster", "#/cluster"] }), container);
-  const may = await permissions(context, "cluster");
-  await configsTable({ ...context, container, may }, `brokers/${id}`, `--broker ${id}`, "broker");
-}
 
 /** @param {Api.Config} config */
 function valueCell({ value, readable, sensitive }) {

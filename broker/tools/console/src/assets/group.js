@@ -1,31 +1,21 @@
 // One consumer group: its lag, partitions, members and configs.
 
 import { get, permissions, post } from "./api.js";
-import { timeChart } from "./charts.js";
 import { badge, emptyState, notice, pageHeader, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { commandButton, h, render, shellOperand, shellQuote } from "./dom.js";
-import {
-  capitalize,
-  formatCompact,
-  formatCount,
-  formatDuration,
-  formatNumber,
-  NO_VALUE,
-  partitionName,
-} from "./format.js";
+import { capitalize, formatCount, formatDuration, formatNumber, NO_VALUE, partitionName } from "./format.js";
 import { causeBadge, formatLag, formatTimeLag, groupStateBadge } from "./groups.js";
 import { topicUrl } from "./links.js";
+import { CHARTS, loadCharts } from "./load.js";
 import { poll } from "./polling.js";
 import { openResetOffsetsDialog } from "./reset-offsets.js";
 import { openSkipDialog } from "./skip-record.js";
 import { dataTable } from "./table.js";
 
-/** @typedef {{time: number, lag: number | null}} Sample */
 /** @typedef {Api.PartitionLag & {topic: string, consumer: string | null, problem: boolean}} PartitionRow */
 
 const REFRESH_INTERVAL_MS = 3000;
-const LAG_SAMPLES_MAX = 200;
 const TREND_WINDOW_MS = 30_000;
 
 /** @type {[string, string]} */
@@ -33,9 +23,10 @@ const PARENT = ["Groups", "#/groups"];
 
 /**
  * Describes how the lag changed recently. A sample without a lag was taken during an outage.
- * @param {Sample[]} samples
+ * @param {Api.History | null} history
  */
-function lagTrend(samples) {
+function lagTrend(history) {
+  const samples = history?.time_ms.map((time, index) => ({ time, lag: history.lag[index] })) ?? [];
   const last = samples.at(-1);
   if (!last?.lag) return null;
   const first = samples.find(({ time, lag }) => lag !== null && time >= last.time - TREND_WINDOW_MS);
@@ -253,17 +244,18 @@ function openDeleteOffsetsDialog({ group, lag }, onDeleted) {
  * @param {ViewContext} context
  * @param {string} name
  */
-export async function groupView({ main, session, signal, onError }, name) {
-  const may = await permissions({ session, signal }, "group", name);
+export async function groupView(context, name) {
+  const { main, signal, onError } = context;
+  const may = await permissions(context, "group", name);
   /** @type {Api.Group | null} */
   let group = null;
-  /** @type {Sample[]} */
-  const samples = [];
+  /** @type {Api.History | null} */
+  let history = null;
   /** @param {PartitionRow | null} partition */
   const reset = (partition) => group && openResetOffsetsDialog(group, partition, () => refresh().catch(onError));
   const [state, summary, configs] = [h("span", {}), h("div", {}), h("div", {})];
   const body = h("div", {}, h("div", { class: "panel loading" }, "Loading…"));
-  const chart = timeChart({ title: "Since this view was opened", series: ["Lag"], format: formatCompact }, signal);
+  const charts = loadCharts(context, { group: name }, [CHARTS.lag, CHARTS.timeLag]);
   const partitionTable = dataTable({
     id: "partitions",
     columns: partitionColumns(may("Read") && reset),
@@ -293,8 +285,6 @@ export async function groupView({ main, session, signal, onError }, name) {
     group = await get("group", { group: name }, signal);
     const partitions = partitionRows(group);
     const offline = partitions.filter(({ leaderless }) => leaderless).length;
-    samples.push({ time: Date.now(), lag: offline > 0 ? null : group.lag.lag });
-    if (samples.length > LAG_SAMPLES_MAX) samples.shift();
     resetButton.disabled = deleteButton.disabled = false;
     skipButton.disabled = group.type === "share";
     offsetsButton.disabled = partitions.length === 0;
@@ -305,7 +295,7 @@ export async function groupView({ main, session, signal, onError }, name) {
         notice("warning", `The lag of ${formatCount(offline, "partition")} is unknown because no leader is available.`),
       (group.lag.causes ?? []).map((cause) => causeNotice(cause, partitions)),
       tiles(
-        statTile("Lag", formatLag(group.lag.lag, offline > 0), { detail: lagTrend(samples) }),
+        statTile("Lag", formatLag(group.lag.lag, offline > 0), { detail: lagTrend(history) }),
         statTile("Time lag", formatTimeLag(group.lag), { detail: "Oldest unread record" }),
         statTile("Members", formatNumber(group.members.length), {
           detail: group.assignor && `Assignor: ${group.assignor}`,
@@ -323,16 +313,12 @@ export async function groupView({ main, session, signal, onError }, name) {
       render(
         body,
         summary,
+        section("Lag history", { actions: charts.rangeSelect }, charts.element),
         section("Members", {}, memberTable.element),
         section("Partitions", { command: `barnabas group lag ${shellOperand(name)}` }, partitionTable.element),
-        section("Lag history", {}, chart.element),
         section("Configs", { command: `barnabas config get --group ${shellQuote(name)}` }, configs),
       );
     }
-    chart.setData(
-      samples.map(({ time }) => time),
-      [samples.map(({ lag }) => lag)],
-    );
   };
   render(
     main,
@@ -349,5 +335,9 @@ export async function groupView({ main, session, signal, onError }, name) {
     }),
     body,
   );
-  await poll(REFRESH_INTERVAL_MS, signal, onError, refresh);
+  /** @param {Api.Load} load */
+  const onLoad = (load) => {
+    history = load.history;
+  };
+  await Promise.all([charts.start(onLoad), poll(REFRESH_INTERVAL_MS, signal, onError, refresh)]);
 }

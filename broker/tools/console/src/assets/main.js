@@ -64,7 +64,11 @@ const ROUTES = [
     link: "#/cluster",
     load: async () => (await import("./cluster.js")).clusterView,
   },
-  { path: /^brokers\/(\d+)$/, parent: "Cluster", load: async () => (await import("./configs.js")).brokerView },
+  {
+    path: /^brokers\/(\d+)(?:\/(configs))?$/,
+    parent: "Cluster",
+    load: async () => (await import("./broker.js")).brokerView,
+  },
   { path: /^schemas\/([^/]+)$/, parent: "Schemas", load: async () => (await import("./schemas.js")).subjectView },
   { path: /^groups\/([^/]+)$/, parent: "Groups", load: async () => (await import("./group.js")).groupView },
   { path: /^topics\/([^/]+)(?:\/(\w+))?$/, parent: "Topics", load: async () => (await import("./topic.js")).topicView },

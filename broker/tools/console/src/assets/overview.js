@@ -1,77 +1,16 @@
 // The overview: key figures, load charts, the busiest topics, the most lagging groups, doctor findings and brokers.
 
 import { get } from "./api.js";
-import { timeChart } from "./charts.js";
-import {
-  badge,
-  brokerStateBadge,
-  diskUsage,
-  ifReachable,
-  notice,
-  pageHeader,
-  section,
-  select,
-  statTile,
-  tiles,
-} from "./components.js";
+import { badge, brokerStateBadge, diskUsage, ifReachable, pageHeader, section, statTile, tiles } from "./components.js";
 import { h, render } from "./dom.js";
-import { formatByteRate, formatCompact, formatMillis, formatNumber, formatRate, formatTime } from "./format.js";
+import { formatByteRate, formatCompact, formatNumber, formatTime } from "./format.js";
 import { findApplicationProblems, findProblems, onHealth } from "./health.js";
-import { brokerUrl, groupUrl, topicUrl } from "./links.js";
+import { brokerUrl, groupUrl } from "./links.js";
+import { CHARTS, loadCharts, TOPIC_COLUMNS } from "./load.js";
 import { poll } from "./polling.js";
-import { dataTable, mirrorInUrl } from "./table.js";
+import { dataTable } from "./table.js";
 
-// The brokers take a sample at this interval.
-const LOAD_INTERVAL_MS = 5000;
 const DOCTOR_INTERVAL_MS = 60_000;
-
-/** @type {Choice[]} */
-const RANGES = [
-  [5, "5 min"],
-  [15, "15 min"],
-  [60, "1 hour"],
-];
-
-/** @type {Formatter} */
-const formatPercent = (fraction) =>
-  typeof fraction !== "number" ? formatNumber(null) : `${Math.round(fraction * 100)}%`;
-
-/**
- * `series` maps the labels to the fields of the history.
- * @type {{title: string, series: Record<string, Api.Series>, format: Formatter, hint?: string, empty?: string, max?: number}[]}
- */
-const CHARTS = [
-  {
-    title: "Throughput",
-    series: { In: "bytes_in", Out: "bytes_out" },
-    format: formatByteRate,
-    hint: "Bytes from producers and to consumers, without replication",
-  },
-  { title: "Records", series: { In: "records_in" }, format: formatRate },
-  {
-    title: "Produce latency",
-    series: { p99: "produce_p99_ms", p50: "produce_p50_ms" },
-    format: formatMillis,
-    hint: "The time to respond to a Produce request, on the slowest broker",
-    empty: "No Produce requests",
-  },
-  {
-    title: "Consumer lag",
-    series: { "All groups": "lag" },
-    format: formatCompact,
-    hint: "Records after the committed offsets",
-    empty: "Unknown. A partition is offline, or ACLs hide a group or topic.",
-  },
-  { title: "Disk usage", series: { Fullest: "disk_fullest", Average: "disk_average" }, format: formatPercent, max: 1 },
-];
-
-/** @type {Column<Api.BusyTopic>[]} */
-const TOPIC_COLUMNS = [
-  { label: "Topic", wrap: true, cell: ({ topic }) => h("a", { href: topicUrl(topic) }, topic) },
-  { label: "Records in", number: true, optional: true, cell: (row) => formatRate(row.records_in) },
-  { label: "In", number: true, cell: (row) => formatByteRate(row.bytes_in) },
-  { label: "Out", number: true, cell: (row) => formatByteRate(row.bytes_out) },
-];
 
 /** @type {Column<Api.LaggingGroup>[]} */
 const GROUP_COLUMNS = [
@@ -137,58 +76,6 @@ function keyFigures(cluster, history) {
   );
 }
 
-/**
- * Returns the notices about the brokers and charts that are missing from a response of /api/load.
- * @param {Api.Load} load
- */
-function coverageNotices({ history, unreachable_brokers: unreachable, brokers_without_history: withoutHistory }) {
-  /** @param {number[]} ids */
-  const omitted = (ids) => `The load figures omit ${ids.length === 1 ? "broker" : "brokers"} ${ids.join(", ")}`;
-  return [
-    history === null && notice("neutral", "The charts require Describe permission on the cluster."),
-    unreachable.length > 0 && notice("warning", `${omitted(unreachable)}, which did not respond.`),
-    withoutHistory.length > 0 &&
-      notice(
-        "neutral",
-        `${omitted(withoutHistory)}. A broker records its load only if it has an HTTP listener (barnabas.http.listeners).`,
-      ),
-  ];
-}
-
-/**
- * Returns the charts as `{element, show}`. `show` displays the last `minutes` of a history.
- * @param {AbortSignal} signal
- */
-function loadCharts(signal) {
-  const charts = CHARTS.map((chart) => timeChart({ ...chart, series: Object.keys(chart.series) }, signal));
-  const element = h(
-    "div",
-    { class: "charts" },
-    charts.map((chart) => chart.element),
-  );
-  /**
-   * @param {Api.History | null} history
-   * @param {number} minutes
-   */
-  const show = (history, minutes) => {
-    element.hidden = history === null;
-    if (history === null) return;
-    const start = Math.max(
-      0,
-      history.time_ms.findIndex((time) => time >= (history.time_ms.at(-1) ?? 0) - minutes * 60_000),
-    );
-    const times = history.time_ms.slice(start);
-    for (const [index, { series, empty }] of CHARTS.entries()) {
-      charts[index].setData(
-        times,
-        Object.values(series).map((field) => history[field].slice(start)),
-        times.length ? empty : undefined,
-      );
-    }
-  };
-  return { element, show };
-}
-
 /** @param {Api.Report} report */
 function findingList({ findings, not_checked: skipped }) {
   /**
@@ -248,37 +135,32 @@ function doctorSection({ signal, onError }) {
 
 /** @param {ViewContext} context */
 export async function overviewView(context) {
-  const { main, signal, onError, query } = context;
-  let minutes = Number(query.get("minutes")) || 60;
+  const { main, signal } = context;
   /** @type {Api.Overview | null} */
   let cluster = null;
   /** @type {Api.Load | null} */
   let load = null;
-  const [figures, status, coverage] = [
-    h("div", {}, h("div", { class: "loading" }, "Loading…")),
-    h("span", {}),
-    h("div", {}),
-  ];
-  const charts = loadCharts(signal);
+  const figures = h("div", {}, h("div", { class: "loading" }, "Loading…"));
+  const status = h("span", {});
+  const charts = loadCharts(context, {}, [
+    CHARTS.throughput,
+    CHARTS.records,
+    CHARTS.latency,
+    CHARTS.totalLag,
+    CHARTS.disk,
+  ]);
   const [noTopics, noGroups] = [h("span", {}), h("span", {})];
   const topics = dataTable({ columns: TOPIC_COLUMNS, empty: noTopics });
   const groups = dataTable({ columns: GROUP_COLUMNS, empty: noGroups });
   const brokers = dataTable({ id: "brokers", columns: BROKER_COLUMNS, sort: "id" });
-  /** @param {string} value */
-  const setRange = (value) => {
-    minutes = Number(value);
-    mirrorInUrl({ minutes });
-    if (load) charts.show(load.history, minutes);
-  };
   render(
     main,
     pageHeader("Overview", {
       badges: status,
       command: "barnabas cluster status",
-      actions: select("Time range", RANGES, minutes, setRange),
+      actions: charts.rangeSelect,
     }),
     figures,
-    coverage,
     charts.element,
     h(
       "div",
@@ -295,11 +177,9 @@ export async function overviewView(context) {
     render(figures, keyFigures(cluster, load?.history));
     brokers.setRows(cluster.brokers);
   });
-  await poll(LOAD_INTERVAL_MS, signal, onError, async () => {
-    load = await get("load", {}, signal);
+  await charts.start((latest) => {
+    load = latest;
     if (cluster) render(figures, keyFigures(cluster, load.history));
-    render(coverage, coverageNotices(load));
-    charts.show(load.history, minutes);
     const scope =
       load.unreachable_brokers.length + load.brokers_without_history.length > 0
         ? " on the brokers that report their load"

@@ -1,11 +1,12 @@
-// The view of one topic: its summary, and tabs for its records, partitions, consumers, configs and delayed deliveries.
+// The view of one topic: its summary, and tabs for its load and clients, records, partitions, configs and delayed deliveries.
 
 import { get, permissions } from "./api.js";
-import { badge, notice, pageHeader, properties, tabs } from "./components.js";
+import { badge, notice, pageHeader, properties, section, tabs } from "./components.js";
 import { configsTable } from "./configs.js";
 import { commandButton, h, render, shellOperand, shellQuote } from "./dom.js";
-import { formatByteRate, formatCount, formatNumber, formatRate, formatSize, NO_VALUE } from "./format.js";
+import { formatByteRate, formatCount, formatNumber, formatRate, formatSize, formatTime, NO_VALUE } from "./format.js";
 import { brokerUrl, groupUrl, topicUrl } from "./links.js";
+import { brokerList, CHARTS, loadCharts } from "./load.js";
 import { poll } from "./polling.js";
 import { recordsTab } from "./records.js";
 import { scheduleTab } from "./schedule.js";
@@ -24,9 +25,9 @@ const REFRESH_INTERVAL_MS = 5000;
 
 /** @type {Record<string, [string, (context: TopicContext, name: string) => Promise<void>]>} */
 const TABS = {
+  overview: ["Overview", overviewTab],
   records: ["Records", recordsTab],
   partitions: ["Partitions", partitionsTab],
-  consumers: ["Consumers", consumersTab],
   configs: [
     "Configs",
     (context, name) => configsTable(context, topicPath(name), `--topic ${shellQuote(name)}`, "topic"),
@@ -87,10 +88,10 @@ function topicTabs(name, activeTab, isScheduleTopic) {
  * @param {ViewContext} context
  * @param {string} name
  */
-export async function topicView(context, name, tabId = "records") {
+export async function topicView(context, name, tabId = "overview") {
   const { main, signal, onError } = context;
   const may = await permissions(context, "topic", name);
-  const activeTab = tabId in TABS ? tabId : "records";
+  const activeTab = tabId in TABS ? tabId : "overview";
   const [health, container] = [h("span", {}), h("div", {})];
   const summary = h("div", { class: "topic-summary" }, summaryProperties(null, []));
   const tabBar = topicTabs(name, activeTab, activeTab === "schedule");
@@ -224,10 +225,77 @@ async function partitionsTab({ container, signal, query, onError }, name) {
  * @param {TopicContext} context
  * @param {string} name
  */
-async function consumersTab({ container, signal, query, onError }, name) {
+async function overviewTab(context, name) {
+  const charts = loadCharts(context, { topic: name }, [CHARTS.throughput, CHARTS.records]);
+  const producers = h("div", {});
+  const groups = h("div", {});
+  render(
+    context.container,
+    section("Load", { actions: charts.rangeSelect }, charts.element),
+    section("Producers", {}, producers),
+    section("Groups", { command: "barnabas group lag" }, groups),
+  );
+  await Promise.all([
+    charts.start(),
+    showProducers({ ...context, container: producers }, name),
+    showGroups({ ...context, container: groups }, name),
+  ]);
+}
+
+/** @type {Column<Api.Producer>[]} */
+const PRODUCER_COLUMNS = [
+  {
+    key: "client_id",
+    label: "Client ID",
+    wrap: true,
+    cell: ({ client_id: id, address }) => [
+      id === null ? "(other)" : id || NO_VALUE,
+      h("div", { class: "muted" }, address),
+    ],
+  },
+  { key: "principal", label: "User", wrap: true, value: ({ principal }) => principal?.replace(/^User:/, "") ?? null },
+  { key: "records_in", label: "Records in", number: true, optional: true, cell: (row) => formatRate(row.records_in) },
+  { key: "bytes_in", label: "In", number: true, cell: (row) => formatByteRate(row.bytes_in) },
+  {
+    key: "last_write_ms",
+    label: "Last write",
+    optional: true,
+    number: true,
+    cell: (row) => formatTime(row.last_write_ms).slice(11, 19),
+  },
+];
+
+/**
+ * @param {TopicContext} context
+ * @param {string} name
+ */
+async function showProducers({ container, signal, onError }, name) {
+  const warning = h("div", {});
+  const empty = h("span", {});
+  const table = dataTable({ id: "producers", columns: PRODUCER_COLUMNS, sort: "-bytes_in", pageSize: 10, empty });
+  render(container, warning, table.element);
+  await poll(REFRESH_INTERVAL_MS, signal, onError, async () => {
+    const { producers, failed_brokers: failed } = await get(`${topicPath(name)}/producers`, {}, signal);
+    render(
+      warning,
+      failed.length > 0 && notice("warning", `This list omits ${brokerList(failed)}, which did not respond.`),
+    );
+    empty.textContent = producers
+      ? "No client has recently written to this topic."
+      : "Listing the producers requires Describe permission on the cluster.";
+    table.setRows(producers ?? []);
+  });
+}
+
+/**
+ * @param {TopicContext} context
+ * @param {string} name
+ */
+async function showGroups({ container, signal, onError }, name) {
   const warning = h("div", {});
   /** @type {Table<Api.Consumer>} */
   const table = dataTable({
+    id: "groups",
     columns: [
       { key: "group", label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
       { key: "type", label: "Type", optional: true },
@@ -241,10 +309,7 @@ async function consumersTab({ container, signal, query, onError }, name) {
       },
     ],
     sort: "-lag",
-    noun: "group",
-    toolbar: [commandButton("barnabas group lag")],
     empty: "No group with offsets or an assignment in this topic was found.",
-    query,
   });
   render(container, warning, table.element);
   await poll(REFRESH_INTERVAL_MS, signal, onError, async () => {

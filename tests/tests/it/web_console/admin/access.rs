@@ -84,7 +84,10 @@ fn check_hidden_data(fixture: &Fixture, alice: &Session) {
         "load",
         "doctor",
         "topics?details=true",
+        "load?topic=orders",
+        "load?group=billing",
         "topics/orders/consumers",
+        "topics/orders/producers",
         "search?text=i",
         "transactions",
     ] {
