@@ -18,6 +18,7 @@ mod host;
 mod lag_monitor;
 mod lifecycle;
 mod metadata_listener;
+mod saved_load;
 pub mod settings;
 mod shutdown;
 mod startup;

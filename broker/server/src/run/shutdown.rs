@@ -12,8 +12,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::settings;
 use super::startup::{Node, StartError};
+use super::{saved_load, settings};
 use broker_data_plane::broker::Broker;
 
 /// How long delayed requests get to finish.
@@ -174,6 +174,7 @@ pub(super) async fn stop(mut node: Node) {
     };
     let (logs, scrubber) = (node.logs.clone(), node.scrubber);
     let log_dirs = settings::data_dirs(&config).log_dirs;
+    let broker = node.broker.clone();
     let close = move || {
         // From here on only a successful fsync proves that the logs are complete.
         for dir in &log_dirs {
@@ -182,7 +183,9 @@ pub(super) async fn stop(mut node: Node) {
             }
         }
         drop(scrubber);
-        logs.close(broker_epoch)
+        let clean = logs.close(broker_epoch);
+        saved_load::save(&broker, &*node.host.fs());
+        clean
     };
     let clean = tokio::task::spawn_blocking(close).await.unwrap_or(false);
     tracing::info!(clean, "Shut down");

@@ -299,6 +299,9 @@ pub(super) async fn start(
     let gauges = BrokerGauges::new(&broker, &components, quorum.peers().as_deref());
     broker.metrics().register(Arc::new(gauges));
     let console_urls = http(broker.clone()).await?;
+    if broker.metrics().load.read().is_sampling {
+        super::saved_load::restore(&broker, &*host.fs());
+    }
     let registry_urls = broker_registry::listener::start(
         broker.registry().clone(),
         broker.node().clone(),

@@ -57,10 +57,12 @@ const FILES: &[(&str, &str, Range<usize>)] = &[
     ("*/barnabas/selected-profile", "", 0..0),
 ];
 
-/// The files that no other build reads, because they are temporary, hold only disk space or describe the machine.
+/// The files that no other build has to read, because they are temporary, hold only disk space or charts, or describe the
+/// machine.
 const NOT_READ: &[&str] = &[
     "*/.lock",
     "*reserve",
+    "*/barnabas-load-history",
     "*/barnabas-probe",
     "*/barnabas-running",
     "*.tmp",

@@ -175,3 +175,54 @@ fn groups_that_cannot_be_measured_are_not_healthy() {
     cluster.launch(leader);
     wait_until("all groups are checked again", || (errors() == json!([])).then_some(()));
 }
+
+#[test]
+#[ignore = "needs 60 seconds; run ./test full"]
+fn histories_survive_a_rolling_restart() {
+    let (mut cluster, address) = start_with_consoles(&[("offsets.topic.num.partitions", "3")]);
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    create_lagging_group(&cluster, &mut client);
+    // Returns the times of the samples that have a positive value.
+    let times = |query: &str, field: &str| -> Vec<i64> {
+        let history = get_json(&address, &format!("/api/load?{query}"))["history"].take();
+        let column = |name: &str| history[name].as_array().cloned().unwrap_or_default();
+        let samples = column("time_ms").into_iter().zip(column(field));
+        samples
+            .filter(|(_, value)| value.as_f64() > Some(0.0))
+            .filter_map(|it| it.0.as_i64())
+            .collect()
+    };
+    let charts =
+        [("group=billing", "lag"), ("topic=orders", "records_in"), ("broker=2", "disk_fullest")];
+    let first = |(query, field)| wait_until(query, || times(query, field).first().copied());
+    let before = charts.map(first);
+
+    for id in [3, 2, 1] {
+        cluster.stop(id);
+        if id != 1 {
+            wait_until("the response names the stopped broker", || {
+                (get_json(&address, "/api/load?group=billing")["unreachable_brokers"]
+                    == json!([id]))
+                .then_some(())
+            });
+        }
+        cluster.launch(id);
+        cluster.wait_until_serving(id);
+        cluster.wait_until_healthy();
+    }
+    for ((query, field), time_ms) in charts.into_iter().zip(before) {
+        wait_until(query, || times(query, field).contains(&time_ms).then_some(()));
+    }
+    let coordinator = cluster.coordinator("billing", -1);
+    commit(&mut Client::connect(&cluster.bootstrap_of(coordinator)), "billing", 4);
+    let lags = wait_until("the history has the new lag", || {
+        let lags = get_json(&address, "/api/load?group=billing")["history"]["lag"].take();
+        lags.as_array().filter(|lags| lags.last() == Some(&json!(1))).cloned()
+    });
+    assert!(lags.contains(&json!(3)) && lags.iter().all(|lag| lag.as_i64() <= Some(3)), "{lags:?}");
+
+    // The console reports a crash by the start of the broker's history, so the saved samples must not return.
+    cluster.kill(2);
+    cluster.launch(2);
+    assert!(first(charts[2]) > before[2]);
+}
