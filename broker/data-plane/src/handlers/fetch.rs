@@ -39,6 +39,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::consumer_read::Source;
+use crate::dispatch::is_inspection;
 use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::blocked_readers;
 use pipeline::{FetchPipeline, Turn};
@@ -304,6 +305,7 @@ fn cap_to_throttles(deadline: Instant, reads: &[PartitionRead]) -> Instant {
 /// Records the per-topic fetch metrics.
 fn record_metrics(
     broker: &Broker,
+    context: &RequestContext,
     session: &FetchSession,
     reads: &[PartitionRead],
     is_follower: bool,
@@ -311,8 +313,10 @@ fn record_metrics(
     let metrics = broker.metrics();
     for (entry, read) in session.active().zip(reads) {
         if read.error != ErrorCode::None {
-            metrics.topics.fetch_failed(None);
-            metrics.requests.record_errors(ApiKey::Fetch, read.error, 1);
+            if !is_inspection(context) {
+                metrics.topics.fetch_failed(None);
+                metrics.requests.record_errors(ApiKey::Fetch, read.error, 1);
+            }
         } else if let Ok(partition) = &entry.partition {
             let bytes = read.data.slices.len() as u64;
             if is_follower {
@@ -333,7 +337,7 @@ fn respond(
     is_for_broker: bool,
 ) -> FetchReply {
     report_blocked_readers(broker, context, opened.session(), &reads);
-    record_metrics(broker, opened.session(), &reads, is_for_broker);
+    record_metrics(broker, context, opened.session(), &reads, is_for_broker);
     let incremental = matches!(opened.kind, FetchKind::Incremental);
     let hints = LeaderHints { broker, context };
     let mut reply = response::build(opened.session(), reads, incremental, &hints);

@@ -2,7 +2,7 @@
 
 use protocol_codec::ApiKey;
 use protocol_codec::messages::describe_load::{Request, Response};
-use protocol_codec::messages::{api_versions, create_acls};
+use protocol_codec::messages::{api_versions, create_acls, delete_groups};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;
@@ -152,6 +152,22 @@ fn names_the_producers_of_each_topic() {
     assert_eq!(shop.principal.as_deref(), Some("User:ANONYMOUS"));
     assert_eq!(shop.address.as_deref(), Some("127.0.0.1"));
     assert!(shop.records_in > producers[1].records_in && shop.last_write_ms > 0, "{producers:?}");
+    broker.stop();
+}
+
+#[test]
+fn failed_probes_of_the_tools_are_not_client_errors() {
+    let node = Node::new();
+    let broker = node.start();
+    for client_id in ["app", "barnabas-cli", "barnabas-console"] {
+        let mut client = Client::connect(&broker.bootstrap()).named(client_id);
+        let groups_names = vec!["missing".into()];
+        let response = client.call(2, &delete_groups::Request { groups_names });
+        assert_ne!(response.results[0].error_code, 0);
+    }
+    let clients = Client::connect(&broker.bootstrap()).call(0, &REQUEST).clients.unwrap();
+    let failing = clients.iter().filter(|it| it.errors > 0.0 || it.last_error != 0);
+    assert_eq!(failing.map(|it| it.client_id.as_deref()).collect::<Vec<_>>(), [Some("app")]);
     broker.stop();
 }
 

@@ -87,6 +87,10 @@ fn check_healthy_views(browser: &mut Browser) {
         let width = browser.run("return document.documentElement.scrollWidth;");
         assert!(width.as_u64().unwrap() <= PHONE_WIDTH.into(), "#/{path} is {width} px wide");
     }
+    // Several of these views have sent requests that are expected to fail.
+    visit(browser, "clients");
+    let row = browser.run("return (await having('tr', 'barnabas-console')).textContent;");
+    assert!(!row.to_string().contains("errors"), "{row}");
     browser.resize(1280, 800);
     browser.run(
         "await having('#health', 'Cluster healthy'); await until(() => !all('#alerts *').length);",
