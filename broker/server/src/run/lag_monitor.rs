@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker_coordinator::lag::{
-    GroupHistory, GroupSample, LeaderSample, PartitionKey, PartitionSample, Round,
+    Cause, Finding, GroupHistory, GroupSample, LeaderSample, PartitionKey, PartitionSample, Round,
 };
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::NO_OFFSET;
@@ -129,8 +129,8 @@ async fn round(
                 partition.leader = query.and_then(|query| query.sample_for(partition));
             }
         }
-        publish_lag(broker, &image, &groups);
         publish_causes(broker, histories, &mut groups);
+        publish_lag(broker, &image, &groups);
     });
     let cost = |group: &GroupSample| {
         group.partitions.len() + group.assignment_bytes / ASSIGNMENT_BYTES_PER_PARTITION
@@ -282,10 +282,16 @@ fn publish_causes(
 
 fn publish_lag(broker: &Broker, image: &MetadataImage, groups: &[GroupSample]) {
     let mut lags: Vec<GroupLags> = groups.iter().filter_map(group_lags).collect();
+    let causes = broker.lag().causes.load();
+    for group in &mut lags {
+        let is_inactive = |finding: &Finding| finding.diagnosis.cause == Cause::Inactive;
+        group.is_abandoned = causes.get(&group.group).is_some_and(|it| it.iter().all(is_inactive));
+    }
+    let running = || lags.iter().filter(|group| !group.is_abandoned);
     // An incomplete total would look as if the consumers had caught up.
-    let is_complete = are_groups_loaded(broker, image) && !lags.iter().any(|it| it.is_partial);
-    let total = lags.iter().map(total_lag).fold(0, i64::saturating_add);
-    lags.sort_by_cached_key(|group| Reverse(total_lag(group)));
+    let is_complete = are_groups_loaded(broker, image) && !running().any(|it| it.is_partial);
+    let total = running().map(total_lag).fold(0, i64::saturating_add);
+    lags.sort_by_cached_key(|group| (group.is_abandoned, Reverse(total_lag(group))));
     lags.truncate(RESOURCES_MAX);
     let mut history = broker.metrics().load.write();
     (history.groups, history.lag) = (lags, is_complete.then_some(total));

@@ -22,7 +22,7 @@ use tests::tool::output_of;
 use tests::topics::create_topic;
 use tests::transactions::Producer;
 
-use super::describe_load::{GROUP, TOPIC, allow_describe};
+use super::describe_load::{self, GROUP, TOPIC, allow_describe};
 use super::offset_commit;
 use super::streams_group_heartbeat::{join_until_assigned, streams_join_request};
 use crate::commands::{Doctor, run_cli, run_cli_until};
@@ -269,7 +269,15 @@ fn idle_groups_are_inactive_and_visible_only_with_permission() {
     for (group, offset) in [("audit", 0), ("billing", 0), ("finished", 1)] {
         commit(&mut admin, group, offset);
     }
+    let mut total_and_ranking = |expected: (i64, usize)| {
+        wait_until("the console has sampled the lag", || {
+            let load = admin.call(0, &describe_load::REQUEST);
+            ((load.samples?.last()?.lag, load.groups.len()) == expected).then_some(())
+        });
+    };
+    total_and_ranking((2, 2));
     clock.set(3_600);
+    total_and_ranking((0, 0));
 
     let all = wait_until("both groups have a cause", || {
         Some(causes(&mut admin)).filter(|causes| causes.len() == 2)

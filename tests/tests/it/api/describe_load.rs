@@ -11,7 +11,7 @@ use tests::topics::create_topic;
 
 use crate::web_console::{commit, produce};
 
-const REQUEST: Request = Request {
+pub(super) const REQUEST: Request = Request {
     include_samples: true,
     max_topics: 10,
     max_groups: 10,
