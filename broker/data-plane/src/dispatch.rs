@@ -254,7 +254,7 @@ fn record_client(
     {
         return;
     }
-    if outcome.error_code != 0 && is_inspection(context) {
+    if outcome.error_code != 0 && handlers::is_inspection(context) {
         outcome.error_code = 0;
     }
     if let Some(Reply::Response(response)) = reply {
@@ -265,12 +265,6 @@ fn record_client(
         outcome.quota = exceeded.unwrap_or(QuotaKey::ControllerMutationRate).name();
     }
     broker.metrics().clients.record(context, &outcome, broker.clock());
-}
-
-/// Returns whether the CLI or the web console sent the request, and it writes no records. Its errors are not counted: these
-/// tools probe for resources and permissions, and show any real failure to their user.
-pub(crate) fn is_inspection(context: &RequestContext) -> bool {
-    is_own_tool(context) && context.api_key != ApiKey::Produce
 }
 
 /// Records the request's quota usage, sets the throttle time, and returns how long to mute the connection.

@@ -47,4 +47,18 @@ pub(crate) mod txn_offset_commit;
 pub(crate) mod write_share_group_state;
 pub(crate) mod write_txn_markers;
 
+use broker_security::context::RequestContext;
+use protocol_codec::ApiKey;
+
+use crate::broker::is_own_tool;
+
 crate::api_table!(crate::dispatch_table, data);
+
+/// Returns whether the CLI or the web console sent the request, and it writes no records. Its errors are not counted: these
+/// tools probe for resources and permissions, and show any real failure to their user.
+pub(crate) fn is_inspection(context: &RequestContext) -> bool {
+    // The default client ID is that of the broker's own clients, whose errors are real.
+    is_own_tool(context)
+        && context.client_id.as_deref() != Some("barnabas")
+        && context.api_key != ApiKey::Produce
+}

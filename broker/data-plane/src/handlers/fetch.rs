@@ -39,7 +39,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::consumer_read::Source;
-use crate::dispatch::is_inspection;
+use crate::handlers::is_inspection;
 use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::blocked_readers;
 use pipeline::{FetchPipeline, Turn};
