@@ -285,13 +285,13 @@ fn publish_lag(broker: &Broker, image: &MetadataImage, groups: &[GroupSample]) {
     let causes = broker.lag().causes.load();
     for group in &mut lags {
         let is_inactive = |finding: &Finding| finding.diagnosis.cause == Cause::Inactive;
-        group.is_abandoned = causes.get(&group.group).is_some_and(|it| it.iter().all(is_inactive));
+        group.is_inactive = causes.get(&group.group).is_some_and(|it| it.iter().all(is_inactive));
     }
-    let running = || lags.iter().filter(|group| !group.is_abandoned);
+    let running = || lags.iter().filter(|group| !group.is_inactive);
     // An incomplete total would look as if the consumers had caught up.
     let is_complete = are_groups_loaded(broker, image) && !running().any(|it| it.is_partial);
     let total = running().map(total_lag).fold(0, i64::saturating_add);
-    lags.sort_by_cached_key(|group| (group.is_abandoned, Reverse(total_lag(group))));
+    lags.sort_by_cached_key(|group| (group.is_inactive, Reverse(total_lag(group))));
     lags.truncate(RESOURCES_MAX);
     let mut history = broker.metrics().load.write();
     (history.groups, history.lag) = (lags, is_complete.then_some(total));

@@ -64,7 +64,7 @@ pub struct GroupLags {
     /// The end offset of a partition is unknown, so the actual lag may be higher.
     pub is_partial: bool,
     /// Whether the group has no running application. Its lag is in neither the total nor the ranking.
-    pub is_abandoned: bool,
+    pub is_inactive: bool,
 }
 
 impl GroupLags {
@@ -76,7 +76,7 @@ impl GroupLags {
             topics: &self.topics,
             // A lower bound would look as if the consumers had caught up.
             values: if self.is_partial { series::UNKNOWN } else { [lag, time_lag, f32::NAN] },
-            is_abandoned: self.is_abandoned,
+            is_inactive: self.is_inactive,
         }
     }
 }
@@ -92,7 +92,7 @@ impl LoadHistory {
             name: &topic.name,
             topics: &[],
             values: [topic.records_in, topic.bytes_in, topic.bytes_out].map(|rate| rate as f32),
-            is_abandoned: false,
+            is_inactive: false,
         });
         let bytes = |[_, bytes_in, bytes_out]: [f32; 3]| bytes_in + bytes_out;
         self.topic_series.record(time_ms, topics.collect(), [0.0; 3], bytes);
@@ -166,7 +166,7 @@ impl LoadHistory {
     }
 
     /// Returns the lag of the visible groups on the visible topics, highest first, and whether nothing was hidden.
-    /// Abandoned groups and those that are known to have no lag are omitted.
+    /// Inactive groups and those that are known to have no lag are omitted.
     pub fn visible_lag(
         &self,
         is_group_visible: impl Fn(&str) -> bool,
@@ -174,7 +174,7 @@ impl LoadHistory {
     ) -> (Vec<GroupLoad>, bool) {
         let (mut visible, mut is_complete) = (Vec::new(), true);
         for GroupLags { group, topics, is_partial, .. } in
-            self.groups.iter().filter(|it| !it.is_abandoned)
+            self.groups.iter().filter(|it| !it.is_inactive)
         {
             if !is_group_visible(group) {
                 is_complete = false;
@@ -253,7 +253,7 @@ mod tests {
     fn histories_are_bounded_and_prefer_the_most_lag_of_running_applications() {
         let mut history = LoadHistory::default();
         let many = |lag| (0..2000).map(move |number| group(&format!("g{number}"), "orders", lag));
-        history.groups = many(1_000_000).map(|it| GroupLags { is_abandoned: true, ..it }).collect();
+        history.groups = many(1_000_000).map(|it| GroupLags { is_inactive: true, ..it }).collect();
         history.push(sample(1));
         assert!(history.visible_lag(|_| true, |_| true).0.is_empty());
         history.groups.push(group("idle", "orders", 0));

@@ -32,7 +32,7 @@ pub(super) struct Observation<'a> {
     /// The topics that contribute to the values of a group.
     pub(super) topics: &'a [(StrBytes, i64)],
     pub(super) values: Values,
-    pub(super) is_abandoned: bool,
+    pub(super) is_inactive: bool,
 }
 
 /// The history of one resource.
@@ -45,7 +45,7 @@ pub(super) struct Series {
     observed_ms: i64,
     /// The topics that have contributed to `values`, each with the last time at which it did.
     topics: BTreeMap<String, i64>,
-    is_abandoned: bool,
+    is_inactive: bool,
 }
 
 /// The histories of either topics or groups, by name.
@@ -75,9 +75,9 @@ impl SeriesTable {
         if self.is_full {
             let old = self.series.values().map(|series| {
                 let peak = series.values.iter().copied().map(load).fold(0.0, f32::max);
-                DISPLACEMENT_FACTOR * priority(peak, series.is_abandoned)
+                DISPLACEMENT_FACTOR * priority(peak, series.is_inactive)
             });
-            let new = observations.iter().map(|it| priority(load(it.values), it.is_abandoned));
+            let new = observations.iter().map(|it| priority(load(it.values), it.is_inactive));
             let mut fits = select(&old.chain(new).collect::<Vec<_>>(), &costs).into_iter();
             self.series.retain(|_, _| fits.next() == Some(true));
             observations.retain(|_| fits.next() == Some(true));
@@ -105,7 +105,7 @@ impl SeriesTable {
             writer.string(name, false)?;
             writer.i64(series.end_ms);
             writer.i64(series.observed_ms);
-            writer.bool(series.is_abandoned);
+            writer.bool(series.is_inactive);
             writer.length(series.topics.len(), false)?;
             for (topic, time_ms) in &series.topics {
                 writer.string(topic, false)?;
@@ -123,7 +123,7 @@ impl SeriesTable {
             let name = reader.string(false)?.to_string();
             let mut series = Series::new(reader.i64()?);
             series.observed_ms = reader.i64()?;
-            series.is_abandoned = reader.bool()?;
+            series.is_inactive = reader.bool()?;
             for _ in 0..reader.u32()? {
                 series.topics.insert(reader.string(false)?.to_string(), reader.i64()?);
             }
@@ -143,7 +143,7 @@ impl Series {
             end_ms: time_ms,
             observed_ms: time_ms,
             topics: BTreeMap::new(),
-            is_abandoned: false,
+            is_inactive: false,
         }
     }
 
@@ -171,7 +171,7 @@ impl Series {
         self.values.pop_back();
         self.values.push_back(observation.values);
         self.observed_ms = self.end_ms;
-        self.is_abandoned = observation.is_abandoned;
+        self.is_inactive = observation.is_inactive;
         self.topics.extend(observation.topics.iter().map(|it| (it.0.to_string(), self.end_ms)));
     }
 
@@ -201,9 +201,9 @@ fn cost<'a>(name: &'a str, topics: impl Iterator<Item = &'a str>) -> usize {
     SAMPLES_MAX * size_of::<Values>() + names
 }
 
-/// An abandoned group ranks below all others, even those without lag.
-fn priority(load: f32, is_abandoned: bool) -> f32 {
-    if is_abandoned { 0.0 } else { 1.0 + load.max(0.0) }
+/// An inactive group ranks below all others, even those without lag.
+fn priority(load: f32, is_inactive: bool) -> f32 {
+    if is_inactive { 0.0 } else { 1.0 + load.max(0.0) }
 }
 
 /// Returns for each candidate whether it fits. Those with the highest priority do, and the earlier one wins a tie.
