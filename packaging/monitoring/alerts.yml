@@ -394,7 +394,7 @@ groups:
         for: 6m
         labels: {severity: application}
         annotations:
-          summary: A hanging transaction, or one whose producer has disconnected, blocks read_committed consumers.
+          summary: A transaction that is hanging, is overdue or has lost its producer blocks read_committed consumers.
           runbook: docs/develop/transactions.md#blocked-consumers
 
       - alert: BarnabasShareRecordsArchived

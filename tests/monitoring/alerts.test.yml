@@ -431,7 +431,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: bad, state: disconnected, severity: application}
             exp_annotations:
-              summary: A hanging transaction, or one whose producer has disconnected, blocks read_committed consumers.
+              summary: A transaction that is hanging, is overdue or has lost its producer blocks read_committed consumers.
               runbook: docs/develop/transactions.md#blocked-consumers
 
   - interval: 1m

@@ -348,6 +348,7 @@ impl LedLog {
             state.blocked_ms = i64::try_from(waited.as_millis()).unwrap_or(i64::MAX);
             state.is_hanging = transaction.state == TransactionHealth::Hanging;
             state.is_disconnected = transaction.state == TransactionHealth::Disconnected;
+            state.is_overdue = transaction.state == TransactionHealth::Overdue;
             // The response and the messages repeat the ID for each partition, and a truncated one would be useless.
             let id = transaction.transactional_id.as_ref();
             state.transactional_id = id.filter(|id| truncate_id(id).len() == id.len()).cloned();

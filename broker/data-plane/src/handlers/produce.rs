@@ -151,7 +151,7 @@ pub(crate) async fn handle(
         return ProduceReply { response, acks, gave_way: None };
     }
     if let Some(id) = transactional_id.as_ref().filter(|_| is_transactional) {
-        broker.held_back().readers().on_write(id, &context.connection);
+        broker.held_back().readers().producers.on_write(id, context);
     }
     let mut produce = ProduceContext::new(broker, context, required_acks);
     let mut response = with_group_commit(|| produce.append_all(request));

@@ -2,9 +2,11 @@
 //! transaction they wait for and when it times out.
 //!
 //! - [`groups`]: groups that cannot fetch stable offsets
+//! - `producers`: whether the producer of a transaction has died
 //! - [`readers`]: `read_committed` consumers that wait at the last stable offset
 
 pub(crate) mod groups;
+mod producers;
 pub mod readers;
 
 use broker_client::Client;

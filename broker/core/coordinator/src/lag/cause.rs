@@ -270,6 +270,8 @@ impl Evidence<'_> {
             let partition = shell::option("--partition", &self.selector());
             steps.push(("to abort it", format!("barnabas txn abort {partition}")));
             "it is hanging, so no coordinator will end it"
+        } else if log.is_overdue {
+            "its coordinator has failed to end it after its timeout, so run barnabas doctor"
         } else if log.is_disconnected {
             "its producer has disconnected, so start it again, or wait for the transaction's timeout"
         } else {
@@ -285,7 +287,7 @@ impl Evidence<'_> {
             message: format!("; the transactional ID is {}", shell::quote(id)),
             step: ("to show its timeout", format!("barnabas txn describe {}", shell::operand(id))),
         });
-        let is_problem = log.is_hanging || log.is_disconnected;
+        let is_problem = log.is_hanging || log.is_overdue || log.is_disconnected;
         Some(Diagnosis { is_problem, restricted, ..Diagnosis::new(Cause::Blocked, message, steps) })
     }
 

@@ -5,13 +5,11 @@
 //! for this partition, needs a manual abort and is always logged.
 
 use std::collections::{BTreeMap, HashMap};
-use std::hash::BuildHasher as _;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_coordinator::runtime::owned::owned_str;
 use broker_replication::Partition;
-use broker_security::context::ConnectionInfo;
 use node_common::prometheus::exposition::Exposition;
 use node_common::task::spawn;
 use parking_lot::Mutex;
@@ -19,6 +17,7 @@ use protocol_codec::messages::describe_transactions::TransactionState;
 use protocol_codec::{Offset, StrBytes};
 use storage::TopicPartition;
 
+use super::producers::Producers;
 use super::{Coordinators, coordinators, seconds_left, transaction_of};
 use crate::transaction::context::TransactionContext;
 
@@ -30,18 +29,19 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The table is cleared when it reaches this size.
 const PARTITIONS_MAX: usize = 1000;
-/// The same limit for the connections of transactional producers.
-const PRODUCERS_MAX: usize = 10_000;
+/// A coordinator needs at most this long to end a transaction after its timeout, including a failover.
+const ABORT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The partitions in which `read_committed` consumers are blocked.
 #[derive(Debug, Clone, Default)]
-pub struct BlockedPartitions(Arc<Mutex<State>>);
+pub struct BlockedPartitions {
+    state: Arc<Mutex<State>>,
+    pub(crate) producers: Arc<Producers>,
+}
 
 #[derive(Debug, Default)]
 struct State {
     blocked: HashMap<TopicPartition, BlockedAt>,
-    /// The connection of each producer's last write, by the hash of its transactional ID.
-    producers: HashMap<u64, Weak<ConnectionInfo>>,
     last_logged: Option<Instant>,
 }
 
@@ -63,6 +63,8 @@ pub struct BlockingTransaction {
     /// `None` if no coordinator of this cluster knows the transaction.
     pub transactional_id: Option<StrBytes>,
     pub state: TransactionHealth,
+    /// When it becomes overdue, if it has a coordinator.
+    deadline: Option<Instant>,
 }
 
 /// Whether an open transaction can be expected to commit.
@@ -70,8 +72,10 @@ pub struct BlockingTransaction {
 pub enum TransactionHealth {
     /// It is within its timeout, and nothing shows that its producer has failed.
     Open,
-    /// The connection of its producer's last write to this broker is closed.
+    /// Its producer's connection to this broker has closed while it was writing.
     Disconnected,
+    /// Its coordinator should have ended it.
+    Overdue,
     /// No coordinator will end it.
     Hanging,
 }
@@ -89,7 +93,7 @@ impl BlockedPartitions {
     /// Records a fetch that was blocked at the last stable offset `at`. Returns whether to look up the transaction now.
     /// Lookups are repeated until one finds it, because a coordinator that moves can be missed.
     fn on_blocked(&self, partition: &TopicPartition, at: Offset, now: Instant) -> bool {
-        let blocked = &mut self.0.lock().blocked;
+        let blocked = &mut self.state.lock().blocked;
         let known = blocked.get_mut(partition);
         let is_same =
             |entry: &&mut BlockedAt| entry.at == at && now - entry.last_request < IDLE_TIMEOUT;
@@ -115,22 +119,13 @@ impl BlockedPartitions {
         is_due
     }
 
-    /// Records the connection on which a transactional producer writes.
-    pub(crate) fn on_write(&self, transactional_id: &str, connection: &Arc<ConnectionInfo>) {
-        let producers = &mut self.0.lock().producers;
-        if producers.len() >= PRODUCERS_MAX {
-            producers.clear();
-        }
-        producers.insert(producers.hasher().hash_one(transactional_id), Arc::downgrade(connection));
-    }
-
     /// Stores the result of a lookup, and returns whether it is new for any of the partitions.
     fn set_transaction(
         &self,
         partitions: &[(TopicPartition, Offset)],
         transaction: &BlockingTransaction,
     ) -> bool {
-        let blocked = &mut self.0.lock().blocked;
+        let blocked = &mut self.state.lock().blocked;
         let mut is_new = false;
         for (partition, at) in partitions {
             let Some(entry) = blocked.get_mut(partition).filter(|it| it.at == *at) else {
@@ -144,7 +139,7 @@ impl BlockedPartitions {
 
     /// Rate-limits the log lines about transactions that will time out.
     fn may_log(&self, now: Instant) -> bool {
-        let last_logged = &mut self.0.lock().last_logged;
+        let last_logged = &mut self.state.lock().last_logged;
         let may = last_logged.is_none_or(|last_logged| now - last_logged >= LOG_INTERVAL);
         if may {
             *last_logged = Some(now);
@@ -154,13 +149,14 @@ impl BlockedPartitions {
 
     /// Returns the blocked partitions whose transaction has been looked up.
     pub fn held(&self, now: Instant) -> Vec<BlockedPartition> {
-        let State { blocked, producers, .. } = &mut *self.0.lock();
+        let blocked = &mut self.state.lock().blocked;
         blocked.retain(|_, entry| now - entry.last_request < IDLE_TIMEOUT);
         let held = blocked.iter().filter_map(|(partition, entry)| {
             let mut transaction = entry.transaction.clone()?;
             let id = transaction.transactional_id.as_deref();
-            let connection = id.and_then(|id| producers.get(&producers.hasher().hash_one(id)));
-            if connection.is_some_and(|connection| connection.strong_count() == 0) {
+            if transaction.deadline.is_some_and(|deadline| now >= deadline) {
+                transaction.state = TransactionHealth::Overdue;
+            } else if id.is_some_and(|id| self.producers.has_died(id)) {
                 transaction.state = TransactionHealth::Disconnected;
             }
             Some(BlockedPartition {
@@ -231,26 +227,35 @@ impl BlockedReaderReport {
             open.as_ref().is_some_and(|open| has_partition(open, partition))
         };
         let (known, hanging): (Vec<_>, Vec<_>) = partitions.partition(is_known);
-        let transaction =
-            |transactional_id, state| BlockingTransaction { producer_id, transactional_id, state };
+        let unknown = BlockingTransaction {
+            producer_id,
+            transactional_id: None,
+            state: TransactionHealth::Hanging,
+            deadline: None,
+        };
         if let (Some(open), Some((partition, _))) = (&open, known.first()) {
-            let id = owned_str(&open.transactional_id);
-            self.tracker.set_transaction(&known, &transaction(Some(id), TransactionHealth::Open));
+            let left_s = seconds_left(open, self.now_ms, self.grace_ms);
+            let transaction = BlockingTransaction {
+                producer_id,
+                transactional_id: Some(owned_str(&open.transactional_id)),
+                state: TransactionHealth::Open,
+                deadline: Instant::now()
+                    .checked_add(Duration::from_secs(left_s.unsigned_abs()) + ABORT_TIME_MAX),
+            };
+            self.tracker.set_transaction(&known, &transaction);
             if self.tracker.may_log(Instant::now()) {
                 let open_ms = self.now_ms.saturating_sub(open.transaction_start_time_ms);
                 tracing::info!(
                     client_id = %self.client_id, %partition, partitions = known.len(),
                     transactional_id = %open.transactional_id, producer_id,
                     open_for_s = open_ms / 1000,
-                    aborted_in_s = seconds_left(open, self.now_ms, self.grace_ms),
+                    aborted_in_s = left_s,
                     "A read_committed consumer is blocked by an open transaction"
                 );
             }
         }
         if let Some((partition, _)) = hanging.first()
-            && self
-                .tracker
-                .set_transaction(&hanging, &transaction(None, TransactionHealth::Hanging))
+            && self.tracker.set_transaction(&hanging, &unknown)
         {
             tracing::warn!(
                 client_id = %self.client_id, %partition, partitions = hanging.len(), producer_id,
@@ -275,6 +280,7 @@ pub fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
     let state = match transaction.state {
         TransactionHealth::Open => "open",
         TransactionHealth::Disconnected => "disconnected",
+        TransactionHealth::Overdue => "overdue",
         TransactionHealth::Hanging => "hanging",
     };
     let labels = [
@@ -285,8 +291,7 @@ pub fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
         ("state", state),
     ];
     let help = "How long read_committed consumers have been blocked by an open transaction, if more than \
-         5 s. The state is open, disconnected if its producer has closed its connection, or hanging if no \
-         coordinator will end it.";
+         5 s. The state is open unless the transaction is a problem.";
     out.gauge("barnabas_blocked_readers_seconds", help, &labels, waited.as_secs_f64());
 }
 
@@ -317,18 +322,21 @@ mod tests {
             producer_id: 3,
             transactional_id: None,
             state: TransactionHealth::Hanging,
+            deadline: None,
         };
         assert!(tracker.set_transaction(&partitions, &transaction));
         assert_eq!(lookups(35..40), [35]);
         assert!(!tracker.set_transaction(&partitions, &transaction));
         transaction.transactional_id = Some("writer".into());
         transaction.state = TransactionHealth::Open;
+        transaction.deadline = Some(at(70));
         assert!(tracker.set_transaction(&partitions, &transaction));
         assert_eq!(lookups(40..60), [0; 0]);
         let waited = Duration::from_secs(40);
         let held =
             BlockedPartition { partition, last_stable_offset: Offset(7), transaction, waited };
         assert_eq!(tracker.held(at(60)), [held]);
+        assert_eq!(tracker.held(at(70))[0].transaction.state, TransactionHealth::Overdue);
         // The consumers have stopped fetching.
         assert_eq!(tracker.held(at(90)), []);
     }
