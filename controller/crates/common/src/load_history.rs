@@ -172,10 +172,12 @@ impl LoadHistory {
         is_group_visible: impl Fn(&str) -> bool,
         is_topic_visible: impl Fn(&str) -> bool,
     ) -> (Vec<GroupLoad>, bool) {
-        let (mut visible, mut is_complete) = (Vec::new(), true);
-        for GroupLags { group, topics, is_partial, .. } in
-            self.groups.iter().filter(|it| !it.is_inactive)
-        {
+        let mut visible = Vec::new();
+        // The samples of the total include groups that have since been deleted or have moved.
+        let mut is_complete = (self.group_series.iter()).all(|(group, series)| {
+            is_group_visible(group) && series.topics().all(&is_topic_visible)
+        });
+        for GroupLags { group, topics, is_partial, is_inactive, .. } in &self.groups {
             if !is_group_visible(group) {
                 is_complete = false;
                 continue;
@@ -188,7 +190,7 @@ impl LoadHistory {
                     is_complete = false;
                 }
             }
-            if lag > 0 || *is_partial {
+            if !is_inactive && (lag > 0 || *is_partial) {
                 visible.push(GroupLoad { group_id: group.clone(), lag, is_partial: *is_partial });
             }
         }

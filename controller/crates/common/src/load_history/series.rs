@@ -90,6 +90,10 @@ impl SeriesTable {
         }
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Series)> {
+        self.series.iter()
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&Series> {
         self.series.get(name)
     }
