@@ -154,7 +154,7 @@ impl ClientMetrics {
         let Some(connection) = self.connection(context, client_id) else { return };
         if *connection.client_id == *client_id {
             let mut writes = connection.writes.lock();
-            if writes.len() < CONNECTION_TOPICS_MAX {
+            if writes.len() < CONNECTION_TOPICS_MAX || writes.contains_key(&topic) {
                 return writes.entry(topic).or_default().add(batch);
             }
         }
