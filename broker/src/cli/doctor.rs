@@ -66,16 +66,17 @@ impl DoctorArgs {
         if self.cluster_only {
             report.findings.retain(|it| it.level != Level::Application && it.check != Check::Lag);
         }
+        let application_problems = report.count(Level::Application);
         if !self.production {
             self.output.show(&report)?;
             require_no_problems(report.count(Level::Problem))?;
-            return require_healthy_applications(report.count(Level::Application));
+            return require_healthy_applications(application_problems);
         }
         let checklist = Checklist::new(cluster.as_ref(), &nodes, report);
         self.output.show(&checklist)?;
         require_no_problems(checklist.problems())?;
         match checklist.is_complete() {
-            true => Ok(()),
+            true => require_healthy_applications(application_problems),
             false => Err(Failure::new("some items of the checklist could not be checked")),
         }
     }
