@@ -29,7 +29,7 @@ pub struct LagCause {
     /// One or more clauses, without an initial capital or a final period.
     pub message: String,
     pub steps: Vec<NextStep>,
-    /// The time since the last activity of an inactive group.
+    /// The time since the last activity of a stopped or inactive group.
     pub idle_ms: Option<i64>,
 }
 
