@@ -227,7 +227,8 @@ impl LagMeter {
         let Ok(address) = client.host.parse() else { return state };
         // Several consumers can share a client ID and an address. The one that has read furthest counts.
         let mut is_redirected = false;
-        led.replica.readers().visit((&client.client_id, address), &mut |last| {
+        led.replica.readers().visit((&client.client_id, address), &mut |last, rewinds| {
+            state.rewinds += i32::from(rewinds);
             is_redirected |= last.is_none();
             let Some(last) = last else { return };
             state.fetch_offset = state.fetch_offset.max(last.offset);

@@ -14,7 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 SERVERS = {"bootstrap.servers": sys.argv[1]}
 BAD_OFFSET = 20
-IMPATIENT = {"session.timeout.ms": 10_000, "max.poll.interval.ms": 20_000}
+SHORT_TIMEOUTS = {"session.timeout.ms": 10_000, "max.poll.interval.ms": 20_000}
 
 
 def consumer(group, configs=None):
@@ -43,7 +43,7 @@ def retry_bad_record(group, configs=None):
 
 def crash_on_first_record(group):
     while True:
-        client = consumer(group, {"enable.auto.commit": False})
+        client = consumer(group, {**SHORT_TIMEOUTS, "enable.auto.commit": False})
         client.subscribe([group])
         while not client.poll(1):
             pass
@@ -54,7 +54,7 @@ def crash_on_first_record(group):
 def rebalance(group):
     """Keeps joining and leaving a group."""
     while True:
-        client = consumer(group, {"enable.auto.commit": False, "client.id": "flapping"})
+        client = consumer(group, {**SHORT_TIMEOUTS, "enable.auto.commit": False, "client.id": "flapping"})
         client.subscribe([group])
         deadline = time.monotonic() + 4
         while time.monotonic() < deadline:
@@ -63,7 +63,7 @@ def rebalance(group):
 
 
 def drop_topic(group):
-    client = consumer(group, IMPATIENT)
+    client = consumer(group, SHORT_TIMEOUTS)
     commit_start(client, group)
     client.subscribe(["quiet"])
     while True:
@@ -105,7 +105,7 @@ def work(group):
 
 def die(group):
     """Exits without leaving the group, after it has kept up for a while."""
-    threading.Thread(target=consume, args=(group, IMPATIENT), daemon=True).start()
+    threading.Thread(target=consume, args=(group, SHORT_TIMEOUTS), daemon=True).start()
     time.sleep(50)
     os._exit(0)
 
@@ -155,7 +155,7 @@ for created in admin.create_topics([NewTopic(topic, 2) for topic in [*TOPICS, "q
 commit_start(consumer("rebalancing"), "rebalancing")
 for target, *arguments in [
     (produce, TOPICS),
-    (retry_bad_record, "stuck", IMPATIENT),
+    (retry_bad_record, "stuck", SHORT_TIMEOUTS),
     (retry_bad_record, "stuck-848", {"group.protocol": "consumer", "max.poll.interval.ms": 20_000}),
     (crash_on_first_record, "crashing"),
     (in_process, "die", "killed"),
@@ -167,7 +167,7 @@ for target, *arguments in [
     (consume, "uncommitted", {"isolation.level": "read_uncommitted"}, ["blocked"]),
     (consume, "slow", None, None, 0.125),
     (consume, "throttled"),
-    (consume, "rebalancing", {"enable.auto.commit": False}),
+    (consume, "rebalancing", {**SHORT_TIMEOUTS, "enable.auto.commit": False}),
     (rebalance, "rebalancing"),
     (drop_topic, "unassigned"),
     (stop, "job"),

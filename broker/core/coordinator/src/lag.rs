@@ -44,8 +44,6 @@ pub struct GroupSample {
     pub id: StrBytes,
     pub is_share: bool,
     pub members: usize,
-    /// The generation of a classic group, or the group epoch.
-    pub epoch: i32,
     /// The longest rebalance timeout of the members, which most clients take from `max.poll.interval.ms`.
     pub poll_interval_ms: i64,
     /// `None` until the group has kept up for a while.

@@ -73,8 +73,10 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
     let mut python = Command::new(workspace().join("tests/clients/run"));
     let _ = output_of(python.env("PROGRAM", "incidents.py").arg("confluent-kafka"), "").ok();
     // The other two coordinators have no HTTP listener.
-    let (mut cluster, http) =
-        (Cluster::new(&[STALL_TIMEOUT]), format!("127.0.0.1:{}", free_port()));
+    let (mut cluster, http) = (
+        Cluster::new(&[STALL_TIMEOUT, ("group.initial.rebalance.delay.ms", "3000")]),
+        format!("127.0.0.1:{}", free_port()),
+    );
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     cluster.wait_until_healthy();
@@ -115,7 +117,7 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
     follow_remedies(at);
     drop(applications);
     let _ = run_cli_until(at, "group describe stuck", "Empty");
-    let _ = run_cli(at, "group skip stuck --topic stuck:0 --yes").ok();
+    let _ = run_cli(at, "group skip stuck --topic stuck:0 --offset 20 --yes").ok();
     assert_eq!(describe(at, "stuck")["topics"][0]["partitions"][0]["committed_offset"], 21);
     stuck.wait_until_gone();
 

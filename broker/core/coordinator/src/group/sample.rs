@@ -20,11 +20,11 @@ pub(super) fn sample(
     offsets: Option<&GroupOffsets>,
     spare: &mut usize,
 ) -> GroupSample {
-    let (epoch, rebalances, poll_interval_ms) = match group {
-        Group::Classic(it) => (it.generation, &it.rebalances, it.rebalance_timeout_ms()),
-        Group::Consumer(it) => (it.epochs.group, &it.live.rebalances, it.rebalance_timeout_ms()),
-        Group::Streams(it) => (it.epochs.group, &it.live.rebalances, it.rebalance_timeout_ms()),
-        Group::Share(it) => (it.epochs.group, &it.live.rebalances, 0),
+    let (rebalances, poll_interval_ms) = match group {
+        Group::Classic(group) => (&group.rebalances, group.rebalance_timeout_ms()),
+        Group::Consumer(group) => (&group.live.rebalances, group.rebalance_timeout_ms()),
+        Group::Streams(group) => (&group.live.rebalances, group.rebalance_timeout_ms()),
+        Group::Share(group) => (&group.live.rebalances, 0),
     };
     let mut classic_members = group.classic().into_iter().flat_map(|group| group.members.values());
     let awaited =
@@ -32,7 +32,6 @@ pub(super) fn sample(
     let mut sample = GroupSample {
         id: group.id().clone(),
         members: group.member_count(),
-        epoch,
         poll_interval_ms: poll_interval_ms.into(),
         rebalances: rebalances.clone(),
         is_rebalancing: group.is_rebalancing(),
@@ -101,8 +100,11 @@ fn add_owners(
             }
         }
     }
+    // A classic group that was empty learns its subscriptions only at the end of the join phase.
+    let is_starting = group.is_joining() && group.subscribed_topics().is_empty();
     for ((topic, _), partition) in &mut sample.partitions {
-        partition.unassigned = partition.owner.is_none().then(|| group.is_subscribed_to(topic));
+        let is_subscribed = || is_starting || group.is_subscribed_to(topic);
+        partition.unassigned = partition.owner.is_none().then(is_subscribed);
     }
 }
 

@@ -12,20 +12,17 @@ use protocol_codec::StrBytes;
 use super::trend::Rates;
 use super::{GroupSample, LeaderSample, PartitionKey, PartitionSample};
 
-/// A repeated commit, a stopped fetch or an open transaction is evidence after this time.
+/// A stopped fetch or an open transaction is evidence after this time.
 const EVIDENCE_MS: i64 = 25_000;
 
-/// One member that restarts causes two rebalances.
-const REBALANCES_MIN: i32 = 4;
-
-/// Members leave this often in a crash loop. One departure fewer suffices after a poll timeout or a long wait.
-const DEPARTURES_MIN: u32 = 3;
+/// An event that has occurred this often without progress is no coincidence.
+const REPEATS_MIN: u32 = 3;
 
 /// The used part of the retention from which records count as about to expire.
 const EXPIRING_PERCENT: i8 = 90;
 
-/// A partition whose consumer shows no other sign of a fault is stuck after this multiple of its usual wait.
-const USUAL_WAITS_MAX: i64 = 10;
+/// A partition whose consumer shows no other sign of a fault is stuck after ten usual waits, or after this time.
+const UNUSUAL_WAIT_MS_MAX: i64 = 3_600_000;
 
 /// The cause of a partition's lag, in the order in which they are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,13 +119,12 @@ pub(super) struct Stall {
     pub(super) was_caught_up: bool,
     /// The number of offsets by which the group last advanced.
     pub(super) last_step: Option<i64>,
-    pub(super) has_new_records: bool,
-    /// The time for which commits have repeated the offset.
-    pub(super) repeated_for_ms: i64,
+    /// The number of samples during `waited_ms` that have followed a repeated commit or fetch.
+    pub(super) repeats: u32,
     /// The time for which the owner has not fetched beyond one offset, although there are further records.
     pub(super) fetch_stalled_ms: i64,
-    /// The number of rebalances during `behind_ms`.
-    pub(super) rebalances: i32,
+    /// The number of members that have left during `behind_ms`.
+    pub(super) rebalances: u32,
     /// The number of samples during `waited_ms` that have followed the departure of a member.
     pub(super) departures: u32,
     pub(super) missed: Option<i64>,
@@ -239,7 +235,8 @@ impl Evidence<'_> {
         let reasons = self.latest_reasons();
         let is_poll_timeout = self.group.rebalances.has_poll_timeout();
         let is_overdue = is_poll_timeout || waited_ms >= self.activity.timeout_ms;
-        if departures + u32::from(is_overdue) < DEPARTURES_MIN || waited_ms < tolerance_ms {
+        let count = departures + u32::from(self.sample.committed.is_some());
+        if count < REPEATS_MIN || !is_overdue || waited_ms < tolerance_ms {
             return None;
         }
         let advice = if is_poll_timeout {
@@ -294,7 +291,8 @@ impl Evidence<'_> {
     fn missed(&self, leader: &LeaderSample) -> Option<Diagnosis> {
         let (start, stall) = (leader.log.start_offset, &self.stall);
         let gap = self.sample.committed.map(|offset| start.saturating_sub(offset));
-        let lasting = gap.filter(|gap| *gap > 1 && stall.settled_ms >= stall.tolerance_ms);
+        let gap = gap.filter(|gap| *gap > 1 && self.sample.unassigned != Some(false));
+        let lasting = gap.filter(|_| stall.settled_ms >= stall.tolerance_ms);
         let message = format!(
             "up to {} records were deleted before the group consumed them, and the log now starts at offset {start}; \
              speed up the consumers, or raise retention.ms or retention.bytes",
@@ -305,10 +303,8 @@ impl Evidence<'_> {
 
     fn rebalancing(&self) -> Option<Diagnosis> {
         let count = self.stall.falling_behind.and(Some(self.stall.rebalances));
-        let count =
-            count.filter(|it| *it >= REBALANCES_MIN && self.activity.has_just_rebalanced)?;
-        let message =
-            format!("the group has rebalanced {count} times in {}", age(self.stall.behind_ms));
+        let count = count.filter(|it| *it >= REPEATS_MIN && self.activity.has_just_rebalanced)?;
+        let message = format!("{count} members have left in {}", age(self.stall.behind_ms));
         Some(Diagnosis::new(Cause::Rebalancing, message + &self.latest_reasons(), Vec::new()))
     }
 
@@ -364,18 +360,16 @@ impl Evidence<'_> {
             return None;
         }
         // An application that commits after a number of records leaves fewer than that uncommitted.
-        let is_commit_due = stall.has_new_records
-            || self.sample.records() > Some(stall.last_step.unwrap_or(1).max(1));
-        let is_unusual =
-            group.habit.is_some() && stall.settled_ms >= USUAL_WAITS_MAX * stall.usual_wait_ms;
+        let is_commit_due = self.sample.records() > Some(stall.last_step.unwrap_or(1).max(1));
+        let is_unusual = stall.settled_ms >= UNUSUAL_WAIT_MS_MAX.min(10 * stall.usual_wait_ms);
         let consumer = self.consumer();
-        let sign = if stall.repeated_for_ms >= EVIDENCE_MS {
-            format!("{consumer} keeps committing the same offset")
+        let sign = if stall.repeats >= REPEATS_MIN {
+            format!("{consumer} keeps committing or fetching the same offset")
         } else if stall.fetch_stalled_ms >= EVIDENCE_MS {
             format!("{consumer} fetches no further records")
         } else if group.is_share && is_commit_due {
             "its members acknowledge no records".to_owned()
-        } else if is_unusual && is_commit_due && group.members > 0 {
+        } else if is_unusual && is_commit_due && group.members > 0 && group.habit.is_some() {
             format!("{consumer} usually commits much sooner")
         } else {
             return None;

@@ -56,5 +56,6 @@ pub(super) fn set_wait(habit: &mut Habit, wait_ms: i64) {
 pub(super) fn is_service(group: &GroupSample, habit: Option<&Habit>, wall_ms: i64) -> bool {
     let is_steady =
         |(habit, ms): (&Habit, i64)| ms >= habit.steady_from_ms && wall_ms - ms < ABANDONED_MS;
-    !group.has_copied_offsets && habit.zip(group.active_ms(wall_ms)).is_some_and(is_steady)
+    let is_mirrored = group.has_copied_offsets && group.last_commit_ms.is_none();
+    !is_mirrored && habit.zip(group.active_ms(wall_ms)).is_some_and(is_steady)
 }

@@ -26,8 +26,8 @@ const UNKNOWN_INTERVAL_MS: i64 = 8 * 60_000;
 /// A longer time between the commits of a group without members is a pause, and not its commit interval.
 const COMMIT_INTERVAL_MS_MAX: i64 = 30 * 60_000;
 
-/// The restarts of a crash loop are less than this apart. Kubernetes backs off for up to 5 minutes.
-const RESTART_INTERVAL_MS_MAX: i64 = 6 * 60_000;
+/// The restarts of a crash loop are less than this apart. A run and a backoff can take 5 minutes or more each.
+const RESTART_INTERVAL_MS_MAX: i64 = 20 * 60_000;
 
 /// A rebalance counts as current for this long.
 const RECENT_MS: i64 = 30_000;
@@ -53,8 +53,12 @@ pub struct GroupHistory {
     pub habit: Option<Habit>,
     run: Run,
     active_ms: Option<i64>,
-    epoch: Option<i32>,
-    epoch_changed_ms: Option<i64>,
+    /// The number of members in the last sample.
+    members: Option<usize>,
+    /// The poll interval of the last members.
+    poll_interval_ms: i64,
+    /// When a member last joined or left. A member that only rejoins changes nothing.
+    changed_ms: Option<i64>,
     /// The counters of the last sample.
     rebalances: Rebalances,
     /// The time of the last departure of a member, while it can be part of a crash loop.
@@ -78,14 +82,13 @@ struct PartitionHistory {
     /// The last time at which something other than the consumer prevented progress.
     excused_ms: i64,
     caught_up_ms: Option<i64>,
-    /// Set while the position is more than two samples behind the end: the time and the epoch when that began.
-    behind: Option<(i64, i32)>,
+    /// Set while the position is more than two samples behind the end: the time and the departures when that began.
+    behind: Option<(i64, u32)>,
     /// The time and the size of the last advance.
     advance: Option<(i64, i64)>,
     usual_wait_ms: i64,
-    commit_ms: i64,
-    /// The last time at which a commit repeated the offset.
-    repeated_ms: Option<i64>,
+    /// The time of the last commit, and the number of times that the owner has fetched records again.
+    attempts: (i64, i32),
     /// The owner's fetch offset while it is before the last stable offset, and since when it has been there.
     fetch: Option<(i64, i64)>,
     /// The number of records that were deleted before the group read them, and when that was last observed.
@@ -93,12 +96,12 @@ struct PartitionHistory {
     trend: Trend,
 }
 
-/// A time without progress despite lag, with the end offset at its start.
-#[derive(Clone, Copy, Debug)]
+/// A time without progress despite lag, with the number of its samples that have followed each event.
+#[derive(Clone, Copy, Debug, Default)]
 struct Wait {
     since_ms: i64,
-    end: i64,
     departures: u32,
+    repeats: u32,
 }
 
 impl GroupHistory {
@@ -145,7 +148,7 @@ impl GroupHistory {
         let mut findings = Vec::new();
         for ((key, sample), history) in group.partitions.iter().zip(self.partitions.values_mut()) {
             let load = &loads[&sample.owner.as_ref().map(|it| &it.member_id)];
-            let stall = history.stall(group, self.epoch_changed_ms, now_ms);
+            let stall = history.stall(group, self.changed_ms, now_ms);
             let evidence = Evidence { group, activity: &activity, key, sample, stall, load };
             let Some(diagnosis) = cause::diagnose(&evidence) else { continue };
             if matches!(diagnosis.cause, Cause::Throttled | Cause::Stopped | Cause::Inactive) {
@@ -160,16 +163,18 @@ impl GroupHistory {
     }
 
     fn observe_group(&mut self, group: &GroupSample, now_ms: i64) {
-        match self.epoch.replace(group.epoch) {
+        let before = std::mem::replace(&mut self.rebalances, group.rebalances.clone());
+        let has_departed = group.rebalances.departures > before.departures;
+        match self.members.replace(group.members) {
             None => self.commit_interval_ms = group.habit.as_ref().map(|habit| habit.wait_ms),
-            Some(epoch) if epoch != group.epoch => self.epoch_changed_ms = Some(now_ms),
+            Some(count) if has_departed || count != group.members => self.changed_ms = Some(now_ms),
             Some(_) => {}
         }
-        let before = std::mem::replace(&mut self.rebalances, group.rebalances.clone());
         self.has_emptied = group.rebalances.emptied > before.emptied;
-        self.departed_ms.take_if(|ms| now_ms - *ms >= RESTART_INTERVAL_MS_MAX);
-        if group.rebalances.departures > before.departures {
-            self.departed_ms = Some(now_ms);
+        let departed_ms = has_departed.then_some(now_ms).or(self.departed_ms);
+        self.departed_ms = departed_ms.filter(|ms| now_ms - ms < RESTART_INTERVAL_MS_MAX);
+        if group.members > 0 {
+            self.poll_interval_ms = group.poll_interval_ms;
         }
         let previous = std::mem::replace(&mut self.last_commit_ms, group.last_commit_ms);
         if !commits_without_members(group) {
@@ -196,7 +201,8 @@ impl GroupHistory {
         self.habit.clone_from(&group.habit);
         let previous_ms = std::mem::replace(&mut self.active_ms, group.active_ms(round.wall_ms));
         if let Some((from_ms, to_ms)) = previous_ms.zip(self.active_ms)
-            && to_ms - from_ms >= round.timeout_ms.max(self.idle_limit_ms(group))
+            && to_ms - from_ms >= self.idle_limit_ms(group)
+            && self.partitions.values().any(|it| !it.was_caught_up(round.now_ms))
         {
             self.run = Run::default();
             self.habit.iter_mut().for_each(|it| habit::pause(it, from_ms, to_ms));
@@ -213,7 +219,9 @@ impl GroupHistory {
             self.run.advance(backlog, round.wall_ms);
         }
         let waiting_ms = histories().filter_map(|it| it.wait).map(|it| it.since_ms).min();
-        let has_hung = waiting_ms.is_some_and(|ms| round.now_ms - ms.max(advanced_ms) >= RECENT_MS);
+        // Most clients send no reason when they leave because of their poll interval.
+        let hung_ms = round.now_ms - RECENT_MS.max(self.poll_interval_ms - PAUSE_MS);
+        let has_hung = waiting_ms.is_some_and(|ms| ms.max(advanced_ms) <= hung_ms);
         if let Some(active_ms) = self.active_ms.filter(|_| self.run.has_followed) {
             let habit = self.habit.get_or_insert(habit::first(group, round.timeout_ms, active_ms));
             if self.has_emptied && (group.rebalances.is_timeout || has_hung) {
@@ -238,7 +246,7 @@ impl GroupHistory {
             quiet_ms: quiet_ms.unwrap_or(0),
             timeout_ms: timeout_ms.max(group.poll_interval_ms + PAUSE_MS),
             is_running: group.members > 0 || self.commit_interval_ms.is_some(),
-            has_just_rebalanced: self.epoch_changed_ms.is_some_and(|ms| now_ms - ms < RECENT_MS),
+            has_just_rebalanced: self.changed_ms.is_some_and(|ms| now_ms - ms < RECENT_MS),
         }
     }
 }
@@ -248,13 +256,12 @@ impl PartitionHistory {
         let Some(leader) = &sample.leader else { return self.excused_ms = now_ms };
         let (log, end) = (&leader.log, leader.log.end_offset);
         let position = sample.committed.map(|offset| offset.saturating_add(sample.done));
-        let previous_commit_ms = std::mem::replace(&mut self.commit_ms, sample.commit_ms);
+        let attempts = (sample.commit_ms, leader.client.as_ref().map_or(0, |it| it.rewinds));
+        let before = std::mem::replace(&mut self.attempts, attempts);
         let is_first = self.first_end.is_none();
         let first_end = *self.first_end.get_or_insert(end);
         if !is_first && position != self.position {
             self.advance(group, Point { ms: now_ms, position: position.unwrap_or(0), end });
-        } else if !is_first && sample.commit_ms != previous_commit_ms {
-            self.repeated_ms = Some(now_ms);
         }
         self.position = position;
 
@@ -264,29 +271,29 @@ impl PartitionHistory {
         });
         let has_unread = sample.records() > Some(0) || position.is_none() && self.fetch.is_some();
         let has_lag = has_unread && !sample.is_held();
-        let mut wait = self.wait.unwrap_or(Wait { since_ms: now_ms, end, departures: 0 });
+        let mut wait = self.wait.unwrap_or(Wait { since_ms: now_ms, ..Wait::default() });
+        wait.repeats += u32::from(attempts > before && position.and(self.wait).is_some());
         // An application that stores its offsets elsewhere always waits, also through a rolling restart.
         let is_fault = group.has_emptied || group.rebalances.has_poll_timeout();
         let counts = group.departed_ms == Some(now_ms) && (position.is_some() || is_fault);
         let is_needed = group.departed_ms.is_some() && sample.unassigned != Some(false);
         wait.departures = if is_needed { wait.departures + u32::from(counts) } else { 0 };
         self.wait = has_lag.then_some(wait);
-        if !has_lag {
-            self.caught_up_ms = Some(now_ms);
-        }
+        self.caught_up_ms = if has_lag { self.caught_up_ms } else { Some(now_ms) };
         let is_behind = has_lag && (position.is_none() || position < Some(self.ends[0]));
-        self.behind = is_behind.then(|| self.behind.unwrap_or((now_ms, group.epoch.unwrap_or(0))));
+        let start = (now_ms, group.rebalances.departures);
+        self.behind = is_behind.then(|| self.behind.unwrap_or(start));
         self.ends = if is_first { [first_end; 2] } else { [self.ends[1], end] };
 
         // A single offset is usually the marker of the last transaction, which many clients do not commit.
         let missed = position.map_or(0, |position| log.start_offset.saturating_sub(position));
-        if missed > 1 && fetch_offset < Some(log.start_offset) {
+        if missed > 1 && fetch_offset < Some(log.start_offset) && sample.unassigned != Some(false) {
             self.missed = Some((missed, now_ms));
         }
     }
 
     fn advance(&mut self, group: &GroupHistory, point: Point) {
-        let changed_ms = group.epoch_changed_ms.unwrap_or(0).max(self.excused_ms);
+        let changed_ms = group.changed_ms.unwrap_or(0).max(self.excused_ms);
         let step = self.position.map_or(1, |before| point.position.saturating_sub(before));
         let since_ms = self.wait.take().map_or(point.ms, |wait| wait.since_ms);
         // A pause is no evidence of the speed of the consumer.
@@ -302,15 +309,19 @@ impl PartitionHistory {
         self.usual_wait_ms = learned_ms.max(if is_settled { 0 } else { self.usual_wait_ms });
     }
 
+    fn was_caught_up(&self, now_ms: i64) -> bool {
+        self.caught_up_ms.is_some_and(|ms| now_ms - ms < TOLERANCE_MS_MIN)
+    }
+
     /// Returns when the partition last advanced while it was behind.
     fn worked_ms(&self) -> Option<i64> {
         Some(self.advance?.0).filter(|ms| self.behind.is_some_and(|(since_ms, _)| *ms > since_ms))
     }
 
-    fn stall(&self, group: &GroupSample, epoch_changed_ms: Option<i64>, now_ms: i64) -> Stall {
+    fn stall(&self, group: &GroupSample, changed_ms: Option<i64>, now_ms: i64) -> Stall {
         let since_ms = self.wait.map_or(now_ms, |wait| wait.since_ms);
-        let settled_ms = since_ms.max(self.excused_ms).max(epoch_changed_ms.unwrap_or(0));
-        let (behind_since_ms, epoch) = self.behind.unwrap_or((now_ms, group.epoch));
+        let settled_ms = since_ms.max(self.excused_ms).max(changed_ms.unwrap_or(0));
+        let (behind_since_ms, departures) = self.behind.unwrap_or((now_ms, u32::MAX));
         let was_behind = self.worked_ms().is_some_and(|ms| ms - behind_since_ms >= PAUSE_MS);
         Stall {
             usual_wait_ms: self.usual_wait_ms,
@@ -318,12 +329,11 @@ impl PartitionHistory {
             waited_ms: now_ms - since_ms,
             settled_ms: now_ms - settled_ms,
             behind_ms: now_ms - behind_since_ms,
-            was_caught_up: self.caught_up_ms.is_some_and(|ms| now_ms - ms < TOLERANCE_MS_MIN),
+            was_caught_up: self.was_caught_up(now_ms),
             last_step: self.advance.map(|(_, step)| step),
-            has_new_records: self.wait.is_some_and(|wait| self.ends[1] > wait.end),
-            repeated_for_ms: self.repeated_ms.map_or(0, |ms| ms - settled_ms),
+            repeats: self.wait.map_or(0, |wait| wait.repeats),
             fetch_stalled_ms: self.fetch.map_or(0, |(_, ms)| now_ms - ms),
-            rebalances: group.epoch.saturating_sub(epoch),
+            rebalances: group.rebalances.departures.saturating_sub(departures),
             departures: self.wait.map_or(0, |wait| wait.departures),
             missed: self.missed.filter(|(_, ms)| now_ms - ms < MISSED_MS).map(|(count, _)| count),
             falling_behind: self.trend.falling_behind().filter(|_| was_behind),

@@ -95,7 +95,6 @@ impl World {
             self.group.rebalances.record_departure(reason.contains("expiration"));
         }
         self.group.members = members;
-        self.group.epoch += 1;
         self.group.rebalances.record(reason);
         self.group.empty_since_ms = (members == 0).then_some(self.now_s * 1000);
         if members == 0 {
@@ -214,6 +213,17 @@ fn stuck_consumer_is_found_by_each_kind_of_evidence() {
         world.hang();
         world.partitions[0].commit(7, world.now_s);
     });
+    let mut world = World::new(1);
+    world.partitions[0].commit(7, 0);
+    world.becomes_stuck("fetching the same offset", |world| {
+        world.hang();
+        world.partitions[0].client.rewinds += 1;
+    });
+    // The member rejoins after each failure.
+    World::healthy(1).becomes_stuck("usually commits", |world| {
+        world.hang();
+        world.rebalance(1, "member m rejoined");
+    });
     World::new(2).becomes_stuck("has stayed at offset 0", World::hang);
     World::new(1).becomes_stuck("fetches no further records", |world| {
         (world.partitions[0].log.end_offset, world.partitions[0].client.fetch_offset) = (10, 3);
@@ -227,7 +237,7 @@ fn stuck_consumer_is_found_by_each_kind_of_evidence() {
 #[test]
 fn crash_loop_is_found_with_or_without_a_commit() {
     for mut world in [World::healthy(1), World::new(1)] {
-        world.run(55, |world| {
+        world.run(325, |world| {
             world.hang();
             world.rebalance(usize::from(world.now_s % 10 == 5), "a restart");
         });
@@ -241,7 +251,7 @@ fn crash_loop_is_found_with_or_without_a_commit() {
 #[test]
 fn crash_loop_blames_no_partition_and_advises_no_skip() {
     let mut world = World::healthy(3);
-    world.run(55, |world| {
+    world.run(325, |world| {
         world.partitions.iter_mut().for_each(|partition| partition.produce(50));
         world.rebalance(usize::from(world.now_s % 10 == 5), "a restart");
     });
@@ -452,9 +462,16 @@ fn bursts_pauses_and_outages_of_a_leader_are_healthy() {
 
 #[test]
 fn rebalances_are_a_cause_only_if_they_delay_the_group() {
-    World::healthy(1).shows(Cause::Rebalancing, "member x left", |world| {
-        world.rebalance(2, "member x left (client reason: poll timeout)");
+    let flap = |world: &mut World| {
+        world.rebalance(2, "member x left");
         world.hang();
+    };
+    let mut world = World::healthy(1);
+    world.stays_healthy(QUIET_S, flap);
+    world.shows(Cause::Rebalancing, "member x left", flap);
+    World::healthy(1).shows(Cause::Rebalancing, "members have left in", |world| {
+        flap(world);
+        world.partitions[0].consume(10, world.now_s);
     });
     let mut world = World::healthy(1);
     (world.group.is_rebalancing, world.group.awaited_member) = (true, Some("x".into()));
@@ -493,6 +510,8 @@ fn throttled_unassigned_and_expired_partitions() {
         assert!(!world.has_problem());
         world.run(QUIET_S, World::hang);
         assert_eq!(world.has_problem(), is_problem);
+        world.partitions[0].log.start_offset = world.partitions[0].log.end_offset;
+        assert_eq!(world.run(60, World::hang).contains(&Cause::Expired), is_subscribed);
     }
 
     let mut world = World::healthy(1);
@@ -529,7 +548,7 @@ fn long_names_are_not_repeated_for_each_partition() {
     assert!(size(&world) < 2_000);
     (world.group.is_rebalancing, world.group.awaited_member) = (true, Some(long.into()));
     world.run(60, World::hang);
-    world.rebalance(1, "member m joined");
+    world.rebalance(2, "member n joined");
     world.run(60, World::hang);
     assert!(world.findings[0].diagnosis.message.contains("'... to finish"));
     assert!(size(&world) < 2_000);

@@ -22,6 +22,8 @@ struct Reader {
     /// The hash of the truncated client ID and the address.
     client: u64,
     last: Option<LastRead>,
+    /// The number of fetches that started before the previous one, as those of a consumer that retries a record do.
+    rewinds: u16,
 }
 
 /// The consumers of one partition. No other lock is taken while its lock is held.
@@ -33,6 +35,8 @@ impl Readers {
     pub fn record(&self, connection: u64, client: (&str, IpAddr), last: Option<LastRead>) {
         let mut readers = self.0.lock();
         if let Some(reader) = readers.iter_mut().rfind(|reader| reader.connection == connection) {
+            let is_rewind = last.zip(reader.last).is_some_and(|(new, old)| new.offset < old.offset);
+            reader.rewinds = reader.rewinds.wrapping_add(is_rewind.into());
             reader.last = last;
             return;
         }
@@ -40,13 +44,17 @@ impl Readers {
             readers.remove(0);
         }
         readers.reserve_exact(1);
-        readers.push(Reader { connection, client: hash(client), last });
+        readers.push(Reader { connection, client: hash(client), last, rewinds: 0 });
     }
 
-    /// Calls `visit` with the last fetch of each connection that has this client ID and address.
-    pub fn visit(&self, client: (&str, IpAddr), visit: &mut dyn FnMut(Option<LastRead>)) {
+    /// Calls `visit` with the last fetch and the rewinds of each connection that has this client ID and address.
+    pub fn visit(&self, client: (&str, IpAddr), visit: &mut dyn FnMut(Option<LastRead>, u16)) {
         let client = hash(client);
-        self.0.lock().iter().filter(|it| it.client == client).for_each(|it| visit(it.last));
+        self.0
+            .lock()
+            .iter()
+            .filter(|it| it.client == client)
+            .for_each(|it| visit(it.last, it.rewinds));
     }
 }
 
@@ -67,18 +75,18 @@ mod tests {
         let read = |offset| Some(LastRead { offset, is_read_committed: false });
         let reads = || {
             let mut reads = Vec::new();
-            readers.visit(("app", here), &mut |last| reads.push(last));
+            readers.visit(("app", here), &mut |last, rewinds| reads.push((last, rewinds)));
             reads
         };
-        for (connection, offset) in [(0, 10), (1, 20), (0, 11)] {
+        for (connection, offset) in [(0, 10), (1, 25), (1, 20), (0, 11)] {
             readers.record(connection, ("app", here), read(offset));
         }
         readers.record(2, ("app", there), read(30));
         for connection in 3..READERS_MAX as u64 {
             readers.record(connection, ("other", here), None);
         }
-        assert_eq!(reads(), [read(11), read(20)]);
+        assert_eq!(reads(), [(read(11), 0), (read(20), 1)]);
         readers.record(u64::MAX, ("other", here), None);
-        assert_eq!(reads(), [read(20)]);
+        assert_eq!(reads(), [(read(20), 1)]);
     }
 }

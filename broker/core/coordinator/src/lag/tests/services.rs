@@ -157,3 +157,61 @@ fn members_that_join_one_by_one_are_no_crash_loop() {
         world.hang();
     });
 }
+
+#[test]
+fn short_and_frequent_jobs_and_jobs_that_end_with_an_upload_are_inactive() {
+    for (run_s, upload_s, pause_s) in [(10, 0, 110), (10, 0, 290), (60, 120, 3_600)] {
+        let mut world = World::new(1);
+        for _ in 0..10 {
+            world.rebalance(1, "member m joined");
+            world.stays_healthy(run_s, World::keep_up);
+            world.stays_healthy(upload_s, World::hang);
+            assert_eq!(world.end(LEFT, pause_s), Cause::Inactive);
+        }
+    }
+}
+
+#[test]
+fn quiet_topic_does_not_make_a_service_a_job() {
+    let mut world = World::new(1);
+    world.group.members = 0;
+    world.run(3_600, World::keep_up);
+    world.run(5, |world| world.partitions[0].consume(50, world.now_s));
+    world.run(DAY_S / 2, |_| {});
+    world.stays_healthy(600, World::keep_up);
+    assert!(world.run(60, World::hang).contains(&Cause::Stopped));
+}
+
+#[test]
+fn batches_that_exceed_the_default_poll_interval_are_a_lasting_problem() {
+    let mut world = World::healthy(1);
+    for cycle in 0..5 {
+        for (members, reason, seconds) in [(1, "member m joined", 300), (0, LEFT, 100)] {
+            world.rebalance(members, reason);
+            for _ in 0..seconds / 5 {
+                world.run(5, World::hang);
+                assert!(cycle < 2 || world.has_problem());
+            }
+        }
+    }
+}
+
+#[test]
+fn deployment_during_a_long_job_is_healthy() {
+    let mut world = World::healthy(1);
+    world.group.poll_interval_ms = 1_800_000;
+    world.stays_healthy(600, |world| {
+        world.rebalance(3, "another member left");
+        world.hang();
+    });
+}
+
+#[test]
+fn consumer_that_commits_by_count_is_healthy_when_the_traffic_drops() {
+    let mut world = World::healthy(1);
+    world.run(5, |world| world.partitions[0].consume(50, world.now_s));
+    world.stays_healthy(1_200, |world| {
+        world.partitions[0].produce(i64::from(world.now_s % 30 == 0));
+        world.partitions[0].fetch();
+    });
+}
