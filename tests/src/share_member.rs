@@ -18,6 +18,9 @@ pub enum Acknowledge {
     Reject = 3,
 }
 
+/// The broker config that tests turn off if they need the exact records of a fetch.
+pub const ADAPTIVE_ACQUISITION: &str = "barnabas.group.share.adaptive.acquisition.enable";
+
 /// The default of Java's `max.poll.records`.
 const RECORDS_MAX: i32 = 500;
 
@@ -138,6 +141,21 @@ impl ShareMember {
     pub fn get(&mut self, then: Acknowledge) -> Response {
         let got = eventually(|| Some(self.fetch(then)).filter(|response| acquired(response) > 0));
         got.expect("the member gets records")
+    }
+
+    /// Fetches until it has received at least `count` records, and returns their offsets.
+    ///
+    /// # Panics
+    /// On timeout.
+    pub fn take(&mut self, count: usize, then: Acknowledge) -> Vec<i64> {
+        let mut offsets = Vec::new();
+        while offsets.len() < count {
+            let response = self.get(then);
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let ranges = partitions.flat_map(|partition| &partition.acquired_records);
+            offsets.extend(ranges.flat_map(|range| range.first_offset..=range.last_offset));
+        }
+        offsets
     }
 }
 

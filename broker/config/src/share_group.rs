@@ -35,6 +35,10 @@ pub struct ShareGroupConfig {
 /// The first `share.version` level that supports DLQ topics (KIP-1191).
 const DEAD_LETTERS: i16 = 2;
 
+const LOCK_DURATION: &str = "share.record.lock.duration.ms";
+const BROKER_LOCK_DURATIONS: [&str; 2] =
+    ["group.share.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"];
+
 impl BrokerConfig {
     /// Returns the configs of a share group. Invalid values are ignored: they were validated when they were set,
     /// possibly by another release. Numbers are clamped to the broker's current bounds.
@@ -64,13 +68,17 @@ impl BrokerConfig {
         let has_dead_letters = image.features.level(SHARE_VERSION) >= DEAD_LETTERS;
         let dead_letter_topic = Some(text("errors.deadletterqueue.topic.name"))
             .filter(|name| has_dead_letters && !name.is_empty());
+        let is_lock_configured = own.is_some_and(|own| own.contains_key(LOCK_DURATION))
+            || BROKER_LOCK_DURATIONS.iter().any(|name| self.layers().get(name).is_some());
         ShareGroupConfig {
             offset_reset: offset_reset(&text("share.auto.offset.reset")),
             is_read_committed: text("share.isolation.level") == "read_committed",
             partition: SharePartitionConfig {
                 deliveries_max: i16::try_from(number("share.delivery.count.limit"))
                     .unwrap_or(i16::MAX),
-                lock_ms: number("share.record.lock.duration.ms"),
+                lock_ms: number(LOCK_DURATION),
+                may_extend_locks: !is_lock_configured,
+                is_adaptive: flag("barnabas.share.adaptive.acquisition.enable"),
                 in_flight_max: number("share.partition.max.record.locks"),
                 renews: flag("share.renew.acknowledge.enable"),
                 backoff_ms: number("barnabas.share.retry.backoff.ms"),
@@ -99,6 +107,10 @@ pub struct SharePartitionConfig {
     pub deliveries_max: i16,
     /// `share.record.lock.duration.ms`
     pub lock_ms: i64,
+    /// Whether adaptive acquisition may exceed `lock_ms`, because neither it nor its upper bound is configured.
+    pub may_extend_locks: bool,
+    /// `barnabas.share.adaptive.acquisition.enable`
+    pub is_adaptive: bool,
     /// `share.partition.max.record.locks`: the limit on delivered but incomplete records.
     pub in_flight_max: i64,
     /// `share.renew.acknowledge.enable`
@@ -182,6 +194,17 @@ mod tests {
         let level = MetadataRecord::FeatureLevel { name: SHARE_VERSION.into(), level: 1 };
         image = controller::apply(&image, LogPosition::default(), &[level]).unwrap();
         assert!(!config.share_group(&image, "g").partition.has_dead_letters);
+    }
+
+    #[test]
+    fn a_configured_lock_duration_is_never_extended() {
+        let extends = |broker_configs: &[&str], own: &[(&str, &str)]| {
+            broker(broker_configs).share_group(&image("g", own), "g").partition.may_extend_locks
+        };
+        assert!(extends(&[], &[]));
+        assert!(!extends(&[], &[(LOCK_DURATION, "30000")]));
+        assert!(!extends(&["group.share.record.lock.duration.ms=30000"], &[]));
+        assert!(!extends(&["group.share.max.record.lock.duration.ms=60000"], &[]));
     }
 
     #[test]

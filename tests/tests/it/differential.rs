@@ -11,6 +11,7 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::kafka::Kafka;
 use tests::secured::AUTHORIZER;
+use tests::share_member::ADAPTIVE_ACQUISITION;
 
 pub(crate) use transcript::{assert_matches_kafka, assert_same};
 
@@ -29,7 +30,8 @@ fn start_shared_kafka(configs: &[(&str, &str)]) -> Kafka {
 ///
 /// The transcript is stored, so it must not contain ports, times or random IDs.
 pub(crate) fn compare_with_kafka(scenario: impl Fn(&str) -> String) {
-    let node = Node::new();
+    // Adaptive acquisition makes the number of records in a ShareFetch response depend on timing.
+    let node = Node::new().with(ADAPTIVE_ACQUISITION, "false");
     let broker = node.start();
     let ours = scenario(&broker.bootstrap());
     broker.stop();

@@ -13,7 +13,9 @@ use tests::environment::{kafka_tools, rounds};
 use tests::java::java;
 use tests::process::Process;
 use tests::schedule::{PartitionClient, Record};
-use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
+use tests::share_member::{
+    ADAPTIVE_ACQUISITION, Acknowledge, ShareMember, acquired, start_from_earliest,
+};
 use tests::tool::{kcat, output_of, run_each};
 use tests::topics::{create_topic, create_topic_on};
 
@@ -47,7 +49,7 @@ fn every_record_is_accepted_once_or_sent_to_the_dlq() {
 /// The hot key leaves enough ranges for the packed encoding of the state.
 #[test]
 fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
-    let node = Node::new();
+    let node = Node::new().with(ADAPTIVE_ACQUISITION, "false");
     let (broker, bootstrap) = (node.start(), &node.bootstrap());
     let client = &mut Client::connect(bootstrap);
     create_topic(client, "jobs", 1, &[]);
@@ -81,7 +83,44 @@ fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
     assert_eq!(offsets(member.get(Acknowledge::Accept)), [2]);
 }
 
-/// The program fails if a record is out of order, or if two consumers process one key at the same time.
+#[test]
+fn a_member_starts_with_one_record_unless_adaptive_acquisition_is_off() {
+    let node = Node::new();
+    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let client = &mut Client::connect(bootstrap);
+    let mut join = |topic, is_adaptive| {
+        create_topic(client, topic, 1, &[]);
+        let adaptive = ("barnabas.share.adaptive.acquisition.enable", is_adaptive);
+        configs::set(client, (GROUP, topic), &[adaptive]);
+        start_from_earliest(client, topic);
+        let records: Vec<_> = (0..10_000).map(Record::new).collect();
+        PartitionClient::new(bootstrap, topic).write(&records);
+        ShareMember::join(client, Client::connect(bootstrap), topic, 0)
+    };
+    assert!(acquired(&join("fixed", "false").get(Acknowledge::Accept)) >= 500);
+    let mut member = join("adaptive", "true");
+    assert_eq!(acquired(&member.get(Acknowledge::Accept)), 1);
+    // The backlog ends, and the test fails, unless this fast member gets full fetches again.
+    while acquired(&member.get(Acknowledge::Accept)) < 500 {}
+}
+
+/// An even share of this backlog takes a consumer 8 s, which exceeds the lock duration.
+#[test]
+#[ignore = "needs Java; run ./test full"]
+fn slow_java_consumers_repeat_no_record() {
+    let node = Node::new().with("group.share.min.record.lock.duration.ms", "1000");
+    let _broker = node.start();
+    for is_ordered in ["true", "false"] {
+        let mut program = java(&kafka_tools(), "KeyOrder.java");
+        program.args([&node.bootstrap(), is_ordered, "share.record.lock.duration.ms=6000"]);
+        program.arg(format!("barnabas.share.key.order.enable={is_ordered}"));
+        program.args(["consumers=4", "records=160", "backlog=1", "work=200"]);
+        let output = output_of(&mut program, "").ok();
+        assert!(output.contains("finished: 160\nrepeats: 0\n"), "{output}");
+        assert!(is_ordered == "false" || output.contains("out of order: 0\n"), "{output}");
+    }
+}
+
 #[test]
 #[ignore = "needs Java; run ./test full"]
 fn java_consumers_retry_records_in_key_order() {
@@ -92,7 +131,7 @@ fn java_consumers_retry_records_in_key_order() {
         program.args([&node.bootstrap(), compression, &format!("compression={compression}")]);
         program.args(["consumers=6", "records=3000", "keys=100", "work=1", "fail=10"]);
         let output = output_of(&mut program, "").ok();
-        assert!(output.contains("records in order: 3000\n"), "{output}");
+        assert!(output.contains("finished: 3000\nrepeats: 0\nout of order: 0\n"), "{output}");
     }
 }
 

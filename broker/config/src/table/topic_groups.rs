@@ -5,6 +5,10 @@ use super::row::{ConfigKey, Validator, boolean, int, list, long, string};
 
 #[rustfmt::skip]
 pub(super) const GROUP_KEYS: &[ConfigKey] = &[
+    boolean("barnabas.share.adaptive.acquisition.enable").default("true")
+        .falls_back_to(&["barnabas.group.share.adaptive.acquisition.enable"]).implemented(
+        "Whether each member of the share group acquires only as many records as it can process \
+         before their locks expire. With false, it acquires as many as it requests, as in Kafka."),
     boolean("barnabas.share.key.order.enable").default("false").implemented(
         "Whether the share group receives the records of each key in order and one at a time. A \
          record is delivered only when all earlier records with its key in its partition are \

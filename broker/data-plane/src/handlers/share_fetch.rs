@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_coordinator::share::pace::Allowance;
 use broker_coordinator::share::partition::acquire::AcquireRequest;
 use broker_coordinator::share::session::{
     self, FINAL_EPOCH, SessionMember, SessionPartitions, TopicIdPartition,
@@ -303,7 +304,9 @@ fn has_enough(
 ) -> bool {
     let now_ms = lookup.broker.clock().monotonic_ms();
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes(lookup, request));
-    let (mut bytes_left, mut records_left) = (min_bytes, i64::from(request.max_records));
+    let mut bytes_left = min_bytes;
+    let allowed = allowance(lookup, request, member, partitions).records;
+    let mut records_left = allowed.min(request.max_records.into());
     for key in partitions {
         let leader = lookup.leader(&member.group, *key);
         match leader.and_then(|leader| leader.backlog(now_ms, min_bytes, lookup.broker.tier())) {
@@ -339,6 +342,7 @@ fn acquire_records(
 ) -> BTreeMap<TopicIdPartition, PartitionResult> {
     let mut results = BTreeMap::new();
     let mut bytes_left = max_bytes(lookup, request);
+    let allowance = allowance(lookup, request, member, partitions);
     let mut acquire = AcquireRequest {
         member: (&*member.id).into(),
         records_max: request.max_records.into(),
@@ -346,9 +350,10 @@ fn acquire_records(
         is_strict: lookup.context.api_version >= STRICT_FROM
             && request.share_acquire_mode == RECORD_LIMIT,
         has_others: false,
+        allowance,
     };
     for key in partitions {
-        if bytes_left == 0 || acquire.records_max <= 0 {
+        if bytes_left == 0 || acquire.records_wanted() <= 0 {
             break;
         }
         let found = lookup.leader(&member.group, *key).and_then(|leader| {
@@ -380,15 +385,45 @@ fn acquire_records(
             Err(error) => (Some(error), FetchedRecords::default()),
         };
         bytes_left = bytes_left.saturating_sub(found.records.len());
-        acquire.records_max -=
-            found.acquired.iter().map(|item| item.last - item.first + 1).sum::<i64>();
+        let count = found.acquired.iter().map(|item| item.last - item.first + 1).sum::<i64>();
+        acquire.records_max -= count;
+        acquire.allowance.records -= count;
         acquire.has_others |= !found.acquired.is_empty();
         if found.is_isolated {
             acquire.records_max = 0;
         }
         results.insert(*key, PartitionResult { error, found, acknowledged: None });
     }
+    if acquire.has_others {
+        lookup.extra_lock_ms = allowance.extra_lock_ms;
+        let lock_ms = lookup.lock_timeout_ms(&member.group).into();
+        let count = allowance.records - acquire.allowance.records;
+        let last_offsets = results
+            .iter()
+            .filter_map(|(key, result)| Some((*key, result.found.acquired.last()?.last)));
+        lookup
+            .with_pace(member, |pace, now_ms| pace.acquired(now_ms, lock_ms, count, last_offsets));
+    }
     results
+}
+
+/// Returns the current allowance of the member.
+fn allowance(
+    lookup: &mut ShareLookup<'_>,
+    request: &Request,
+    member: &SessionMember,
+    partitions: &[TopicIdPartition],
+) -> Allowance {
+    let leader = partitions.iter().find_map(|key| lookup.leader(&member.group, *key).ok());
+    let allowance = leader.and_then(|leader| {
+        let config = leader.group.load().partition;
+        let brokers = lookup.image.brokers.len();
+        lookup.with_pace(member, |pace, now_ms| {
+            pace.allowance(now_ms, &config, request.max_records.into(), brokers)
+        })
+    });
+    // The fetch must still report the errors of its partitions.
+    allowance.unwrap_or(Allowance { records: 1, extra_lock_ms: 0 })
 }
 
 fn respond(

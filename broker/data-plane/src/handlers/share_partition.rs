@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::pace::Pace;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
 use broker_coordinator::share::session::{SessionMember, TopicIdPartition};
 use broker_replication::Leadership;
@@ -96,6 +97,8 @@ pub(crate) struct ShareLookup<'a> {
     may_read_group: bool,
     /// The group's acquisition lock duration, once one of its partitions has been looked up.
     lock_ms: Option<i64>,
+    /// The time by which the locks of the records in the response exceed that duration.
+    pub extra_lock_ms: i64,
     /// Whether the group delivers in key order. It is `false` until one of its partitions has been looked up.
     pub is_key_ordered: bool,
 }
@@ -111,6 +114,7 @@ impl<'a> ShareLookup<'a> {
             may_read,
             may_read_group: false,
             lock_ms: None,
+            extra_lock_ms: 0,
             is_key_ordered: false,
         }
     }
@@ -176,7 +180,19 @@ impl<'a> ShareLookup<'a> {
     /// Returns the `acquisition_lock_timeout_ms` for a response to a member of this group.
     pub(crate) fn lock_timeout_ms(&self, group: &StrBytes) -> i32 {
         let configured = || self.broker.config().share_group(&self.image, group).partition.lock_ms;
-        i32::try_from(self.lock_ms.unwrap_or_else(configured)).unwrap_or(i32::MAX)
+        i32::try_from(self.lock_ms.unwrap_or_else(configured) + self.extra_lock_ms)
+            .unwrap_or(i32::MAX)
+    }
+
+    /// Calls `act` with the member's pace and the time. Returns `None` if its session has ended.
+    pub(super) fn with_pace<T>(
+        &self,
+        member: &SessionMember,
+        act: impl FnOnce(&mut Pace, i64) -> T,
+    ) -> Option<T> {
+        let now_ms = self.broker.clock().monotonic_ms();
+        let owner = self.context.connection.principal();
+        self.broker.shares().sessions().with_pace(owner, member, now_ms, |pace| act(pace, now_ms))
     }
 
     /// Returns the partition's current leader, for clients that contacted the wrong broker.
@@ -199,6 +215,7 @@ impl<'a> ShareLookup<'a> {
     ) -> Result<Option<AckReceiver>, AckFailure> {
         self.image.topics.by_id(&partition_key.0).ok_or(ErrorCode::UnknownTopicId)?;
         let acks = parse_acks(batches, may_renew)?;
+        self.with_pace(member, |pace, now_ms| pace.acknowledged(now_ms, partition_key, &acks));
         let leader = self.leader(&member.group, partition_key)?;
         if acks.is_empty() {
             return Ok(None);
@@ -207,6 +224,10 @@ impl<'a> ShareLookup<'a> {
         let persisted = leader.acknowledge(now_ms, &member.id, &acks);
         if persisted.is_ok() {
             self.broker.shares().metrics().acknowledged(&acks);
+            if acks.iter().any(|ack| ack.kind == AckType::Renew) {
+                let lock_ms = leader.group.load().partition.lock_ms;
+                self.with_pace(member, |pace, now_ms| pace.renewed(now_ms + lock_ms));
+            }
         }
         self.broker.shares().follow_up(&leader);
         persisted

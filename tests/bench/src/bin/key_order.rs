@@ -38,7 +38,8 @@ fn main() {
             let value = output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
             value.and_then(|value| value.parse::<f64>().ok()).expect("the program prints a figure")
         };
-        let cpu = (cpu_seconds(pid) - before) * 1e6 / figure("records in order");
+        assert_eq!(figure("out of order"), 0.0, "{output}");
+        let cpu = (cpu_seconds(pid) - before) * 1e6 / figure("finished");
         let (rate, hot) = (figure("records/s"), figure("hot records/s"));
         let speedup = rate / *baseline.get_or_insert(rate);
         let fetched = figure("bytes fetched per record byte");

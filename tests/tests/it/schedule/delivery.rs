@@ -343,7 +343,7 @@ fn share_group_receives_delivered_records() {
     topics.schedule.write(&[HOUR_MS, 0, HOUR_MS].map(|delay| Record::new("job").delay(delay)));
     assert_eq!(acquired(&member.get(Acknowledge::Accept)), 1);
     fixture.shift_clock(2 * HOUR_MS);
-    assert_eq!(acquired(&member.get(Acknowledge::Accept)), 2);
+    assert_eq!(member.take(2, Acknowledge::Accept).len(), 2);
 }
 
 #[test]

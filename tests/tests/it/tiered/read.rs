@@ -331,12 +331,7 @@ fn share_groups_and_followers_read_remote_records() {
 
     let mut coordinator = Client::connect(&cluster.bootstrap_of(cluster.coordinator("jobs", -1)));
     let mut member = ShareMember::join(&mut coordinator, client, "jobs", 0);
-    let response = member.get(Acknowledge::Reject);
-    let acquired = &response.responses[0].partitions[0].acquired_records;
-    assert_eq!(
-        acquired.iter().map(|it| (it.first_offset, it.last_offset)).collect::<Vec<_>>(),
-        [(1, 3)]
-    );
+    assert_eq!(member.take(3, Acknowledge::Reject), [1, 2, 3]);
     let _ = member.fetch(Acknowledge::Accept);
     let expected: Vec<u8> = (1..4).flat_map(value_at).collect();
     let copies = kcat(&cluster.bootstrap(), "-C -t dlq.jobs -o beginning -c 3 -q -f %s", "");

@@ -94,10 +94,8 @@ fn check_groups(client: &mut Client) {
 
 /// The group has accepted the first three of five records.
 fn check_share_group(fixture: &FixtureNode, client: &mut Client) {
-    let response = ShareMember::join(client, fixture.admin(), "jobs", 1).get(Acknowledge::Accept);
-    let acquired = response.responses[0].partitions[0].acquired_records.iter();
-    let ranges: Vec<_> = acquired.map(|range| (range.first_offset, range.last_offset)).collect();
-    assert_eq!(ranges, [(3, 4)]);
+    let mut member = ShareMember::join(client, fixture.admin(), "jobs", 1);
+    assert_eq!(member.take(2, Acknowledge::Accept), [3, 4]);
 }
 
 fn check_transactions(fixture: &FixtureNode, client: &mut Client) {

@@ -251,7 +251,7 @@ fn write_share_group(fixture: &FixtureNode, client: &mut Client) {
     send(client, "jobs", &[0], &["done", "done", "done"]);
     start_from_earliest(client, "jobs");
     let mut member = ShareMember::join(client, fixture.admin(), "jobs", 0);
-    member.get(Acknowledge::Accept);
+    member.take(3, Acknowledge::Accept);
     let response = member.last_fetch();
     assert_eq!(response.responses[0].partitions[0].acknowledge_error_code, 0);
     send(client, "jobs", &[0], &["waiting", "waiting"]);

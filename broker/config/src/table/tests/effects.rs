@@ -238,6 +238,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.share.retry.backoff.max.ms barnabas.share.retry.backoff.ms",
      "broker/core/coordinator/src/share/partition/tests.rs",
      "retry_backoff_doubles"),
+    ("barnabas.group.share.adaptive.acquisition.enable barnabas.share.adaptive.acquisition.enable",
+     "tests/tests/it/share_groups.rs", "a_member_starts_with_one_record_unless_adaptive_acquisition_is_off"),
     ("barnabas.share.key.order.enable",
      "broker/server/src/tests/share/key_order.rs", "key_order_is_enabled_and_disabled_with_records_in_flight"),
     ("share.partition.max.record.locks",

@@ -17,8 +17,9 @@ pub mod key_order;
 mod key_queues;
 pub(crate) mod persist;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_config::share_group::SharePartitionConfig;
@@ -123,6 +124,8 @@ pub struct SharePartition {
     archived: Vec<ArchivedRange>,
     /// `None` unless the group delivers in key order.
     order: Option<Box<KeyOrder>>,
+    /// The members that divide the backlog without key order, with the time of their last fetch.
+    slow_members: BTreeMap<Arc<str>, i64>,
 }
 
 /// No deadline.
@@ -187,6 +190,7 @@ impl SharePartition {
             writes: PendingWrites::new(start),
             archived: Vec::new(),
             order: None,
+            slow_members: BTreeMap::new(),
         };
         for batch in &persisted.batches {
             partition.restore_batch(batch);

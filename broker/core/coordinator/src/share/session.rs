@@ -13,6 +13,7 @@ use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
+use super::pace::Pace;
 use crate::runtime::owned::owned_str;
 
 /// The epoch of a request that opens a session.
@@ -49,6 +50,7 @@ struct Session {
     partitions: Vec<TopicIdPartition>,
     /// The rotation of the partition order, which prevents starvation.
     rotation: usize,
+    pace: Pace,
 }
 
 /// All sessions of this broker.
@@ -151,6 +153,7 @@ impl ShareSessions {
                     connection: 0,
                     partitions: Vec::new(),
                     rotation: 0,
+                    pace: Pace::default(),
                 })
             }
             epoch => advance(sessions.get_mut(owner, member, now_ms), epoch)?,
@@ -204,6 +207,17 @@ impl ShareSessions {
             .lock()
             .get_mut(owner, member, now_ms)
             .map_or(0, |session| session.partitions.len())
+    }
+
+    /// Calls `act` with the pace of a member. Returns `None` if `owner` has no such session.
+    pub fn with_pace<T>(
+        &self,
+        owner: &Principal,
+        member: &SessionMember,
+        now_ms: i64,
+        act: impl FnOnce(&mut Pace) -> T,
+    ) -> Option<T> {
+        self.sessions.lock().get_mut(owner, member, now_ms).map(|session| act(&mut session.pace))
     }
 
     /// Returns whether any member of the group has a session on this broker.

@@ -81,7 +81,7 @@ impl ShareLeader {
             self.serving(|serving| Ok(serving.partition.select(now_ms, fetch.acquire)))?;
         let Selection { records, found, missing } = self.read_selected(log, fetch, &selected)?;
         let acquired = self.serving(|serving| {
-            Ok(serving.partition.acquire_selected(now_ms, member, &found, &missing))
+            Ok(serving.partition.acquire_selected(now_ms, fetch.acquire, &found, &missing))
         })?;
         let Some(first) = acquired.first() else {
             if scans > 0 || !missing.is_empty() {

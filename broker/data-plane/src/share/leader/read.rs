@@ -119,11 +119,14 @@ impl ShareLeader {
             let Some(from) = self.next_offset(now_ms, log)? else {
                 return Ok(FetchedRecords::default());
             };
-            if from >= log.high_watermark() {
+            let end = log.high_watermark();
+            // An idle member also takes part in the division of the next backlog.
+            let request =
+                self.serving(|serving| Ok(serving.partition.divide(now_ms, fetch.acquire, end.0)))?;
+            if from >= end {
                 return Ok(FetchedRecords::default());
             }
-            let max_bytes =
-                fetch.max_bytes.min(self.read_size.bytes_for(fetch.acquire.records_max));
+            let max_bytes = fetch.max_bytes.min(self.read_size.bytes_for(request.records_wanted()));
             let data = match self.read(log, fetch.tier, from, max_bytes) {
                 // The log start offset has just moved. A share consumer cannot handle this error.
                 Err(ConsumerReadError::Local(ReadError::OffsetOutOfRange { .. })) => continue,
@@ -136,7 +139,7 @@ impl ShareLeader {
             }
             self.read_size.update(bytes.len(), &batches);
             let acquire = |serving: &mut super::Serving| {
-                Ok(serving.partition.acquire(now_ms, fetch.acquire, from.0, &batches))
+                Ok(serving.partition.acquire(now_ms, &request, from.0, &batches))
             };
             let acquired = self.serving(acquire)?;
             if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {

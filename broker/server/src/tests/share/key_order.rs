@@ -86,7 +86,7 @@ async fn key_order_is_enabled_and_disabled_with_records_in_flight() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_records_and_markers_block_no_key() {
-    let node = TestNode::start(&[
+    let node = start_node(&[
         "share.coordinator.state.topic.num.partitions=1",
         "transaction.partition.verification.enable=false",
     ])

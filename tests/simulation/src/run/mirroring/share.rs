@@ -50,7 +50,9 @@ fn partition() -> TopicPartition {
 /// Creates the group at offset 0 of the source, and waits until the destination has it.
 pub(super) async fn create(source: &'static World, destination: &World) {
     // The faults of a run are too few to exhaust this limit, so the group may archive no record.
-    let configs = [("share.delivery.count.limit", "10")];
+    let limit = ("share.delivery.count.limit", "10");
+    // Each member fetches only once, and would get a single record.
+    let configs = [limit, ("barnabas.share.adaptive.acquisition.enable", "false")];
     let mut operator = Operator::new(source);
     eventually(async || operator.alter_configs(GROUP_RESOURCE, SHARE_GROUP, &configs).await).await;
     let (group, offsets) = (description(), Offsets::from([(partition(), 0)]));

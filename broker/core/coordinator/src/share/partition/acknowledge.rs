@@ -74,7 +74,7 @@ impl SharePartition {
                 let DeliveryState::Acquired(mut lock) = range.value.state.clone() else { continue };
                 let deliveries = range.value.deliveries;
                 let state = if ack.kind == AckType::Renew {
-                    lock.until_ms = now_ms.saturating_add(self.config.lock_ms);
+                    lock.until_ms = lock.until_ms.max(now_ms.saturating_add(self.config.lock_ms));
                     DeliveryState::Acquired(lock)
                 } else {
                     let outcome = self.outcome_of(now_ms, ack.kind, deliveries);

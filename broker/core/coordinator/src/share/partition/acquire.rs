@@ -12,6 +12,7 @@ use broker_config::share_group::SharePartitionConfig;
 
 use super::{AcquisitionLock, DeliveryState, InFlightBatch, InFlightState, SharePartition};
 use crate::share::offset_ranges::OffsetRange;
+use crate::share::pace::Allowance;
 
 /// The maximum number of ranges after an incomplete record. This many fit into one record of the share coordinator.
 pub(super) const RANGES_MAX: usize = 40_000;
@@ -27,6 +28,14 @@ pub struct AcquireRequest {
     pub is_strict: bool,
     /// Whether the response already has records of other partitions.
     pub has_others: bool,
+    pub allowance: Allowance,
+}
+
+impl AcquireRequest {
+    /// Returns the number of records that the member has requested and may acquire.
+    pub fn records_wanted(&self) -> i64 {
+        self.records_max.min(self.allowance.records)
+    }
 }
 
 /// A batch of the log that was read.
@@ -117,6 +126,36 @@ impl SharePartition {
         has_capacity.then_some(self.end)
     }
 
+    /// Returns `request` with an allowance of at most the member's share of the available records before `log_end`, so
+    /// that no slow member holds the rest of a backlog while others are idle. Fast members have no such limit.
+    pub fn divide(
+        &mut self,
+        now_ms: i64,
+        request: &AcquireRequest,
+        log_end: i64,
+    ) -> AcquireRequest {
+        let mut divided = request.clone();
+        if request.allowance.records >= request.records_max {
+            return divided;
+        }
+        self.slow_members.insert(Arc::clone(&request.member), now_ms);
+        let free = self.records.iter().filter(|range| range.value.state.is_free(now_ms));
+        let available = free.map(|range| range.count()).sum::<i64>() + (log_end - self.end).max(0);
+        if available > 1 {
+            let since_ms = now_ms.saturating_sub(self.config.lock_ms);
+            self.slow_members.retain(|_, fetched_ms| *fetched_ms >= since_ms);
+            let members = i64::try_from(self.slow_members.len()).unwrap_or(i64::MAX);
+            divided.allowance.records =
+                request.allowance.records.min((available - 1) / members + 1);
+        }
+        divided
+    }
+
+    /// Returns when the locks expire that `request` acquires at `now_ms`.
+    pub(super) fn lock_deadline(&self, now_ms: i64, request: &AcquireRequest) -> i64 {
+        now_ms.saturating_add(self.config.lock_ms + request.allowance.extra_lock_ms)
+    }
+
     /// Acquires the available records among the batches that were `read` from offset `from`. Acquires none in key
     /// order.
     pub fn acquire(
@@ -129,14 +168,18 @@ impl SharePartition {
         if self.order.is_some() {
             return Vec::new();
         }
-        let until_ms = now_ms.saturating_add(self.config.lock_ms);
+        let until_ms = self.lock_deadline(now_ms, request);
         let mut acquisition = Acquisition {
             request,
             until_ms,
             acquired: Vec::new(),
             count: 0,
-            is_full: request.records_max <= 0,
-            hard_limit: if request.is_strict { request.records_max } else { i64::MAX },
+            is_full: request.records_wanted() <= 0,
+            hard_limit: if request.is_strict {
+                request.records_wanted()
+            } else {
+                request.allowance.records
+            },
             current_batch: None,
             is_throttled: false,
             new_batches: Vec::new(),

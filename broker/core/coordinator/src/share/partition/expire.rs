@@ -26,6 +26,7 @@ impl SharePartition {
         if let Some(order) = &mut self.order {
             order.members.remove(member);
         }
+        self.slow_members.remove(member);
         let held = self.ranges_where(|state| state.is_held_by(member));
         for range in &held {
             self.unlock(range);

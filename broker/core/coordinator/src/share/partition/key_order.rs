@@ -261,7 +261,7 @@ impl SharePartition {
                 now_ms < member.reserved_until_ms && self.held_by(id).is_none()
             });
         let share = queues.ready().len().min(self.free_locks(order)).div_ceil(members);
-        let mut limit = share.min(usize::try_from(request.records_max).unwrap_or(0));
+        let mut limit = share.min(usize::try_from(request.records_wanted()).unwrap_or(0));
         let mut selected = Vec::new();
         for offset in self.acquirable(order, now_ms) {
             if leaves_hot && order.is_hot(offset) {
@@ -286,14 +286,15 @@ impl SharePartition {
     pub fn acquire_selected(
         &mut self,
         now_ms: i64,
-        member: &Arc<str>,
+        request: &AcquireRequest,
         found: &[i64],
         missing: &[i64],
     ) -> Vec<Acquired> {
         for &offset in missing {
             self.skip(offset, offset);
         }
-        let until_ms = now_ms.saturating_add(self.config.lock_ms);
+        let member = &request.member;
+        let until_ms = self.lock_deadline(now_ms, request);
         let mut acquired: Vec<Acquired> = Vec::new();
         for &offset in found {
             let record = self.records.get(offset).filter(|record| record.state.is_free(now_ms));

@@ -10,11 +10,14 @@ use super::acknowledge::{Ack, AckError, AckType};
 use super::acquire::{AcquireRequest, Acquired, LogBatch};
 use super::{ArchiveReason, SharePartition};
 use crate::share::offset_ranges::OffsetRanges;
+use crate::share::pace::Allowance;
 use crate::share::state::{PersistedState, RecordState, StateBatch};
 
-pub(super) const CONFIG: SharePartitionConfig = SharePartitionConfig {
+pub(in crate::share) const CONFIG: SharePartitionConfig = SharePartitionConfig {
     deliveries_max: 5,
     lock_ms: 1_000,
+    may_extend_locks: true,
+    is_adaptive: true,
     in_flight_max: 20,
     renews: true,
     backoff_ms: 0,
@@ -30,6 +33,7 @@ pub(super) fn request_of(member: &str, records_max: i64) -> AcquireRequest {
         batch_size: 100,
         is_strict: true,
         has_others: false,
+        allowance: Allowance::UNLIMITED,
     }
 }
 
@@ -61,6 +65,31 @@ fn write(partition: &mut SharePartition) -> PersistedState {
     let write = partition.take_write().unwrap();
     partition.written(true);
     write
+}
+
+#[test]
+fn an_allowance_splits_a_batch_and_its_extended_lock_survives_a_renewal() {
+    let mut partition = SharePartition::new(CONFIG, &PersistedState::default());
+    let allowance = Allowance { records: 3, extra_lock_ms: 2_000 };
+    let request = AcquireRequest { is_strict: false, allowance, ..request_of("a", 500) };
+    assert_eq!(ranges(&partition.acquire(0, &request, 0, &[records(0, 9)])), [(0, 2, 1)]);
+    assert_eq!(partition.acknowledge(5, "a", &ack(0, 2, AckType::Renew)), Ok(None));
+    assert_eq!(partition.earliest_deadline(5), 3_000);
+}
+
+#[test]
+fn slow_members_divide_the_end_of_a_backlog() {
+    let mut partition = SharePartition::new(CONFIG, &PersistedState::default());
+    let mut share = |now_ms, member, records, log_end| {
+        let allowance = Allowance { records, extra_lock_ms: 0 };
+        let request = AcquireRequest { allowance, ..request_of(member, 500) };
+        partition.divide(now_ms, &request, log_end).allowance.records
+    };
+    assert_eq!(share(0, "idle", 20, 0), 20);
+    assert_eq!(share(0, "a", 20, 100), 20);
+    assert_eq!(share(0, "a", 20, 9), 5);
+    assert_eq!(share(0, "fast", 500, 9), 500);
+    assert_eq!(share(CONFIG.lock_ms + 1, "a", 20, 9), 9);
 }
 
 #[test]

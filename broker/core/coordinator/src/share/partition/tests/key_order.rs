@@ -46,7 +46,7 @@ impl Queue {
             self.partition.add_keys(&KeyScan { from, end, keys, unreadable_last: None });
         }
         let selected = self.partition.select(self.now_ms, &request);
-        let got = self.partition.acquire_selected(self.now_ms, &request.member, &selected, &[]);
+        let got = self.partition.acquire_selected(self.now_ms, &request, &selected, &[]);
         got.iter().flat_map(|range| range.first..=range.last).collect()
     }
 
@@ -133,7 +133,7 @@ fn a_deleted_record_blocks_its_key_only_while_it_is_acquired() {
 fn a_compacted_record_frees_its_key() {
     let mut queue = Queue::of(ORDERED, "aa");
     assert!(queue.fetch("m", 0).is_empty());
-    assert!(queue.partition.acquire_selected(0, &"m".into(), &[], &[0]).is_empty());
+    assert!(queue.partition.acquire_selected(0, &request_of("m", 1), &[], &[0]).is_empty());
     write(&mut queue.partition);
     assert_eq!(queue.fetch("m", 9), [1]);
 }

@@ -1,0 +1,185 @@
+//! Unit tests of adaptive acquisition, with models of members that never run out of records.
+
+use protocol_codec::Uuid;
+use seeded_rng::SeededRng;
+
+use super::*;
+use crate::share::partition::tests::CONFIG;
+
+const DEFAULTS: SharePartitionConfig = SharePartitionConfig { lock_ms: 30_000, ..CONFIG };
+const PARTITION: TopicIdPartition = (Uuid::ONE, 0);
+
+/// Java's `max.poll.records`.
+const REQUESTED: i64 = 500;
+const ROUND_TRIP_MS: i64 = 5;
+
+/// A member that fetches from each of its leaders at once.
+struct Member {
+    config: SharePartitionConfig,
+    leaders: Vec<Pace>,
+    now_ms: i64,
+    processed: i64,
+    expired: i64,
+}
+
+impl Member {
+    fn new(config: SharePartitionConfig, leaders: usize) -> Self {
+        let leaders = (0..leaders).map(|_| Pace::default()).collect();
+        Self { config, leaders, now_ms: 0, processed: 0, expired: 0 }
+    }
+
+    /// Returns the number of records from each leader, and the expiry of their locks.
+    fn fetch(&mut self) -> Vec<(i64, i64)> {
+        let brokers = self.leaders.len();
+        let fetch = |pace: &mut Pace| {
+            let allowance = pace.allowance(self.now_ms, &self.config, REQUESTED, brokers);
+            let records = allowance.records.min(REQUESTED);
+            let lock_ms = self.config.lock_ms + allowance.extra_lock_ms;
+            pace.acquired(self.now_ms, lock_ms, records, [(PARTITION, 0)].into_iter());
+            (records, self.now_ms + lock_ms)
+        };
+        self.leaders.iter_mut().map(fetch).collect()
+    }
+
+    fn acknowledge(&mut self, leader: usize, kind: AckType) {
+        let acks = [Ack { first: 0, last: 0, kind }];
+        self.leaders[leader].acknowledged(self.now_ms, PARTITION, &acks);
+    }
+
+    /// Fetches, and processes the responses in varying order. `work` returns the duration of that many records.
+    /// Returns the records of the last round.
+    fn run(&mut self, rounds: usize, mut work: impl FnMut(i64) -> i64) -> i64 {
+        let (mut rng, mut last) = (SeededRng::new(1), 0);
+        for _ in 0..rounds {
+            let mut responses: Vec<_> = self.fetch().into_iter().enumerate().collect();
+            responses.rotate_left(rng.below(self.leaders.len() as u64) as usize);
+            self.now_ms += ROUND_TRIP_MS;
+            last = 0;
+            for (leader, (records, until_ms)) in responses {
+                self.now_ms += work(records);
+                self.acknowledge(leader, AckType::Accept);
+                self.expired += if self.now_ms >= until_ms { records } else { 0 };
+                last += records;
+            }
+            self.processed += last;
+        }
+        last
+    }
+}
+
+#[test]
+fn slow_members_finish_their_records_before_the_locks_expire() {
+    for leaders in [1, 2, 3, 6] {
+        for work_ms in [10, 50, 200, 700, 2_000, 5_000, 10_000] {
+            let mut member = Member::new(DEFAULTS, leaders);
+            member.run(500, |records| records * work_ms);
+            assert_eq!(member.expired, 0, "{leaders} leaders, {work_ms} ms");
+            assert!(member.processed * work_ms > member.now_ms * 95 / 100, "{work_ms} ms");
+        }
+    }
+    let mut unlimited = Member::new(SharePartitionConfig { is_adaptive: false, ..DEFAULTS }, 1);
+    unlimited.run(1, |records| records * 200);
+    assert_eq!(unlimited.expired, REQUESTED);
+}
+
+#[test]
+fn random_durations_expire_no_lock() {
+    for leaders in [1, 3] {
+        for work_ms_max in [100, 1_000, 10_000] {
+            let (mut member, mut rng) = (Member::new(DEFAULTS, leaders), SeededRng::new(2));
+            member.run(2_000, |records| (0..records).map(|_| rng.below(work_ms_max) as i64).sum());
+            assert_eq!(member.expired, 0, "{leaders} leaders, up to {work_ms_max} ms");
+        }
+    }
+}
+
+#[test]
+fn fast_members_and_those_with_a_cost_per_poll_get_full_fetches() {
+    for (poll_ms, record_ms) in [(0, 0), (200, 2), (2_000, 0), (10_000, 0), (25_000, 0)] {
+        let mut member = Member::new(DEFAULTS, 1);
+        let work = |records| poll_ms + records * record_ms;
+        assert_eq!(member.run(12, work), REQUESTED, "{poll_ms} ms per poll");
+        assert_eq!(member.fetch(), [(REQUESTED, member.now_ms + DEFAULTS.lock_ms)]);
+        member.run(10_000, work);
+        let unlimited = member.now_ms * REQUESTED / (ROUND_TRIP_MS + work(REQUESTED));
+        assert!(member.processed > unlimited * 95 / 100, "{poll_ms} ms per poll");
+        assert_eq!(member.expired, 0);
+    }
+}
+
+#[test]
+fn the_limit_follows_a_change_of_speed() {
+    let mut member = Member::new(DEFAULTS, 1);
+    // The first poll includes the start of the client.
+    member.run(1, |_| 400);
+    for work_ms in [10, 200, 1_000, 2_500, 5_000, 10_000, 0] {
+        member.run(100, |records| records * work_ms);
+        assert_eq!(member.expired, 0, "{work_ms} ms");
+    }
+    // Only the acquisition that was made before the change expires.
+    member.run(30, |records| records * 10_000);
+    assert_eq!(member.expired, REQUESTED);
+    // The same member now processes its records concurrently.
+    assert_eq!(member.run(50, |_| 10_000), REQUESTED);
+}
+
+#[test]
+fn an_idle_member_starts_again_with_one_record() {
+    let mut member = Member::new(DEFAULTS, 1);
+    assert_eq!(member.run(10, |_| 0), REQUESTED);
+    member.now_ms += RESTART_MS_MIN;
+    member.run(10, |records| records * 10_000);
+    assert_eq!(member.expired, 0);
+}
+
+#[test]
+fn a_lost_acknowledgement_does_not_end_the_measurements() {
+    let mut member = Member::new(DEFAULTS, 1);
+    member.fetch();
+    member.now_ms += DEFAULTS.lock_ms;
+    assert_eq!(member.run(20, |_| 0), REQUESTED);
+}
+
+#[test]
+fn a_measurement_waits_for_every_partition() {
+    let (mut pace, other) = (Pace::default(), (Uuid::ONE, 1));
+    let accept = |first, last| [Ack { first, last, kind: AckType::Accept }];
+    pace.acquired(0, 30_000, 20, [(PARTITION, 9), (other, 19)].into_iter());
+    pace.acknowledged(100, PARTITION, &accept(0, 19));
+    pace.acknowledged(200, other, &accept(10, 18));
+    assert_eq!(pace.single_ms, None);
+    pace.acknowledged(300, other, &accept(19, 19));
+    assert_eq!(pace.single_ms, Some(300));
+}
+
+#[test]
+fn a_member_that_renews_may_hold_records_beyond_the_lock_duration() {
+    let mut member = Member::new(DEFAULTS, 1);
+    let sizes = [(); 5].map(|()| {
+        let records = member.fetch()[0].0;
+        for _ in 0..6 {
+            member.now_ms += 20_000;
+            member.acknowledge(0, AckType::Renew);
+            member.leaders[0].renewed(member.now_ms + DEFAULTS.lock_ms);
+            member.leaders[0].allowance(member.now_ms, &DEFAULTS, REQUESTED, 1);
+        }
+        member.acknowledge(0, AckType::Accept);
+        records
+    });
+    assert_eq!(sizes, [1, 1, 20, 160, REQUESTED]);
+}
+
+#[test]
+fn a_lock_is_extended_only_within_bounds_and_never_if_it_is_configured() {
+    let extra = |config, requested, brokers| {
+        Pace::default().allowance(0, config, requested, brokers).extra_lock_ms
+    };
+    assert_eq!([1, 3, 100].map(|brokers| extra(&DEFAULTS, 500, brokers)), [0, 60_000, 120_000]);
+    assert_eq!(extra(&DEFAULTS, 1, 3), 0, "the client has chosen this size");
+    let configured =
+        SharePartitionConfig { may_extend_locks: false, is_key_ordered: true, ..DEFAULTS };
+    assert_eq!(extra(&configured, 500, 3), 0);
+    let mut member = Member::new(configured, 1);
+    member.run(100, |records| records * 20_000);
+    assert_eq!(member.expired, 0);
+}
