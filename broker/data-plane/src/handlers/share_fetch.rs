@@ -109,7 +109,8 @@ fn open_session(
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, partition)));
-    let has_acks = named.clone().any(|(_, item)| !item.acknowledgement_batches.is_empty());
+    let with_acks = named.clone().filter(|(_, item)| !item.acknowledgement_batches.is_empty());
+    let acknowledged: Vec<_> = with_acks.map(|(id, item)| (id, item.partition_index)).collect();
     let added: Vec<TopicIdPartition> = named.map(|(id, item)| (id, item.partition_index)).collect();
     let forgotten = request.forgotten_topics_data.iter();
     let forgotten: Vec<TopicIdPartition> = forgotten
@@ -123,7 +124,7 @@ fn open_session(
         connection: connection.id,
         added: &added,
         forgotten: &forgotten,
-        has_acks,
+        acknowledged: &acknowledged,
         adds_readable: names_readable_partition(broker, context, request),
     };
     let (shares, mut ended) = (broker.shares(), Vec::new());
@@ -173,8 +174,12 @@ async fn serve(
     }
     let mut results: BTreeMap<TopicIdPartition, PartitionResult> = BTreeMap::new();
     let mut error = ErrorCode::None;
+    // An ambiguous session ends once that loses no acknowledgement. The client then lists its partitions again.
+    let ends_session = request.share_session_epoch == FINAL_EPOCH
+        || (partitions.is_ambiguous && !broker.shares().has_records_of(member));
     // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
-    if !partitions.all.is_empty() && request.max_records > 0 && request.max_bytes != 0 {
+    let may_acquire = request.max_records > 0 && request.max_bytes != 0 && !ends_session;
+    if may_acquire && !partitions.all.is_empty() {
         let has_waited = !acknowledged.is_empty();
         match fetch(&mut lookup, request, member, &partitions.all, has_waited).await {
             Ok(fetched) => {
@@ -193,7 +198,7 @@ async fn serve(
     for (key, result) in acknowledged {
         results.entry(key).or_default().acknowledged = Some(result);
     }
-    if request.share_session_epoch == FINAL_EPOCH {
+    if ends_session {
         broker.shares().sessions().end(context.connection.principal(), member);
         broker.shares().release(member);
     }

@@ -226,6 +226,11 @@ impl ShareLeader {
         }
     }
 
+    /// Returns whether `member` holds any record.
+    pub fn is_held_by(&self, member: &str) -> bool {
+        matches!(&*self.stage.lock(), LeaderStage::Serving(it) if it.partition.is_held_by(member))
+    }
+
     /// Releases the records of a member whose session ended.
     pub fn release(&self, member: &str) {
         let released = self.serving(|serving| Ok(serving.partition.release(member)));

@@ -188,13 +188,18 @@ impl ShareManager {
         Ok(leader)
     }
 
+    fn leaders_of(&self, group: &str) -> Vec<Arc<ShareLeader>> {
+        self.leaders.lock().values().filter(|leader| *leader.key.group == *group).cloned().collect()
+    }
+
+    /// Returns whether a member holds any record on this broker.
+    pub fn has_records_of(&self, member: &SessionMember) -> bool {
+        self.leaders_of(&member.group).iter().any(|leader| leader.is_held_by(&member.id))
+    }
+
     /// Releases the records of a member whose session ended.
     pub fn release(&self, member: &SessionMember) {
-        let leaders = self.leaders.lock();
-        let of_group = leaders.values().filter(|leader| leader.key.group == member.group);
-        let of_group: Vec<_> = of_group.cloned().collect();
-        drop(leaders);
-        for leader in of_group {
+        for leader in self.leaders_of(&member.group) {
             leader.release(&member.id);
             self.follow_up(&leader);
             self.retire(&leader);

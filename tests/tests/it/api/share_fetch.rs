@@ -4,7 +4,8 @@ use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
 use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::share_fetch::{
-    AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
+    AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic, PartitionData, Request,
+    Response,
 };
 use protocol_codec::messages::{alter_share_group_offsets, update_features};
 use protocol_codec::records::BatchBuilder;
@@ -185,6 +186,40 @@ fn only_the_first_response_lists_an_empty_partition() {
     for topics in [1, 0] {
         assert_eq!(member.fetch(Acknowledge::Accept).responses.len(), topics);
     }
+    broker.stop();
+}
+
+/// The Java client sends these requests if its partition is revoked while a response waits in its buffer.
+#[test]
+fn acknowledging_a_forgotten_partition_acquires_no_more_of_its_records() {
+    let topic = "share-revoked";
+    let broker = Node::new().start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let topic_id = create_topic(&mut client, topic, 1, &[]).topic_id;
+    start_from_earliest(&mut client, topic);
+    let _ = ShareMember::join(&mut client, Client::connect(&broker.bootstrap()), topic, 0);
+    let record = [(1_700_000_000_000, vec![0])];
+    let produce = produce_request(BatchBuilder::new(), (topic, &[0]), &record);
+    (0..2).for_each(|_| drop(client.call(9, &produce)));
+    let request = |epoch| Request {
+        max_records: 1,
+        max_wait_ms: 600_000,
+        ..fetch(topic, "m", epoch, topic_id)
+    };
+    assert_eq!(acquired(&client.call(2, &request(0))), 1);
+    let forgotten_topics_data = vec![ForgottenTopic { topic_id, partitions: vec![0] }];
+    let forget = Request { topics: Vec::new(), forgotten_topics_data, ..request(1) };
+    assert_eq!(client.call(2, &forget).error_code, 0);
+
+    let mut accept = request(2);
+    accept.topics[0].partitions[0].acknowledgement_batches =
+        vec![AcknowledgementBatch { acknowledge_types: vec![1], ..Default::default() }];
+    let response = client.call(2, &accept);
+    assert_eq!(response.responses[0].partitions[0].acknowledge_error_code, 0);
+    assert_eq!(acquired(&response), 0);
+    assert_eq!(client.call(2, &request(3)).error_code, ErrorCode::ShareSessionNotFound.code());
+    let response = client.call(2, &request(0));
+    assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset, 1);
     broker.stop();
 }
 

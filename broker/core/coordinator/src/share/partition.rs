@@ -277,6 +277,11 @@ impl SharePartition {
         !self.records.iter().all(|range| is_free(&range.value.state))
     }
 
+    /// Returns whether `member` holds any record.
+    pub fn is_held_by(&self, member: &str) -> bool {
+        self.records.iter().any(|range| range.value.state.is_held_by(member))
+    }
+
     /// Returns the number of records in `start..end` that are not completed.
     fn in_flight_count(&self) -> i64 {
         self.records

@@ -50,6 +50,8 @@ struct Session {
     partitions: Vec<TopicIdPartition>,
     /// The rotation of the partition order, which prevents starvation.
     rotation: usize,
+    /// See [`SessionPartitions::is_ambiguous`].
+    is_ambiguous: bool,
     pace: Pace,
 }
 
@@ -67,7 +69,8 @@ pub struct SessionRequest<'a> {
     pub connection: u64,
     pub added: &'a [TopicIdPartition],
     pub forgotten: &'a [TopicIdPartition],
-    pub has_acks: bool,
+    /// The partitions in `added` that have acknowledgements.
+    pub acknowledged: &'a [TopicIdPartition],
     /// Whether `added` contains a partition that exists and that the principal may read.
     pub adds_readable: bool,
 }
@@ -79,6 +82,9 @@ pub struct SessionPartitions {
     pub all: Vec<TopicIdPartition>,
     /// The partitions that this request added.
     pub new: Vec<TopicIdPartition>,
+    /// Whether a partition was added together with acknowledgements. The Java client also sends such a request for a
+    /// revoked partition. It then never removes that partition again, and discards some of its acknowledgements.
+    pub is_ambiguous: bool,
 }
 
 impl ShareSessions {
@@ -142,7 +148,9 @@ impl ShareSessions {
         let session = match request.epoch {
             FINAL_EPOCH if existing == Some(true) => return Ok(SessionPartitions::default()),
             FINAL_EPOCH => return Err(ErrorCode::ShareSessionNotFound),
-            INITIAL_EPOCH if request.has_acks => return Err(ErrorCode::InvalidRequest),
+            INITIAL_EPOCH if !request.acknowledged.is_empty() => {
+                return Err(ErrorCode::InvalidRequest);
+            }
             INITIAL_EPOCH if existing == Some(false) => {
                 return Err(ErrorCode::ShareSessionNotFound);
             }
@@ -153,6 +161,7 @@ impl ShareSessions {
                     connection: 0,
                     partitions: Vec::new(),
                     rotation: 0,
+                    is_ambiguous: false,
                     pace: Pace::default(),
                 })
             }
@@ -255,12 +264,16 @@ impl Session {
             self.partitions.retain(|partition| !forgotten.contains(partition));
             new.retain(|partition| !forgotten.contains(partition));
         }
+        if !new.is_empty() {
+            let acknowledged: HashSet<&TopicIdPartition> = request.acknowledged.iter().collect();
+            self.is_ambiguous |= new.iter().any(|partition| acknowledged.contains(partition));
+        }
         self.partitions.shrink_to_fit();
         self.rotation += 1;
         let mut all = self.partitions.clone();
         let rotation = self.rotation % all.len().max(1);
         all.rotate_left(rotation);
-        SessionPartitions { all, new }
+        SessionPartitions { all, new, is_ambiguous: self.is_ambiguous }
     }
 }
 
@@ -296,7 +309,7 @@ mod tests {
             connection: 1,
             added,
             forgotten: &[],
-            has_acks: false,
+            acknowledged: &[],
             adds_readable: true,
         }
     }
@@ -339,9 +352,9 @@ mod tests {
         let removing = SessionRequest { forgotten: &partitions[..1], ..request(4, &[]) };
         assert_eq!(
             fetch(&sessions, &member, &removing),
-            Ok(SessionPartitions { all: vec![partitions[1]], new: Vec::new() })
+            Ok(SessionPartitions { all: vec![partitions[1]], ..SessionPartitions::default() })
         );
-        let early = SessionRequest { has_acks: true, ..request(0, &partitions) };
+        let early = SessionRequest { acknowledged: &partitions, ..request(0, &partitions) };
         assert_eq!(fetch(&sessions, &member, &early), Err(ErrorCode::InvalidRequest));
         let other = SessionMember { group: "g".into(), id: "n".into() };
         let full = fetch(&sessions, &other, &request(0, &partitions));
