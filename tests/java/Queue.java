@@ -32,6 +32,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
  *   hands BOOTSTRAP                     runs two consumers in sequence and prints each step
  *   race BOOTSTRAP COUNT                runs COUNT consumers that randomly accept, release, reject and leave. Produces
  *                                       until standard input has a line, then counts lost and duplicated records.
+ *   close BOOTSTRAP STRATEGY            consumes with this metadata.recovery.strategy until standard input has a line,
+ *                                       and then closes the consumer without a timeout
  *   rate BOOTSTRAP RECORDS COUNT TOPIC  runs COUNT consumers that accept all records, and prints records per second
  *
  * Run: java -cp 'kafka-tools/*' Queue.java hands HOST:PORT
@@ -45,6 +47,7 @@ public final class Queue {
         switch (arguments[0]) {
             case "hands" -> runSequential();
             case "race" -> race(Integer.parseInt(arguments[2]));
+            case "close" -> closeAfterInput(arguments[2]);
             default -> rate(Integer.parseInt(arguments[2]), Integer.parseInt(arguments[3]), arguments[4]);
         }
     }
@@ -126,6 +129,25 @@ public final class Queue {
             System.out.println(admin.listGroups().all().get().stream().filter(group -> group.groupId().equals("queue-castle"))
                 .map(group -> group.groupId() + " is " + group.type().get()).toList());
         }
+    }
+
+    private static void closeAfterInput(String strategy) throws Exception {
+        prepare(strategy, strategy, 1).close();
+        send(strategy, 0, 1);
+        Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "group.id", strategy,
+            "metadata.recovery.strategy", strategy, "request.timeout.ms", 3_600_000);
+        var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer());
+        consumer.subscribe(List.of(strategy));
+        get(consumer, "one");
+        while (System.in.available() == 0) {
+            consumer.poll(SHORT);
+        }
+        // The consumer needs a few polls to notice that the broker has gone.
+        for (int polls = 0; polls < 5; polls++) {
+            consumer.poll(SHORT);
+        }
+        consumer.close(Duration.ofHours(1));
+        System.out.println("consumer closed");
     }
 
     private static void printCommitResult(String consumerName, Map<?, Optional<org.apache.kafka.common.KafkaException>> done) {

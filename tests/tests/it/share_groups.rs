@@ -9,7 +9,7 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs::{self, GROUP, TOPIC};
-use tests::environment::{kafka_tools, rounds};
+use tests::environment::{kafka_libs, kafka_tools, rounds};
 use tests::java::java;
 use tests::process::Process;
 use tests::schedule::{PartitionClient, Record};
@@ -220,6 +220,23 @@ fn acquire_without_ack(cluster: &Cluster, partition: i32) -> Client {
 
 mod ecosystem {
     use super::*;
+
+    /// Java 4.3 forgets all brokers when it bootstraps again, and then never sends the request that closes its session.
+    #[test]
+    #[ignore = "run ./test ecosystem"]
+    fn a_consumer_closes_without_a_broker_if_it_is_upgraded_or_does_not_bootstrap_again() {
+        for (class_path, strategy) in [(kafka_libs(), "rebootstrap"), (kafka_tools(), "none")] {
+            let node = Node::new();
+            let broker = node.start();
+            let mut queue = java(&class_path, "Queue.java");
+            let mut consumer =
+                Process::start("queue", queue.args(["close", &node.bootstrap(), strategy]));
+            let _ = consumer.wait_for_line("one gets 0");
+            broker.stop();
+            consumer.write_line("close");
+            let _ = consumer.wait_for_line("consumer closed");
+        }
+    }
 
     #[test]
     #[ignore = "run ./test ecosystem"]
