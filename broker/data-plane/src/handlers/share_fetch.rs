@@ -174,9 +174,9 @@ async fn serve(
     }
     let mut results: BTreeMap<TopicIdPartition, PartitionResult> = BTreeMap::new();
     let mut error = ErrorCode::None;
-    // An ambiguous session ends once that loses no acknowledgement. The client then lists its partitions again.
+    // A session that may have a revoked partition ends once that loses no acknowledgement. The client then lists its partitions again.
     let ends_session = request.share_session_epoch == FINAL_EPOCH
-        || (partitions.is_ambiguous && !broker.shares().has_records_of(member));
+        || (partitions.may_be_revoked && !broker.shares().has_records_of(member));
     // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
     let may_acquire = request.max_records > 0 && request.max_bytes != 0 && !ends_session;
     if may_acquire && !partitions.all.is_empty() {

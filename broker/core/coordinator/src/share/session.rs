@@ -50,8 +50,8 @@ struct Session {
     partitions: Vec<TopicIdPartition>,
     /// The rotation of the partition order, which prevents starvation.
     rotation: usize,
-    /// See [`SessionPartitions::is_ambiguous`].
-    is_ambiguous: bool,
+    /// See [`SessionPartitions::may_be_revoked`].
+    may_be_revoked: bool,
     pace: Pace,
 }
 
@@ -84,7 +84,7 @@ pub struct SessionPartitions {
     pub new: Vec<TopicIdPartition>,
     /// Whether a partition was added together with acknowledgements. The Java client also sends such a request for a
     /// revoked partition. It then never removes that partition again, and discards some of its acknowledgements.
-    pub is_ambiguous: bool,
+    pub may_be_revoked: bool,
 }
 
 impl ShareSessions {
@@ -161,7 +161,7 @@ impl ShareSessions {
                     connection: 0,
                     partitions: Vec::new(),
                     rotation: 0,
-                    is_ambiguous: false,
+                    may_be_revoked: false,
                     pace: Pace::default(),
                 })
             }
@@ -266,14 +266,14 @@ impl Session {
         }
         if !new.is_empty() {
             let acknowledged: HashSet<&TopicIdPartition> = request.acknowledged.iter().collect();
-            self.is_ambiguous |= new.iter().any(|partition| acknowledged.contains(partition));
+            self.may_be_revoked |= new.iter().any(|partition| acknowledged.contains(partition));
         }
         self.partitions.shrink_to_fit();
         self.rotation += 1;
         let mut all = self.partitions.clone();
         let rotation = self.rotation % all.len().max(1);
         all.rotate_left(rotation);
-        SessionPartitions { all, new, is_ambiguous: self.is_ambiguous }
+        SessionPartitions { all, new, may_be_revoked: self.may_be_revoked }
     }
 }
 
