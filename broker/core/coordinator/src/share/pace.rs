@@ -68,7 +68,7 @@ pub struct Pace {
     trial_records: i64,
     /// The time before which a member that has failed a trial gets no other.
     next_trial_ms: i64,
-    /// Whether the member has renewed a lock, so that its acquisitions may outlast the lock duration.
+    /// Whether the member has renewed the locks of its last acquisition, so that its acquisitions may outlast the lock duration.
     renews: bool,
     measuring: Option<Measurement>,
 }
@@ -79,6 +79,7 @@ struct Measurement {
     /// When the locks expire. A client may never acknowledge the records, for example after a leader change.
     until_ms: i64,
     records: i64,
+    is_renewed: bool,
     /// The last acquired offset of each partition, until it is acknowledged.
     awaited: Vec<(TopicIdPartition, i64)>,
 }
@@ -102,12 +103,14 @@ impl Pace {
             self.finish(&expired, expired.until_ms);
         }
         let records = self.records(now_ms, config);
-        if !config.may_extend_locks || self.renews || records >= requested {
+        if !config.may_extend_locks || self.renews {
             return Allowance { records, extra_lock_ms: 0 };
         }
         let brokers = i64::try_from(brokers).unwrap_or(i64::MAX).min(LOCK_FACTOR_MAX);
         let needed_ms = match self.single_ms {
-            Some(_) => (self.record_ms * (records * LOCK_MARGIN * brokers) as f64) as i64,
+            Some(_) => {
+                (self.record_ms * (records.min(requested) * LOCK_MARGIN * brokers) as f64) as i64
+            }
             None => config.lock_ms * brokers,
         };
         let lock_ms = needed_ms.clamp(config.lock_ms, config.lock_ms * LOCK_FACTOR_MAX);
@@ -124,8 +127,9 @@ impl Pace {
         if !self.renews {
             target_ms = target_ms.min(single_ms + (config.lock_ms - single_ms) / LOCK_PARTS);
         }
-        // Without an extended lock, a failed trial repeats records, which would break the order of their keys.
-        let is_harmless = config.may_extend_locks || !config.is_key_ordered;
+        // Without an extended lock, a failed trial would repeat records.
+        let is_harmless =
+            config.may_extend_locks || 3 * single_ms < config.lock_ms && !config.is_key_ordered;
         let may_try = is_measured_next && is_harmless && single_ms < config.lock_ms;
         let records = (target_ms as f64 / self.record_ms) as i64;
         records.max(if may_try { self.trial_records } else { 0 }).max(1)
@@ -143,6 +147,7 @@ impl Pace {
             since_ms: now_ms,
             until_ms: now_ms + lock_ms,
             records,
+            is_renewed: false,
             awaited: last_offsets.take(MEASURED_PARTITIONS_MAX).collect(),
         });
     }
@@ -162,13 +167,15 @@ impl Pace {
 
     /// Records that the member has renewed locks until `until_ms`.
     pub fn renewed(&mut self, until_ms: i64) {
-        self.renews = true;
         if let Some(measuring) = &mut self.measuring {
+            measuring.is_renewed = true;
             measuring.until_ms = measuring.until_ms.max(until_ms);
         }
     }
 
-    fn finish(&mut self, &Measurement { since_ms, records, .. }: &Measurement, now_ms: i64) {
+    fn finish(&mut self, measurement: &Measurement, now_ms: i64) {
+        let Measurement { since_ms, records, is_renewed, .. } = *measurement;
+        self.renews = is_renewed;
         let took_ms = (now_ms - since_ms).max(1);
         self.recent_ms = self.recent_ms * DECAY + took_ms as f64;
         self.recent_records = self.recent_records * DECAY + records as f64;

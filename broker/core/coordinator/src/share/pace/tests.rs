@@ -99,7 +99,9 @@ fn fast_members_and_those_with_a_cost_per_poll_get_full_fetches() {
         let mut member = Member::new(DEFAULTS, 1);
         let work = |records| poll_ms + records * record_ms;
         assert_eq!(member.run(12, work), REQUESTED, "{poll_ms} ms per poll");
-        assert_eq!(member.fetch(), [(REQUESTED, member.now_ms + DEFAULTS.lock_ms)]);
+        let (records, until_ms) = member.fetch()[0];
+        assert_eq!(records, REQUESTED);
+        assert_eq!(until_ms == member.now_ms + DEFAULTS.lock_ms, poll_ms < 10_000, "{poll_ms} ms");
         member.run(10_000, work);
         let unlimited = member.now_ms * REQUESTED / (ROUND_TRIP_MS + work(REQUESTED));
         assert!(member.processed > unlimited * 95 / 100, "{poll_ms} ms per poll");
@@ -167,6 +169,10 @@ fn a_member_that_renews_may_hold_records_beyond_the_lock_duration() {
         records
     });
     assert_eq!(sizes, [1, 1, 20, 160, REQUESTED]);
+
+    // Its next records need no renewal.
+    member.run(5, |records| records);
+    assert!(!member.leaders[0].renews);
 }
 
 #[test]
@@ -175,11 +181,19 @@ fn a_lock_is_extended_only_within_bounds_and_never_if_it_is_configured() {
         Pace::default().allowance(0, config, requested, brokers).extra_lock_ms
     };
     assert_eq!([1, 3, 100].map(|brokers| extra(&DEFAULTS, 500, brokers)), [0, 60_000, 120_000]);
-    assert_eq!(extra(&DEFAULTS, 1, 3), 0, "the client has chosen this size");
+    assert_eq!(extra(&DEFAULTS, 1, 3), 60_000, "even one record of each leader may take too long");
     let configured =
         SharePartitionConfig { may_extend_locks: false, is_key_ordered: true, ..DEFAULTS };
     assert_eq!(extra(&configured, 500, 3), 0);
     let mut member = Member::new(configured, 1);
     member.run(100, |records| records * 20_000);
+    assert_eq!(member.expired, 0);
+}
+
+#[test]
+fn a_trial_does_not_outlast_a_configured_lock() {
+    let config = SharePartitionConfig { may_extend_locks: false, lock_ms: 15_000, ..DEFAULTS };
+    let mut member = Member::new(config, 1);
+    member.run(100, |records| records * 10_000);
     assert_eq!(member.expired, 0);
 }
