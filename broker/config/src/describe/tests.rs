@@ -120,7 +120,7 @@ fn internal_topic_key_is_shown_only_when_set() {
 fn group_entries() {
     let overrides = [("consumer.session.timeout.ms", "50000")].into();
     let entries = group(&live(&[]).load(), &overrides);
-    assert_eq!(entries.len(), 24);
+    assert_eq!(entries.len(), 25);
     for expected in [
         "consumer.session.timeout.ms=50000 Group INT [consumer.session.timeout.ms=50000:Group, \
          group.consumer.session.timeout.ms=45000:Default]",
