@@ -102,8 +102,8 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
         assert!(!doctor.contains(&format!("group {group} ")), "{doctor}");
     }
     assert!(doctor.contains("group stuck lags on stuck-0 (stuck)"), "{doctor}");
-    let verdict = run_cli(at, "doctor").failed();
-    assert!(verdict.contains("no problem in the cluster"), "{verdict}");
+    let summary = run_cli(at, "doctor").failed();
+    assert!(summary.contains("no problem in the cluster"), "{summary}");
     assert!(!doctor.contains("txn abort") && !doctor.contains("group skip"), "{doctor}");
     let _ = run_cli(at, "doctor --cluster-only").ok();
     let _ = run_cli_until(at, "group describe waiting", "it is within its timeout");
