@@ -228,6 +228,8 @@ impl<'a> ShareLookup<'a> {
                 let lock_ms = leader.group.load().partition.lock_ms;
                 self.with_pace(member, |pace, now_ms| pace.renewed(now_ms + lock_ms));
             }
+        } else {
+            self.broker.shares().metrics().refused();
         }
         self.broker.shares().follow_up(&leader);
         persisted

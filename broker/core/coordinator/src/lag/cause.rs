@@ -368,7 +368,7 @@ impl Evidence<'_> {
         } else if stall.fetch_stalled_ms >= EVIDENCE_MS {
             format!("{consumer} fetches no further records")
         } else if group.is_share && is_commit_due {
-            "its members acknowledge no records".to_owned()
+            "its members acknowledge no records before their locks expire".to_owned()
         } else if is_unusual && is_commit_due && group.members > 0 && group.habit.is_some() {
             format!("{consumer} usually commits much sooner")
         } else {

@@ -14,6 +14,7 @@ pub struct ShareMetrics {
     released: AtomicU64,
     rejected: AtomicU64,
     renewed: AtomicU64,
+    refused: AtomicU64,
 }
 
 impl ShareMetrics {
@@ -32,8 +33,20 @@ impl ShareMetrics {
         }
     }
 
-    /// Writes one counter for each acknowledgement type.
+    /// Counts the acknowledgements of one request for one partition, which its leader has refused.
+    pub fn refused(&self) {
+        self.refused.fetch_add(1, Relaxed);
+    }
+
+    /// Writes the counters.
     pub fn collect(&self, out: &mut Exposition) {
+        let help = "Acknowledgements that have failed, usually because their locks had expired.";
+        out.counter(
+            "barnabas_share_refused_acknowledgements_total",
+            help,
+            &[],
+            self.refused.load(Relaxed),
+        );
         for (ack_type, counter) in [
             ("Accept", &self.accepted),
             ("Release", &self.released),
@@ -82,9 +95,11 @@ mod tests {
         let ack = |first, last, kind| Ack { first, last, kind };
         let acks = [(0, 9, AckType::Accept), (10, 10, AckType::Gap), (11, 12, AckType::Release)];
         metrics.acknowledged(&acks.map(|(first, last, kind)| ack(first, last, kind)));
+        metrics.refused();
         let mut out = Exposition::default();
         metrics.collect(&mut out);
         let text = out.finish();
+        assert!(text.contains("\nbarnabas_share_refused_acknowledgements_total 1\n"), "{text}");
         for (ack_type, records) in [("Accept", 10), ("Release", 2), ("Reject", 0), ("Renew", 0)] {
             let line = format!(
                 "kafka_server_sharegroupmetrics_recordacknowledgements_total{{ackType=\"{ack_type}\"}} {records}"

@@ -111,7 +111,7 @@ impl Pace {
             Some(_) => {
                 (self.record_ms * (records.min(requested) * LOCK_MARGIN * brokers) as f64) as i64
             }
-            None => config.lock_ms * brokers,
+            None => i64::MAX,
         };
         let lock_ms = needed_ms.clamp(config.lock_ms, config.lock_ms * LOCK_FACTOR_MAX);
         Allowance { records, extra_lock_ms: lock_ms - config.lock_ms }

@@ -138,7 +138,7 @@ fn an_idle_member_starts_again_with_one_record() {
 fn a_lost_acknowledgement_does_not_end_the_measurements() {
     let mut member = Member::new(DEFAULTS, 1);
     member.fetch();
-    member.now_ms += DEFAULTS.lock_ms;
+    member.now_ms += DEFAULTS.lock_ms * LOCK_FACTOR_MAX;
     assert_eq!(member.run(20, |_| 0), REQUESTED);
 }
 
@@ -180,8 +180,8 @@ fn a_lock_is_extended_only_within_bounds_and_never_if_it_is_configured() {
     let extra = |config, requested, brokers| {
         Pace::default().allowance(0, config, requested, brokers).extra_lock_ms
     };
-    assert_eq!([1, 3, 100].map(|brokers| extra(&DEFAULTS, 500, brokers)), [0, 60_000, 120_000]);
-    assert_eq!(extra(&DEFAULTS, 1, 3), 60_000, "even one record of each leader may take too long");
+    assert_eq!([1, 3, 100].map(|brokers| extra(&DEFAULTS, 500, brokers)), [120_000; 3]);
+    assert_eq!(extra(&DEFAULTS, 1, 3), 120_000, "even one record of each leader may take too long");
     let configured =
         SharePartitionConfig { may_extend_locks: false, is_key_ordered: true, ..DEFAULTS };
     assert_eq!(extra(&configured, 500, 3), 0);
@@ -195,5 +195,12 @@ fn a_trial_does_not_outlast_a_configured_lock() {
     let config = SharePartitionConfig { may_extend_locks: false, lock_ms: 15_000, ..DEFAULTS };
     let mut member = Member::new(config, 1);
     member.run(100, |records| records * 10_000);
+    assert_eq!(member.expired, 0);
+}
+
+#[test]
+fn the_first_record_may_take_longer_than_the_lock_duration() {
+    let mut member = Member::new(DEFAULTS, 1);
+    member.run(10, |records| records * 100_000);
     assert_eq!(member.expired, 0);
 }
