@@ -98,7 +98,7 @@ impl<'a> LineSender<'a> {
         if block.is_first {
             *line = 0;
         }
-        let now = Clock::new().wall_ms();
+        let mut now = Clock::new().wall_ms();
         for parsed in parser.records(&block.bytes) {
             *line += 1;
             let invalid = |reason: String| invalid(block, *line, &reason);
@@ -109,6 +109,7 @@ impl<'a> LineSender<'a> {
             let value = schemas.write(RecordPart::Value, value, &headers).map_err(invalid)?;
             if let Some(pace) = &mut options.pace {
                 pace.wait().await;
+                now = Clock::new().wall_ms();
             }
             if let Some(time) = options.time {
                 // A record that is copied from a schedule topic has its earlier time.
