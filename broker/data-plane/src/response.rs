@@ -253,7 +253,7 @@ impl Response {
 
 /// Kafka 4.0 removed the request versions that clients before 2.1 need (KIP-896).
 const OLD_CLIENT_ADVICE: &str = "upgrade the client, or configure it for Kafka 2.1 or newer \
-    (Version in sarama, kafka_version in Telegraf)";
+    (Version in sarama, api_version in kafka-python, kafka_version in Telegraf)";
 
 const NEW_CLIENT_ADVICE: &str = "configure the client for Kafka 4.4 or older, or upgrade Barnabas";
 

@@ -397,13 +397,13 @@ impl Evidence<'_> {
             format!("more members would help, because {consumer} has {partitions} partitions")
         } else {
             format!(
-                "more members would not be enough, because this partition alone receives more than {consumer} \
+                "more members would not be enough, because it alone receives more than {consumer} \
                  processes; make it faster, or spread the records more evenly, which needs other keys if one \
                  key dominates"
             )
         };
         let message = format!(
-            "producers write {produced:.1} records/s, but the group consumes {consumed:.1} records/s; {advice}"
+            "this partition receives {produced:.1} records/s, but the group consumes {consumed:.1} records/s; {advice}"
         );
         Some(Diagnosis::new(Cause::Slow, message, Vec::new()))
     }

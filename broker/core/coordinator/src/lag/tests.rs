@@ -416,7 +416,7 @@ fn slow_consumer_gets_its_rates_and_advice_on_members() {
         }
     };
     let text =
-        "write 30.0 records/s, but the group consumes 20.0 records/s; more members would help";
+        "receives 30.0 records/s, but the group consumes 20.0 records/s; more members would help";
     World::healthy(2).shows(Cause::Slow, text, advance([150, 150]));
     let mut world = World::healthy(2);
     world.shows(Cause::Slow, "would not be enough", advance([500, 10]));

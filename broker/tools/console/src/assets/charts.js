@@ -62,7 +62,7 @@ function plotOptions({ series, format, max }, onCursor) {
   };
   return {
     legend: { show: false },
-    padding: [8, 12, 0, 0],
+    padding: [8, 24, 0, 0],
     cursor: { y: false, drag: { x: false, y: false }, sync: { key: "time" } },
     hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx)] },
     scales: {

@@ -202,7 +202,7 @@ function showHealth(cluster) {
   Object.assign(applicationIndicator, {
     hidden: applications.length === 0,
     className: "warning",
-    textContent: "Check applications",
+    textContent: "Check apps",
     title: summarize(applications),
   });
   showProblems(problems, applications);
