@@ -297,3 +297,14 @@ fn values_with_a_schema_are_read_and_written() {
     assert_eq!(run(&bootstrap, &args, "").ok(), "k={\"to\":\"K.\"};8");
     broker.stop();
 }
+
+#[test]
+fn paced_records_have_the_time_at_which_they_are_sent() {
+    let node = Node::new();
+    let broker = node.start();
+    let at = &broker.bootstrap();
+    let _ = run(at, &["produce", "paced", "-p", "0", "--rate", "2"], "a\nb\nc\nd\n").ok();
+    let times = run(at, &["consume", "paced", "--format", "%T\\n"], "").ok();
+    assert!(times.lines().next() < times.lines().last(), "{times}");
+    broker.stop();
+}
