@@ -21,10 +21,11 @@ const TARGET_MS_MIN: i64 = 1_000;
 /// The records after the first may use one in this many parts of the remaining lock duration.
 const LOCK_PARTS: i64 = 4;
 
-/// A single record is measured again after this many times its duration, and at most once in `RESTART_MS_MIN`. The
-/// limit needs up to ten acquisitions to recover from that.
+/// A single record is measured again after this many times its duration, and at most once in `RESTART_MS_MIN` and in
+/// `RESTART_ACQUISITIONS_MIN` acquisitions. The limit needs a few acquisitions to recover from that.
 const RESTART_FACTOR: i64 = 200;
 const RESTART_MS_MIN: i64 = 10_000;
+const RESTART_ACQUISITIONS_MIN: u8 = 20;
 
 /// The weight of an acquisition relative to the next one. The average keeps a few fast records from raising the limit.
 const DECAY: f64 = 0.9;
@@ -59,6 +60,8 @@ pub struct Pace {
     single_ms: Option<i64>,
     /// The time from which the next acquisition has a single record again.
     restart_at_ms: i64,
+    /// The number of acquisitions that must finish before that.
+    restart_after: u8,
     /// The duration per record in the last acquisition, or in the recent ones if that is longer.
     record_ms: f64,
     /// The duration and the records of the recent acquisitions, weighted by age.
@@ -88,7 +91,7 @@ impl Pace {
     /// Returns the allowance of a fetch for `requested` records, in a cluster of this many `brokers`.
     ///
     /// A client fetches from all its leaders at once, and each grants at least one record without knowing of the others.
-    /// The locks are therefore extended if the member could not process this allowance from every broker in time.
+    /// The locks are therefore extended if the member is limited, or could not process a fetch from every broker in time.
     pub fn allowance(
         &mut self,
         now_ms: i64,
@@ -108,10 +111,11 @@ impl Pace {
         }
         let brokers = i64::try_from(brokers).unwrap_or(i64::MAX).min(LOCK_FACTOR_MAX);
         let needed_ms = match self.single_ms {
-            Some(_) => {
-                (self.record_ms * (records.min(requested) * LOCK_MARGIN * brokers) as f64) as i64
+            Some(_) if records >= requested => {
+                (self.record_ms * (requested * LOCK_MARGIN * brokers) as f64) as i64
             }
-            None => i64::MAX,
+            // A few records are a poor sample of the durations.
+            _ => i64::MAX,
         };
         let lock_ms = needed_ms.clamp(config.lock_ms, config.lock_ms * LOCK_FACTOR_MAX);
         Allowance { records, extra_lock_ms: lock_ms - config.lock_ms }
@@ -120,7 +124,7 @@ impl Pace {
     fn records(&self, now_ms: i64, config: &SharePartitionConfig) -> i64 {
         let is_measured_next = self.measuring.is_none();
         let Some(single_ms) = self.single_ms else { return 1 };
-        if is_measured_next && now_ms >= self.restart_at_ms {
+        if is_measured_next && now_ms >= self.restart_at_ms && self.restart_after == 0 {
             return 1;
         }
         let mut target_ms = (single_ms * TARGET_FACTOR).max(TARGET_MS_MIN);
@@ -129,9 +133,10 @@ impl Pace {
         }
         // Without an extended lock, a failed trial would repeat records.
         let is_harmless =
-            config.may_extend_locks || 3 * single_ms < config.lock_ms && !config.is_key_ordered;
+            config.may_extend_locks || 5 * single_ms < 2 * config.lock_ms && !config.is_key_ordered;
         let may_try = is_measured_next && is_harmless && single_ms < config.lock_ms;
-        let records = (target_ms as f64 / self.record_ms) as i64;
+        // The limit grows with the evidence, because the first records may be the fast ones of a mix.
+        let records = (target_ms as f64 / self.record_ms).min(2.0 * self.recent_records) as i64;
         records.max(if may_try { self.trial_records } else { 0 }).max(1)
     }
 
@@ -176,6 +181,7 @@ impl Pace {
     fn finish(&mut self, measurement: &Measurement, now_ms: i64) {
         let Measurement { since_ms, records, is_renewed, .. } = *measurement;
         self.renews = is_renewed;
+        self.restart_after = self.restart_after.saturating_sub(1);
         let took_ms = (now_ms - since_ms).max(1);
         self.recent_ms = self.recent_ms * DECAY + took_ms as f64;
         self.recent_records = self.recent_records * DECAY + records as f64;
@@ -188,6 +194,7 @@ impl Pace {
                 let valid_ms = (took_ms * RESTART_FACTOR).max(RESTART_MS_MIN);
                 self.single_ms = Some(took_ms);
                 self.restart_at_ms = now_ms + if is_confirmed { valid_ms } else { 0 };
+                self.restart_after = if is_confirmed { RESTART_ACQUISITIONS_MIN } else { 0 };
                 self.trial_records = if now_ms >= self.next_trial_ms { 2 } else { 0 };
             }
             Some(single_ms) if took_ms <= single_ms + single_ms / 4 => {

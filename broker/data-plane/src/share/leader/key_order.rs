@@ -137,7 +137,7 @@ impl ShareLeader {
                 break;
             }
             read_bytes += READ_BYTES.max(read.iter().map(|(_, batch)| batch.bytes().len()).sum());
-            for (LogBatch { first, last, has_records }, batch) in read {
+            for (LogBatch { first, last, has_records, .. }, batch) in read {
                 let (before, rest) = offsets.split_at(offsets.partition_point(|at| *at < first));
                 let (inside, after) = rest.split_at(rest.partition_point(|at| *at <= last));
                 offsets = after;
@@ -191,7 +191,7 @@ impl ShareLeader {
 /// Returns at most `records_max` keys from offset `from` on, and the reason if it stops at an unreadable batch.
 fn scan(read: &[(LogBatch, Batch)], from: i64, records_max: usize) -> (KeyScan, Option<String>) {
     let (mut scan, mut decompressed) = (KeyScan { from, end: from, ..KeyScan::default() }, 0);
-    for (LogBatch { first, last, has_records }, batch) in read {
+    for (LogBatch { first, last, has_records, .. }, batch) in read {
         let known = scan.keys.len();
         scan.end = scan.end.max(*first);
         if *has_records {

@@ -224,8 +224,10 @@ pub(super) fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Ve
         };
         let is_aborted =
             header.attributes.is_transactional() && data.aborted.iter().any(contains_batch);
-        let has_records = !header.attributes.is_control() && !is_aborted;
-        batches.push(LogBatch { first, last, has_records });
+        let has_records =
+            !header.attributes.is_control() && !is_aborted && header.records_count > 0;
+        let has_gaps = i64::from(header.records_count) <= last - first;
+        batches.push(LogBatch { first, last, has_records, has_gaps });
         positions.push((at, at + header.size()));
         at += header.size();
     }

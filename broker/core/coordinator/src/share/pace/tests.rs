@@ -128,7 +128,7 @@ fn the_limit_follows_a_change_of_speed() {
 #[test]
 fn an_idle_member_starts_again_with_one_record() {
     let mut member = Member::new(DEFAULTS, 1);
-    assert_eq!(member.run(10, |_| 0), REQUESTED);
+    assert_eq!(member.run(30, |_| 0), REQUESTED);
     member.now_ms += RESTART_MS_MIN;
     member.run(10, |records| records * 10_000);
     assert_eq!(member.expired, 0);
@@ -168,7 +168,7 @@ fn a_member_that_renews_may_hold_records_beyond_the_lock_duration() {
         member.acknowledge(0, AckType::Accept);
         records
     });
-    assert_eq!(sizes, [1, 1, 20, 160, REQUESTED]);
+    assert_eq!(sizes, [1, 1, 3, 9, 26]);
 
     // Its next records need no renewal.
     member.run(5, |records| records);
@@ -203,4 +203,31 @@ fn the_first_record_may_take_longer_than_the_lock_duration() {
     let mut member = Member::new(DEFAULTS, 1);
     member.run(10, |records| records * 100_000);
     assert_eq!(member.expired, 0);
+}
+
+#[test]
+fn a_member_that_pauses_between_its_polls_gets_full_fetches() {
+    let mut member = Member::new(DEFAULTS, 1);
+    for _ in 0..200 {
+        member.run(1, |_| 0);
+        member.now_ms += 15_000;
+    }
+    assert!(member.processed > 200 * REQUESTED * 8 / 10, "{}", member.processed);
+}
+
+#[test]
+fn a_mix_of_fast_and_slow_records_expires_no_lock() {
+    for seed in 0..100 {
+        let mut member = Member::new(DEFAULTS, 1);
+        let mut rng = SeededRng::new(seed);
+        let mut work = || if rng.below(10) == 0 { 10_000 } else { 10 };
+        member.run(200, |records| (0..records).map(|_| work()).sum());
+        assert_eq!(member.expired, 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_member_with_a_cost_per_poll_gets_full_fetches_with_a_configured_lock() {
+    let mut member = Member::new(SharePartitionConfig { may_extend_locks: false, ..DEFAULTS }, 1);
+    assert_eq!(member.run(12, |_| 11_000), REQUESTED);
 }

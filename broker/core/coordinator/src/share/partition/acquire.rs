@@ -43,8 +43,10 @@ impl AcquireRequest {
 pub struct LogBatch {
     pub first: i64,
     pub last: i64,
-    /// `false` for control batches and for aborted batches that the group must not see.
+    /// `false` for control batches, empty batches, and aborted batches that the group must not see.
     pub has_records: bool,
+    /// Whether compaction has removed some of its records.
+    pub has_gaps: bool,
 }
 
 /// A range of acquired records.
@@ -175,11 +177,7 @@ impl SharePartition {
             acquired: Vec::new(),
             count: 0,
             is_full: request.records_wanted() <= 0,
-            hard_limit: if request.is_strict {
-                request.records_wanted()
-            } else {
-                request.allowance.records
-            },
+            hard_limit: if request.is_strict { request.records_max } else { i64::MAX },
             current_batch: None,
             is_throttled: false,
             new_batches: Vec::new(),
@@ -255,7 +253,7 @@ impl SharePartition {
         }
         for range in free {
             self.throttle(now_ms, acquisition, &range);
-            let Some(last) = self.last_to_acquire(acquisition, &range) else { break };
+            let Some(last) = self.last_to_acquire(acquisition, &range, batch) else { break };
             let deliveries = range.value.deliveries.saturating_add(1);
             let (member, until_ms) =
                 (Arc::clone(&acquisition.request.member), acquisition.until_ms);
@@ -268,7 +266,7 @@ impl SharePartition {
             acquisition.add(range.first, last, deliveries);
         }
         acquisition.is_full |=
-            acquisition.count >= acquisition.request.records_max.min(acquisition.hard_limit);
+            acquisition.count >= acquisition.request.records_wanted().min(acquisition.hard_limit);
     }
 
     /// Applies the throttle when a fetch reaches another in-flight batch with `range`.
@@ -305,6 +303,7 @@ impl SharePartition {
         &self,
         acquisition: &mut Acquisition<'_>,
         range: &OffsetRange<InFlightState>,
+        batch: &LogBatch,
     ) -> Option<i64> {
         let request = acquisition.request;
         if acquisition.is_full {
@@ -314,7 +313,9 @@ impl SharePartition {
             acquisition.is_full = true;
             return (acquisition.count == 0 && !request.has_others).then_some(range.first);
         }
-        let left = acquisition.hard_limit - acquisition.count;
+        // A part of a compacted batch may contain no record, and librdkafka never acknowledges such a response.
+        let allowed = if batch.has_gaps { i64::MAX } else { request.allowance.records };
+        let left = acquisition.hard_limit.min(allowed) - acquisition.count;
         (left > 0).then(|| range.last.min(range.first.saturating_add(left - 1)))
     }
 }

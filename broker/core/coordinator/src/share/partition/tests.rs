@@ -38,11 +38,11 @@ pub(super) fn request_of(member: &str, records_max: i64) -> AcquireRequest {
 }
 
 pub(super) fn records(first: i64, last: i64) -> LogBatch {
-    LogBatch { first, last, has_records: true }
+    LogBatch { first, last, has_records: true, has_gaps: false }
 }
 
 fn markers(first: i64, last: i64) -> LogBatch {
-    LogBatch { first, last, has_records: false }
+    LogBatch { first, last, has_records: false, has_gaps: false }
 }
 
 fn ack(first: i64, last: i64, kind: AckType) -> [Ack; 1] {
@@ -75,6 +75,8 @@ fn an_allowance_splits_a_batch_and_its_extended_lock_survives_a_renewal() {
     assert_eq!(ranges(&partition.acquire(0, &request, 0, &[records(0, 9)])), [(0, 2, 1)]);
     assert_eq!(partition.acknowledge(5, "a", &ack(0, 2, AckType::Renew)), Ok(None));
     assert_eq!(partition.earliest_deadline(5), 3_000);
+    let compacted = [LogBatch { has_gaps: true, ..records(0, 9) }, records(10, 19)];
+    assert_eq!(ranges(&partition.acquire(5, &request, 3, &compacted)), [(3, 9, 1)]);
 }
 
 #[test]
