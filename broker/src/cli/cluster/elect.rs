@@ -79,8 +79,8 @@ impl ElectArgs {
             let partition = |item: &LeaderChange| TopicPartition::new(&*item.topic, item.partition);
             let partitions = elected.iter().map(partition).collect();
             let results = placement::elect(&cluster, election, &partitions).await?;
-            let accepted = results.iter().filter(|(_, result)| result.is_ok());
-            let leaderless = leaderless(&cluster, accepted.map(|(name, _)| name.clone()).collect()).await?;
+            let accepted = results.iter().filter(|it| it.1.is_ok()).map(|it| it.0.clone());
+            let leaderless = leaderless(&cluster, election, accepted.collect()).await?;
             let verify = |(name, result): (TopicPartition, Result<(), _>)| match result {
                 Ok(()) if leaderless.contains(&name) => Err(Failure::new(format!(
                     "{name} still has no leader {LEADER_TIMEOUT:?} after the election; its replica may be unable to \
@@ -116,6 +116,7 @@ impl ElectArgs {
 /// Returns the `partitions` that have no working leader after [`LEADER_TIMEOUT`].
 async fn leaderless(
     cluster: &Cluster,
+    election: ElectionType,
     mut partitions: Vec<TopicPartition>,
 ) -> Result<Vec<TopicPartition>, Failure> {
     let deadline = Instant::now() + LEADER_TIMEOUT;
@@ -127,6 +128,8 @@ async fn leaderless(
             return Ok(partitions);
         }
         sleep(super::WAIT_INTERVAL).await;
+        // A replica that has just restarted is the leader until it reports its damage, so the election may have done nothing.
+        placement::elect(cluster, election, &partitions.iter().cloned().collect()).await?;
     }
 }
 
