@@ -61,7 +61,12 @@ function groupProblem({ group_problems: groups, group_problem_count: count }) {
   /** @type {[string, string][]} */
   const links = groups.slice(0, GROUPS_LISTED_MAX).map(({ group, cause }) => [`${group} (${cause})`, groupUrl(group)]);
   if (count > links.length) links.push([`${count - links.length} more`, "#/groups?sort=cause"]);
-  return ["warning", `${formatCount(count, "consumer group")} with a problem.`, "See the cause and the next steps for", links];
+  return [
+    "warning",
+    `${formatCount(count, "consumer group")} with a problem.`,
+    "See the cause and the next steps for",
+    links,
+  ];
 }
 
 /**
