@@ -67,6 +67,12 @@ fn hung_consumer_is_stopped_once_it_leaves() {
     // Only the Java client with the classic protocol sends a reason.
     assert_eq!(world.end(LEFT, 5), Cause::Stopped);
     assert!(world.findings[0].stalled_ms >= 300_000);
+
+    // This group is too young to count as a service if it closes, so only its poll interval shows the failure.
+    let mut world = World::healthy(1);
+    world.group.poll_interval_ms = 60_000;
+    world.stays_healthy(60, World::hang);
+    assert_eq!(world.end(LEFT, 5), Cause::Stopped);
 }
 
 #[test]
