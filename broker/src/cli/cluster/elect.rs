@@ -128,8 +128,11 @@ async fn leaderless(
             return Ok(partitions);
         }
         sleep(super::WAIT_INTERVAL).await;
-        // A replica that has just restarted is the leader until it reports its damage, so the election may have done nothing.
-        placement::elect(cluster, election, &partitions.iter().cloned().collect()).await?;
+        // A replica that has just restarted is the leader until it reports its damage, so an unclean election may have
+        // done nothing. A second preferred election would undo the resignation of a leader that cannot serve.
+        if election == ElectionType::Unclean {
+            placement::elect(cluster, election, &partitions.iter().cloned().collect()).await?;
+        }
     }
 }
 
