@@ -165,6 +165,7 @@ async fn serve(
         true
     });
     let mut pending = apply_acks(&mut lookup, request, member);
+    broker.shares().shorten_locks(broker.clock().monotonic_ms(), member, &partitions);
     let mut acknowledged = Vec::new();
     if lookup.is_key_ordered {
         // The member can then take the next records of the keys that it frees. The response waits for the write anyway.

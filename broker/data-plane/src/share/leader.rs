@@ -231,6 +231,13 @@ impl ShareLeader {
         matches!(&*self.stage.lock(), LeaderStage::Serving(it) if it.partition.is_held_by(member))
     }
 
+    /// See [`SharePartition::shorten_locks`].
+    pub fn shorten_locks(&self, now_ms: i64, member: &str, drain_ms: i64) {
+        if let LeaderStage::Serving(serving) = &mut *self.stage.lock() {
+            serving.partition.shorten_locks(now_ms, member, drain_ms);
+        }
+    }
+
     /// Releases the records of a member whose session ended.
     pub fn release(&self, member: &str) {
         let released = self.serving(|serving| Ok(serving.partition.release(member)));

@@ -1,6 +1,6 @@
 //! The share partitions that this broker leads, their shared timer, and the tasks that load and write their state.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::leader_memory::LeaderMemory;
 use broker_coordinator::share::metrics::{self, ShareMetrics};
 use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
-use broker_coordinator::share::session::{SessionMember, ShareSessions};
+use broker_coordinator::share::session::{SessionMember, SessionPartitions, ShareSessions};
 use broker_replication::Partition;
 use broker_replication::inter_broker::LocalProducer;
 use controller::image::configs::ConfigResourceType;
@@ -195,6 +195,18 @@ impl ShareManager {
     /// Returns whether a member holds any record on this broker.
     pub fn has_records_of(&self, member: &SessionMember) -> bool {
         self.leaders_of(&member.group).iter().any(|leader| leader.is_held_by(&member.id))
+    }
+
+    /// Shortens the locks of a member in the partitions that are no longer in its session.
+    pub fn shorten_locks(&self, now_ms: i64, member: &SessionMember, session: &SessionPartitions) {
+        let Some(drain_ms) = session.drain_ms else { return };
+        let kept: HashSet<_> = session.all.iter().collect();
+        for leader in self.leaders_of(&member.group) {
+            if !kept.contains(&(leader.key.topic_id, leader.key.partition)) {
+                leader.shorten_locks(now_ms, &member.id, drain_ms);
+                self.follow_up(&leader);
+            }
+        }
     }
 
     /// Releases the records of a member whose session ended.

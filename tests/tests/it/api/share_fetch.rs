@@ -223,6 +223,47 @@ fn acknowledging_a_forgotten_partition_acquires_no_more_of_its_records() {
     broker.stop();
 }
 
+/// The Java client discards the acknowledgements for a partition that it has removed from its session.
+#[test]
+#[ignore = "needs half a minute; run ./test full"]
+fn the_extended_locks_of_a_forgotten_partition_expire_first() {
+    let topic = "share-forgotten";
+    let broker = Node::new().start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let topic_id = create_topic(&mut client, topic, 3, &[]).topic_id;
+    start_from_earliest(&mut client, topic);
+    let _ = ShareMember::join(&mut client, Client::connect(&broker.bootstrap()), topic, 0);
+    let record = [(1_700_000_000_000, vec![0])];
+    let _ = client.call(9, &produce_request(BatchBuilder::new(), (topic, &[0, 1, 2]), &record));
+    let request = |member, epoch, partitions: &[i32]| {
+        let named = |index: &i32| FetchPartition { partition_index: *index, ..Default::default() };
+        let topics =
+            vec![FetchTopic { topic_id, partitions: partitions.iter().map(named).collect() }];
+        Request { topics, max_wait_ms: 600_000, ..fetch(topic, member, epoch, topic_id) }
+    };
+    for index in 0..3 {
+        assert_eq!(acquired(&client.call(2, &request("m", index, &[index]))), 1);
+    }
+    // The member keeps partition 1, and shows its speed only after it has removed partition 2.
+    let forgotten_topics_data = vec![ForgottenTopic { topic_id, partitions: vec![2] }];
+    let mut forget = Request { forgotten_topics_data, max_records: 0, ..request("m", 3, &[0]) };
+    forget.topics[0].partitions[0].acknowledgement_batches =
+        vec![AcknowledgementBatch { acknowledge_types: vec![1], ..Default::default() }];
+    for request in [forget, Request { max_records: 0, ..request("m", 4, &[]) }] {
+        assert_eq!(client.call(2, &request).error_code, 0);
+    }
+
+    let mut epoch = -1;
+    let first = std::iter::repeat_with(|| {
+        epoch += 1;
+        client.call(2, &Request { max_wait_ms: 1_000, ..request("n", epoch, &[1, 2]) }).responses
+    });
+    let mut partitions = first.flatten().flat_map(|topic| topic.partitions);
+    let redelivered = partitions.find(|it| !it.acquired_records.is_empty() || it.error_code != 0);
+    assert_eq!(redelivered.map(|it| (it.partition_index, it.error_code)), Some((2, 0)));
+    broker.stop();
+}
+
 #[test]
 fn a_new_isolation_level_applies_to_later_aborted_records() {
     let (_node, broker, mut client, mut member) = start_member("read_committed");

@@ -140,6 +140,11 @@ impl Pace {
         records.max(if may_try { self.trial_records } else { 0 }).max(1)
     }
 
+    /// Returns the time in which the member finishes a limited fetch from each broker, or `None` before a measurement.
+    pub fn drain_ms(&self) -> Option<i64> {
+        Some((self.single_ms? * TARGET_FACTOR).max(TARGET_MS_MIN) * LOCK_FACTOR_MAX)
+    }
+
     /// Records that a fetch has acquired `records` records with locks of `lock_ms`, up to these offsets.
     pub fn acquired(
         &mut self,

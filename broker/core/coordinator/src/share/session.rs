@@ -52,6 +52,8 @@ struct Session {
     rotation: usize,
     /// See [`SessionPartitions::may_be_revoked`].
     may_be_revoked: bool,
+    /// Whether the member has removed partitions, which [`SessionPartitions::drain_ms`] has not reported yet.
+    has_forgotten: bool,
     pace: Pace,
 }
 
@@ -85,6 +87,9 @@ pub struct SessionPartitions {
     /// Whether a partition was added together with acknowledgements. The Java client also sends such a request for a
     /// revoked partition. It then never removes that partition again, and discards some of its acknowledgements.
     pub may_be_revoked: bool,
+    /// The time that the member needs for its records, once after it has removed partitions. The Java client discards
+    /// most acknowledgements for those, so their locks should not stay extended for longer.
+    pub drain_ms: Option<i64>,
 }
 
 impl ShareSessions {
@@ -162,6 +167,7 @@ impl ShareSessions {
                     partitions: Vec::new(),
                     rotation: 0,
                     may_be_revoked: false,
+                    has_forgotten: false,
                     pace: Pace::default(),
                 })
             }
@@ -263,7 +269,9 @@ impl Session {
             let forgotten: HashSet<&TopicIdPartition> = request.forgotten.iter().collect();
             self.partitions.retain(|partition| !forgotten.contains(partition));
             new.retain(|partition| !forgotten.contains(partition));
+            self.has_forgotten = true;
         }
+        let drain_ms = self.pace.drain_ms().filter(|_| std::mem::take(&mut self.has_forgotten));
         if !new.is_empty() {
             let acknowledged: HashSet<&TopicIdPartition> = request.acknowledged.iter().collect();
             self.may_be_revoked |= new.iter().any(|partition| acknowledged.contains(partition));
@@ -273,7 +281,7 @@ impl Session {
         let mut all = self.partitions.clone();
         let rotation = self.rotation % all.len().max(1);
         all.rotate_left(rotation);
-        SessionPartitions { all, new, may_be_revoked: self.may_be_revoked }
+        SessionPartitions { all, new, may_be_revoked: self.may_be_revoked, drain_ms }
     }
 }
 

@@ -35,6 +35,18 @@ impl SharePartition {
         !held.is_empty()
     }
 
+    /// Makes the locks of a member expire after `drain_ms` at the latest, but not before one more lock duration.
+    pub fn shorten_locks(&mut self, now_ms: i64, member: &str, drain_ms: i64) {
+        let until_ms = now_ms.saturating_add(drain_ms.max(self.config.lock_ms));
+        for range in self.ranges_where(|state| state.is_held_by(member)) {
+            let DeliveryState::Acquired(mut lock) = range.value.state.clone() else { continue };
+            lock.until_ms = lock.until_ms.min(until_ms);
+            self.wake_at(lock.until_ms);
+            let record = range.value.with_state(DeliveryState::Acquired(lock));
+            self.records.set(range.first, range.last, record);
+        }
+    }
+
     /// Returns the ranges in a retry backoff with its end time. Kafka's record format cannot store this.
     pub fn backoffs(&self, now_ms: i64) -> Vec<OffsetRange<i64>> {
         let backoffs = self.records.iter().filter_map(|OffsetRange { first, last, value }| {

@@ -80,6 +80,21 @@ fn an_allowance_splits_a_batch_and_its_extended_lock_survives_a_renewal() {
 }
 
 #[test]
+fn a_shortened_lock_leaves_the_member_time_to_finish() {
+    let mut partition = SharePartition::new(CONFIG, &PersistedState::default());
+    let allowance = Allowance { records: 3, extra_lock_ms: 4_000 };
+    let request = AcquireRequest { allowance, ..request_of("a", 500) };
+    partition.acquire(0, &request, 0, &[records(0, 9)]);
+    for (member, drain_ms, until_ms) in
+        [("b", 0, 5_000), ("a", 9_000, 5_000), ("a", 2_000, 2_500), ("a", 0, 1_500)]
+    {
+        partition.shorten_locks(500, member, drain_ms);
+        assert_eq!(partition.earliest_deadline(500), until_ms);
+    }
+    assert!(partition.on_time(1_500));
+}
+
+#[test]
 fn slow_members_divide_the_end_of_a_backlog() {
     let mut partition = SharePartition::new(CONFIG, &PersistedState::default());
     let mut share = |now_ms, member, records, log_end| {
