@@ -52,7 +52,8 @@ pub(crate) async fn handle(
         is_omitted: false,
     };
     let selected = match (&request.samples_of_topic, &request.samples_of_group) {
-        (Some(topic), _) => may_describe(Resource::Topic(topic)).then(|| history.of_topic(topic)),
+        (Some(topic), _) => may_describe(Resource::Topic(topic))
+            .then(|| history.of_topic(topic, has_had_traffic(broker, topic))),
         (_, Some(group)) if may_describe(Resource::Group(group)) => {
             history.of_group(group, &|topic| may_describe(Resource::Topic(topic)))
         }
@@ -72,6 +73,10 @@ pub(crate) async fn handle(
         producers,
         ..Default::default()
     }
+}
+
+fn has_had_traffic(broker: &Broker, topic: &str) -> bool {
+    broker.replicas().topics().by_name(topic).is_some_and(|it| it.counters.traffic() != [0; 3])
 }
 
 fn producers(broker: &Broker, context: &RequestContext, topic: &str) -> Vec<ProducerLoad> {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use broker_data_plane::broker::Broker;
+use controller::MetadataImage;
 use node_common::clock::Clock;
 use node_common::load_history::{RESOURCES_MAX, SAMPLE_INTERVAL_MS};
 use node_common::prometheus::histogram::HistogramSnapshot;
@@ -39,6 +40,7 @@ async fn run(broker: Weak<Broker>, clock: Clock) {
         topics: HashMap::new(),
         produce_latency: HistogramSnapshot::default(),
     };
+    let mut last_image: Option<Arc<MetadataImage>> = None;
     loop {
         // The margin prevents a second sample for the same time if the timer fires early by the wall clock.
         let now_ms = clock.wall_ms();
@@ -49,6 +51,13 @@ async fn run(broker: Weak<Broker>, clock: Clock) {
         let (mut sample, topics) = counters.advance(&broker);
         add_disk_usage(&broker, &mut sample);
         let mut history = broker.metrics().load.write();
+        let image = broker.image();
+        if let Some(before) = last_image.replace(Arc::clone(&image)) {
+            let is_gone = |id| image.topics.by_id(&id).is_none();
+            history.forget_topics(&|name| {
+                before.topics.by_name(name).is_some_and(|it| is_gone(it.id))
+            });
+        }
         let lag = history.lag.unwrap_or(-1);
         history.topics = topics;
         history.push(LoadSample { time_ms, lag, ..sample });

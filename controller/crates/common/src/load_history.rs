@@ -100,10 +100,14 @@ impl LoadHistory {
         self.group_series.record(time_ms, groups, series::UNKNOWN, |[lag, ..]| lag);
     }
 
-    /// Returns the traffic of a topic.
-    pub fn of_topic(&self, name: &str) -> ResourceHistory {
+    /// Drops the histories of deleted topics, which a new topic with the same name must not inherit.
+    pub fn forget_topics(&mut self, is_deleted: &dyn Fn(&str) -> bool) {
+        self.topic_series.retain(&|name| !is_deleted(name));
+    }
+
+    /// Returns the traffic of a topic. `has_load` is whether it has ever had traffic on this broker.
+    pub fn of_topic(&self, name: &str, has_load: bool) -> ResourceHistory {
         let Some(series) = self.topic_series.get(name) else {
-            let has_load = self.topics.iter().any(|topic| *topic.name == *name);
             return self.topic_series.missing(has_load);
         };
         series.history(|time_ms, [records_in, bytes_in, bytes_out]| LoadSample {
@@ -231,12 +235,12 @@ mod tests {
             history.topics.clear();
         }
         assert_eq!(lags(&history, "billing"), [5, -1, -1, -1, 0]);
-        let bytes = history.of_topic("orders").samples.into_iter().map(|it| it.bytes_in);
+        let bytes = history.of_topic("orders", true).samples.into_iter().map(|it| it.bytes_in);
         assert_eq!(bytes.collect::<Vec<_>>(), [7.0, 0.0, 0.0, -1.0, 0.0]);
         history.push(sample(2));
         assert_eq!(lags(&history, "billing"), [5, 0]);
         history.push(sample(800));
-        assert_eq!(history.of_topic("orders"), ResourceHistory::default());
+        assert_eq!(history.of_topic("orders", true), ResourceHistory::default());
     }
 
     #[test]
@@ -276,6 +280,21 @@ mod tests {
         assert!(!history.of_group("elsewhere", &|_| true).unwrap().is_omitted);
         let kept = history.groups.iter().filter(|it| !lags(&history, &it.group).is_empty()).count();
         assert!(kept > 400 && kept * SAMPLES_MAX * 12 <= series::BYTES_MAX, "{kept}");
+    }
+
+    #[test]
+    fn a_sporadic_topic_without_a_history_is_omitted_and_not_idle() {
+        let topic =
+            |name: &str, bytes_in| TopicLoad { name: name.into(), bytes_in, ..Default::default() };
+        let mut history = LoadHistory::default();
+        history.topics = (0..2000).map(|number| topic(&format!("t{number}"), 100.0)).collect();
+        history.topics.push(topic("sporadic", 1.0));
+        for (slot, is_omitted) in [(1, true), (2, true), (721, false)] {
+            history.push(sample(slot));
+            history.topics.clear();
+            assert_eq!(history.of_topic("sporadic", true).is_omitted, is_omitted, "{slot}");
+            assert!(!history.of_topic("idle", false).is_omitted);
+        }
     }
 
     #[test]

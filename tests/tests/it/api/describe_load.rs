@@ -9,6 +9,7 @@ use tests::cluster::wait_until;
 use tests::secured::Secured;
 use tests::topics::create_topic;
 
+use crate::commands::run_cli;
 use crate::web_console::{commit, produce};
 
 pub(super) const REQUEST: Request = Request {
@@ -127,6 +128,22 @@ fn check_histories_and_producers(mut users: [Client; 3]) {
         assert_eq!(responses.each_ref().map(has_traffic), expected);
         assert_eq!(responses.map(|it| it.producers.is_some()), [true, false, false]);
     }
+}
+
+#[test]
+fn a_recreated_topic_does_not_inherit_the_history() {
+    let node = Node::new().with("barnabas.http.listeners", "http://127.0.0.1:0");
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let request = Request { samples_of_topic: Some("orders".into()), ..Default::default() };
+    let is_empty = |client: &mut Client| client.call(0, &request).samples.unwrap().is_empty();
+    let _ = create_topic(&mut client, "orders", 1, &[]);
+    produce(&mut client, "orders", &["a"]);
+    wait_until("the topic has a history", || (!is_empty(&mut client)).then_some(()));
+    let _ = run_cli(&broker.bootstrap(), "topic delete orders --yes").ok();
+    let _ = create_topic(&mut client, "orders", 1, &[]);
+    wait_until("the history is gone", || is_empty(&mut client).then_some(()));
+    broker.stop();
 }
 
 #[test]

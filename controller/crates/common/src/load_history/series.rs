@@ -52,8 +52,8 @@ pub(super) struct Series {
 #[derive(Debug, Default)]
 pub(super) struct SeriesTable {
     series: BTreeMap<String, Series>,
-    /// Whether a resource did not fit in the last interval.
-    is_full: bool,
+    /// The time of the last interval in which a resource did not fit, if that was in the last hour.
+    full_ms: Option<i64>,
 }
 
 impl SeriesTable {
@@ -71,8 +71,9 @@ impl SeriesTable {
         let old = self.series.iter().map(|(name, series)| cost(name, series.topics()));
         let new = observations.iter().map(|it| cost(it.name, it.topics.iter().map(|it| &*it.0)));
         let costs: Vec<usize> = old.chain(new).collect();
-        self.is_full = costs.iter().sum::<usize>() > BYTES_MAX;
-        if self.is_full {
+        self.full_ms.take_if(|full_ms| !is_recent(*full_ms, time_ms));
+        if costs.iter().sum::<usize>() > BYTES_MAX {
+            self.full_ms = Some(time_ms);
             let old = self.series.values().map(|series| {
                 let peak = series.values.iter().copied().map(load).fold(0.0, f32::max);
                 DISPLACEMENT_FACTOR * priority(peak, series.is_inactive)
@@ -94,13 +95,17 @@ impl SeriesTable {
         self.series.iter()
     }
 
+    pub(super) fn retain(&mut self, keeps: &dyn Fn(&str) -> bool) {
+        self.series.retain(|name, _| keeps(name));
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&Series> {
         self.series.get(name)
     }
 
     /// Returns the history of a resource that has no series.
     pub(super) fn missing(&self, has_load: bool) -> ResourceHistory {
-        ResourceHistory { samples: Vec::new(), is_omitted: self.is_full && has_load }
+        ResourceHistory { samples: Vec::new(), is_omitted: self.full_ms.is_some() && has_load }
     }
 
     pub(super) fn encode(&self, writer: &mut Writer) -> Result<(), EncodeError> {
