@@ -167,7 +167,7 @@ fn check_deletable(status: &MirrorStatus) -> Result<(), Failure> {
     match status
         .topics
         .iter()
-        .find(|it| !matches!(it.state, TopicState::Stopped | TopicState::Returned))
+        .find(|it| !matches!(it.state, TopicState::Writable | TopicState::Returned))
     {
         Some(active) => Err(Failure::new(format!(
             "topic {} is not stopped; promote the topics of the mirror or fail over first, or pause the mirror \

@@ -108,7 +108,7 @@ impl ChangeDecision<'_> {
             MirrorChange::AddAcls { mirror, acls } => self.add_acls(mirror, acls),
             MirrorChange::RemoveAcls { mirror, ids } => self.remove_acls(mirror, ids),
             MirrorChange::CreateTopic(topic) => self.create_topic(topic),
-            MirrorChange::Fence(request) => self.fence(request),
+            MirrorChange::Block(request) => self.block(request),
             MirrorChange::Truncate(request) => self.truncate(request),
             MirrorChange::Topic { topic_id, state_epoch, change } => {
                 self.change_topic(*topic_id, *state_epoch, change)
@@ -194,7 +194,7 @@ impl ChangeDecision<'_> {
     fn delete_mirror(&mut self, name: &Arc<str>) -> Result<(), ApiError> {
         let image = self.image;
         let is_done =
-            |it: &MirrorTopic| matches!(it.state, MirrorState::Stopped | MirrorState::Returned);
+            |it: &MirrorTopic| matches!(it.state, MirrorState::Writable | MirrorState::Returned);
         let active = image.mirrors.topics_of(name).find(|(_, it)| !is_done(it));
         if let Some(topic) = active.and_then(|(id, _)| image.topics.by_id(&id)) {
             return Err(ApiError::invalid(format!(
@@ -358,7 +358,7 @@ fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
     for record in out.iter() {
         if let MetadataRecord::RemoveTopic { topic_id } = record
             && let Some(mirrored) = image.mirrors.topic(topic_id)
-            && mirrored.state == MirrorState::Stopped
+            && mirrored.state == MirrorState::Writable
             && let Some(mirror) = image.mirrors.get(&mirrored.mirror)
             && let Some(topic) = image.topics.by_id(topic_id)
         {

@@ -19,7 +19,7 @@ pub(super) fn read_only(image: &MetadataImage, topic_id: Uuid) -> Option<ReadOnl
     let is_temporary = topic.state.is_transfer()
         || matches!(
             topic.state,
-            MirrorState::Fenced | MirrorState::Draining | MirrorState::Stopping
+            MirrorState::Blocked | MirrorState::Draining | MirrorState::CuttingOver
         );
     let mirror = &topic.mirror;
     let message = if topic.state.is_transfer() {

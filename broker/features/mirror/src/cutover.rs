@@ -106,8 +106,8 @@ fn plan_failover(
     let image = context.node.image();
     let selected = select(&image, &mirror.name, selection, MirrorState::is_copying)?;
     let changes = selected.iter().filter_map(|local| match local.mirrored.state {
-        MirrorState::Stopping | MirrorState::Stopped => None,
-        MirrorState::Fenced => Some(local.change(MirrorTopicChange::CancelFailback)),
+        MirrorState::CuttingOver | MirrorState::Writable => None,
+        MirrorState::Blocked => Some(local.change(MirrorTopicChange::CancelResync)),
         MirrorState::Repairing | MirrorState::Returning | MirrorState::Returned => {
             Some(local.change(MirrorTopicChange::CancelTransfer))
         }
@@ -119,7 +119,7 @@ fn plan_failover(
 fn started_cutover(selected: &[LocalTopic<'_>]) -> StartedCutover {
     let topics = selected.iter().map(|local| local.name().to_owned()).collect();
     let already_writable =
-        selected.iter().filter(|it| it.mirrored.state == MirrorState::Stopped).count();
+        selected.iter().filter(|it| it.mirrored.state == MirrorState::Writable).count();
     StartedCutover { topics, already_writable, moved_groups: Vec::new() }
 }
 
@@ -144,7 +144,9 @@ async fn plan_promotion(
     if matches!(safeguard, Safeguard::Fence | Safeguard::FenceWhenIdle) {
         reject_unfenced(context, mirror, &topics).await?;
     }
-    topics.retain(|it| !matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
+    topics.retain(|it| {
+        !matches!(it.mirrored.state, MirrorState::CuttingOver | MirrorState::Writable)
+    });
     let Some(first) = topics.first() else { return Ok((started, Vec::new())) };
     if let Some(local) = topics.iter().find(|local| !local.mirrored.state.is_fetching()) {
         return Err(refusal(format!(
@@ -200,7 +202,8 @@ async fn reject_unfenced(
 ) -> Result<(), ApiError> {
     let advice = "stop its producers there, and omit it with --exclude";
     let mut cut_over = topics.to_vec();
-    cut_over.retain(|it| matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
+    cut_over
+        .retain(|it| matches!(it.mirrored.state, MirrorState::CuttingOver | MirrorState::Writable));
     for local in &cut_over {
         let topic = local.mirrored;
         if topic.is_forced || topic.source_fence.as_ref().is_none_or(|it| it.is_lifting) {
@@ -269,7 +272,7 @@ pub(crate) fn taken_over_from(image: &MetadataImage, cluster_id: &str) -> Vec<To
         topic: local.name().to_owned(),
         topic_id: local.topic.id.to_string(),
         source_topic_id: local.mirrored.source_topic_id.to_string(),
-        is_stopped: local.mirrored.state == MirrorState::Stopped,
+        is_stopped: local.mirrored.state == MirrorState::Writable,
         cutover_ms: local.mirrored.cutover_ms,
         partitions: points(image, local.topic.id),
     };
@@ -344,7 +347,7 @@ pub(crate) async fn restart(
         // These checks are repeated behind the fence. Here they keep a mistaken request from interrupting the clients.
         // A failure also lifts the fence of an interrupted attempt, behind which no transaction can complete.
         rewind::prepare(context, &topics, true).await?;
-        context.submit_all(topics.into_iter().map(MirrorChange::Fence).collect()).await?;
+        context.submit_all(topics.into_iter().map(MirrorChange::Block).collect()).await?;
         let (started, topics) = plan(context, mirror, selection, source).await?;
         check_confirmed(&started, confirmed)?;
         rewind::prepare(context, &topics, false).await?;
@@ -364,9 +367,9 @@ async fn cancel_failback(context: &Context, ids: &BTreeSet<Uuid>) -> Result<(), 
     let (image, mut changes) = (context.latest_image().await?, Vec::new());
     for &topic_id in ids {
         if let Some(topic) = image.mirrors.topic(&topic_id)
-            && topic.state == MirrorState::Fenced
+            && topic.state == MirrorState::Blocked
         {
-            let (state_epoch, change) = (topic.state_epoch, MirrorTopicChange::CancelFailback);
+            let (state_epoch, change) = (topic.state_epoch, MirrorTopicChange::CancelResync);
             changes.push(MirrorChange::Topic { topic_id, state_epoch, change });
         }
     }
@@ -500,7 +503,7 @@ fn select_prefixes<'a>(
     }
     prefixes.retain(|_, prefix| {
         let read_only = image.mirrors.read_only(&prefix.topic.id);
-        read_only.is_none_or(|it| matches!(it.state, MirrorState::Fenced | MirrorState::Returned))
+        read_only.is_none_or(|it| matches!(it.state, MirrorState::Blocked | MirrorState::Returned))
     });
     let matcher = Matcher::new(&selection.include, &selection.exclude)?;
     check_schedules(image, &prefixes.keys().copied().collect(), &matcher)?;

@@ -9,7 +9,7 @@
 //! | `fetcher/tombstones.rs` | checks that compaction has removed no tombstone that the local log needs |
 //! | `fetcher/append.rs` | writes a response to the log |
 //! | `fetcher/rate.rs` | limits and measures throughput |
-//! | `fetcher/cutover.rs` | the leader's steps in `Stopping` and `Truncating` |
+//! | `fetcher/cutover.rs` | the leader's steps in `CuttingOver` and `Truncating` |
 //! | `fetcher/reporter.rs` | sends batched changes to the controller |
 //! | `fetcher/progress.rs` | progress and metrics |
 

@@ -268,12 +268,12 @@ impl Mirroring {
         let mut topics = Vec::new();
         for local in LocalTopic::all(&image, &mirror.name) {
             let (state, failure) = match &local.mirrored.state {
-                MirrorState::Fenced => (TopicState::Fenced, None),
+                MirrorState::Blocked => (TopicState::Blocked, None),
                 MirrorState::Truncating => (TopicState::Truncating, None),
                 MirrorState::Mirroring => (TopicState::Mirroring, None),
                 MirrorState::Draining => (TopicState::Draining, None),
-                MirrorState::Stopping => (TopicState::Stopping, None),
-                MirrorState::Stopped => (TopicState::Stopped, None),
+                MirrorState::CuttingOver => (TopicState::CuttingOver, None),
+                MirrorState::Writable => (TopicState::Writable, None),
                 MirrorState::Repairing => (TopicState::Repairing, None),
                 MirrorState::Returning => (TopicState::Returning, None),
                 MirrorState::Returned => (TopicState::Returned, None),

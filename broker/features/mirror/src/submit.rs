@@ -31,7 +31,7 @@ fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorCha
     for change in changes {
         weight += match &change {
             MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),
-            MirrorChange::Fence(topic) | MirrorChange::Truncate(topic) => topic.partitions.len(),
+            MirrorChange::Block(topic) | MirrorChange::Truncate(topic) => topic.partitions.len(),
             // The topics of a promotion must begin to drain together, or the first ones could complete alone.
             MirrorChange::Topic { change: MirrorTopicChange::Drain(..), .. } => 1,
             MirrorChange::Topic { topic_id, .. } => {

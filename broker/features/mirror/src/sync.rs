@@ -104,7 +104,7 @@ impl MirrorSync {
         if !broken.is_empty() {
             let image = self.context.node.image();
             let mut fenced = fence::with_fence(&LocalTopic::all(&image, &self.name), false);
-            fenced.retain(|local| local.mirrored.state == MirrorState::Stopped);
+            fenced.retain(|local| local.mirrored.state == MirrorState::Writable);
             let names: BTreeSet<&str> = fenced.iter().map(|local| local.name()).collect();
             broken.retain(|topic, _| names.contains(topic.as_str()));
         }
@@ -399,7 +399,7 @@ impl MirrorSync {
         let previous = std::mem::take(&mut status.written_after_cutover);
         for local in LocalTopic::all(image, &self.name) {
             let (topic, known) = (local.name(), previous.get(local.name()).copied());
-            if local.mirrored.state == MirrorState::Stopped
+            if local.mirrored.state == MirrorState::Writable
                 && has_cutover(image, local.topic.id)
                 && let Some(offsets @ 1..) = ends.after_cutover(image, local.topic.id).or(known)
             {

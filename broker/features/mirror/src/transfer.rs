@@ -87,8 +87,8 @@ fn state_for(
 ) -> Result<Option<TopicState>, ApiError> {
     let name = local.name();
     let state = match (&local.mirrored.state, direction) {
-        (MirrorState::Stopped, _) if !has_cutover(image, local.topic.id) => return Ok(None),
-        (MirrorState::Stopped, _) => TopicState::Stopped,
+        (MirrorState::Writable, _) if !has_cutover(image, local.topic.id) => return Ok(None),
+        (MirrorState::Writable, _) => TopicState::Writable,
         (MirrorState::Returning, _) => TopicState::Returning,
         (MirrorState::Repairing, Direction::Repair) => TopicState::Repairing,
         (MirrorState::Returned, _) | (_, Direction::Repair) => return Ok(None),

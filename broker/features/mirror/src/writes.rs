@@ -151,7 +151,7 @@ impl Side {
         topics: &[LocalTopic<'_>],
     ) {
         let sent = Instant::now();
-        let is_writable = |local: &LocalTopic<'_>| local.mirrored.state == MirrorState::Stopped;
+        let is_writable = |local: &LocalTopic<'_>| local.mirrored.state == MirrorState::Writable;
         let mut totals: BTreeMap<String, (usize, i64, Producers)> = BTreeMap::new();
         if topics.iter().any(is_writable) {
             let request = PeerRequest::Writes { mirror: mirror.to_owned() };

@@ -240,7 +240,7 @@ async fn begin_cutover(
 
 fn is_stopping(status: &MirrorStatus, names: &BTreeSet<String>) -> bool {
     let mut topics = status.topics.iter().filter(|topic| names.contains(&topic.topic));
-    topics.any(|topic| matches!(topic.state, TopicState::Draining | TopicState::Stopping))
+    topics.any(|topic| matches!(topic.state, TopicState::Draining | TopicState::CuttingOver))
 }
 
 /// Waits until the cutover of the named topics has ended or `limit` has passed, and returns their status.
@@ -267,9 +267,11 @@ fn show_cutover(
     for problem in Summary::of(status).problems {
         print_stderr(&problem);
     }
-    if let Some(topic) = status.topics.iter().find(|topic| topic.state != TopicState::Stopped) {
+    if let Some(topic) = status.topics.iter().find(|topic| topic.state != TopicState::Writable) {
         let reason = match topic.state {
-            TopicState::Stopping => "its cutover continues when all its partitions are available",
+            TopicState::CuttingOver => {
+                "its cutover continues when all its partitions are available"
+            }
             _ => topic.failure.as_deref().unwrap_or("its cutover was cancelled"),
         };
         return Err(Failure::new(format!(

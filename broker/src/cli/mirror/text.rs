@@ -83,7 +83,8 @@ impl Printable for Vec<Summary> {
                 count => Style::Bad.paint(counted(count, "problem")),
             };
             let topics = &summary.topics;
-            let writable = topics.iter().filter(|topic| topic.state == TopicState::Stopped).count();
+            let writable =
+                topics.iter().filter(|topic| topic.state == TopicState::Writable).count();
             let row = vec![
                 summary.mirror.clone(),
                 status,
@@ -150,7 +151,7 @@ impl Printable for Description {
         let mut rows = vec![[heading(&names), heading(&PROGRESS_COLUMNS)].concat()];
         for topic in &self.summary.topics {
             let state = match topic.state {
-                TopicState::Stopped => Style::Good.paint("stopped (writable)"),
+                TopicState::Writable => Style::Good.paint("stopped (writable)"),
                 TopicState::Mirroring => Style::Good.paint(topic.state.name()),
                 TopicState::Failed => Style::Bad.paint(topic.state.name()),
                 _ => Style::Warning.paint(topic.state.name()),

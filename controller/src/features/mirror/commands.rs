@@ -33,9 +33,9 @@ pub enum MirrorChange {
     RemoveAcls { mirror: Arc<str>, ids: Vec<Uuid> },
     /// Creates a topic in the state `Mirroring`.
     CreateTopic(NewMirrorTopic),
-    /// Validates the truncation of a writable topic, and changes its state to `Fenced`.
-    Fence(TruncateTopic),
-    /// Changes `Fenced` to `Truncating`.
+    /// Validates the truncation of a writable topic, and changes its state to `Blocked`.
+    Block(TruncateTopic),
+    /// Changes `Blocked` to `Truncating`.
     Truncate(TruncateTopic),
     /// Changes a mirror topic. Fails with `INVALID_UPDATE_VERSION` unless `state_epoch` is current.
     Topic { topic_id: Uuid, state_epoch: u64, change: MirrorTopicChange },
@@ -114,24 +114,24 @@ pub enum MirrorTopicChange {
     LiftSourceFence,
     /// Removes a source fence that has been lifted.
     ForgetSourceFence,
-    /// Changes `Fenced` to `Stopped`. The topic keeps its cutover points, if it has any.
-    CancelFailback,
-    /// Changes `Draining` to `Stopping`.
+    /// Changes `Blocked` to `Writable`. The topic keeps its cutover points, if it has any.
+    CancelResync,
+    /// Changes `Draining` to `CuttingOver`.
     Promote,
-    /// Changes any state before `Stopping` to `Stopping`.
+    /// Changes any state before `CuttingOver` to `CuttingOver`.
     Failover,
-    /// Changes any state before `Stopping` to `Failed`, with this reason.
+    /// Changes any state before `CuttingOver` to `Failed`, with this reason.
     Fail(Arc<str>),
-    /// Changes `Stopped`, `Repairing` or `Returning` to `Repairing`. A repeated command fails, so that two repairs never
+    /// Changes `Writable`, `Repairing` or `Returning` to `Repairing`. A repeated command fails, so that two repairs never
     /// have the same state epoch.
     BeginRepair,
-    /// Changes `Repairing` to `Stopped`, and sets `repaired_to` of each partition. A repeated command fails.
+    /// Changes `Repairing` to `Writable`, and sets `repaired_to` of each partition. A repeated command fails.
     FinishRepair(Vec<Offset>),
-    /// Changes `Stopped` to `Returning`.
+    /// Changes `Writable` to `Returning`.
     BeginReturn,
     /// Changes `Returning` to `Returned`.
     FinishReturn,
-    /// Changes `Repairing`, `Returning` or `Returned` to `Stopped`.
+    /// Changes `Repairing`, `Returning` or `Returned` to `Writable`.
     CancelTransfer,
 }
 
@@ -139,7 +139,7 @@ pub enum MirrorTopicChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MirrorReport {
     /// No transaction is open, and the log is committed and durable.
-    Stopped(Cutover),
+    CutOver(Cutover),
     /// Every replica has truncated its log.
     Truncated,
     /// The next batches include a transactional one.

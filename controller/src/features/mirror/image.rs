@@ -61,22 +61,22 @@ impl Mirror {
     }
 }
 
-/// The state of a mirror topic. Clients can write only in [`MirrorState::Stopped`].
+/// The state of a mirror topic. Clients can write only in [`MirrorState::Writable`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum MirrorState {
     /// A failback checks what it would discard, and can still be cancelled. Clients can neither write nor read.
-    Fenced,
+    Blocked,
     /// The leaders remove the records that the source does not have. `Mirroring` follows the last report.
     Truncating,
     /// The leaders fetch from the source.
     Mirroring,
     /// A promotion has begun and can still be cancelled. The leaders fetch from the source.
     Draining,
-    /// The leaders abort open transactions and report their cutover points. `Stopped` follows the last report.
-    Stopping,
+    /// The leaders abort open transactions and report their cutover points. `Writable` follows the last report.
+    CuttingOver,
     /// The topic behaves like any other.
-    Stopped,
+    Writable,
     /// Only [`MirrorTopic::repair_producer`] can write, to append the records that reached the source after the cutover.
     Repairing,
     /// The records after the cutover are being copied to the source. Clients can only read.
@@ -106,12 +106,12 @@ impl MirrorState {
     /// Returns the name of the state in lowercase.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Fenced => "fenced",
+            Self::Blocked => "fenced",
             Self::Truncating => "truncating",
             Self::Mirroring => "mirroring",
             Self::Draining => "draining",
-            Self::Stopping => "stopping",
-            Self::Stopped => "stopped",
+            Self::CuttingOver => "stopping",
+            Self::Writable => "stopped",
             Self::Repairing => "repairing",
             Self::Returning => "returning",
             Self::Returned => "returned",
@@ -134,7 +134,7 @@ pub struct MirrorTopic {
     pub state_epoch: u64,
     /// The controller's time at the last change of `state`, in milliseconds since the Unix epoch.
     pub state_since_ms: i64,
-    /// Whether a failover, as opposed to a promotion, led to `Stopping` or `Stopped`.
+    /// Whether a failover, as opposed to a promotion, led to `CuttingOver` or `Writable`.
     pub is_forced: bool,
     /// A time at which the topic was empty or had all records of the source, like `state_since_ms`, or 0 if unknown.
     pub complete_at_ms: i64,
@@ -144,7 +144,7 @@ pub struct MirrorTopic {
     /// `None` until the source has reported the config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delete_retention: Option<DeleteRetention>,
-    /// The records after the cutover points were written after this time. It is 0 before `Stopping`.
+    /// The records after the cutover points were written after this time. It is 0 before `CuttingOver`.
     pub cutover_ms: i64,
     /// Set in `Draining`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -225,11 +225,11 @@ pub struct SourceFence {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorPartition {
-    /// Set from `Stopping` until `Truncating`. Batches with this epoch or a higher one were written by this cluster.
+    /// Set from `CuttingOver` until `Truncating`. Batches with this epoch or a higher one were written by this cluster.
     pub first_local_epoch: Option<LeaderEpoch>,
-    /// Set once a leader has completed `Stopping`.
+    /// Set once a leader has completed `CuttingOver`.
     pub cutover: Option<Cutover>,
-    /// Set until a leader has completed `Truncating`. In `Stopping` it only limits the cutover point.
+    /// Set until a leader has completed `Truncating`. In `CuttingOver` it only limits the cutover point.
     pub truncate_to: Option<CutoverPoint>,
     /// The source's offset up to which repairs have covered the records after the cutover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -319,7 +319,7 @@ impl MirrorsImage {
 
     /// Returns the state of a topic if mirroring prevents writes to it.
     pub fn read_only(&self, topic_id: &Uuid) -> Option<&MirrorTopic> {
-        self.topic(topic_id).filter(|topic| topic.state != MirrorState::Stopped)
+        self.topic(topic_id).filter(|topic| topic.state != MirrorState::Writable)
     }
 
     /// Returns the state that a topic gets when this image is restored from a backup, or `None` for an ordinary topic.

@@ -28,7 +28,7 @@ impl ChangeDecision<'_> {
         state_epoch: u64,
         change: &MirrorTopicChange,
     ) -> Result<(), ApiError> {
-        use MirrorState::{Draining, Failed, Fenced, Mirroring, Stopped, Stopping};
+        use MirrorState::{Blocked, CuttingOver, Draining, Failed, Mirroring, Writable};
         use MirrorTopicChange as Change;
 
         let (topic, current) = find(self.image, topic_id)?;
@@ -40,10 +40,10 @@ impl ChangeDecision<'_> {
             (Change::LiftSourceFence | Change::ForgetSourceFence, _)
                 if current.source_fence.is_none() => {}
             (Change::CancelDrain, Mirroring)
-            | (Change::CancelFailback | Change::CancelTransfer, Stopped)
+            | (Change::CancelResync | Change::CancelTransfer, Writable)
             | (Change::BeginReturn, MirrorState::Returning)
             | (Change::FinishReturn, MirrorState::Returned)
-            | (Change::Promote | Change::Failover, Stopping | Stopped)
+            | (Change::Promote | Change::Failover, CuttingOver | Writable)
             | (Change::Fail(_), Failed { .. }) => {}
             _ if state_epoch != current.state_epoch => {
                 return Err(conflict(format_args!("The state of mirror topic {}", topic.name)));
@@ -77,9 +77,9 @@ impl ChangeDecision<'_> {
                 self.write(MirrorRecord::Topic(topic_id, next));
             }
             (Change::Promote, Draining) => self.stop(topic, current),
-            (Change::CancelFailback, Fenced) => {
+            (Change::CancelResync, Blocked) => {
                 self.advance_epochs(topic);
-                self.enter(topic_id, current, Stopped);
+                self.enter(topic_id, current, Writable);
             }
             (Change::Failover, state) if state.is_copying() => {
                 self.stop(topic, &MirrorTopic { is_forced: true, ..current.clone() });
@@ -98,11 +98,11 @@ impl ChangeDecision<'_> {
         current: &MirrorTopic,
         change: &MirrorTopicChange,
     ) -> Result<(), ApiError> {
-        use MirrorState::{Repairing, Returned, Returning, Stopped};
+        use MirrorState::{Repairing, Returned, Returning, Writable};
         use MirrorTopicChange as Change;
 
         let next = match (change, &current.state) {
-            (Change::BeginRepair, Stopped | Repairing | Returning) => Repairing,
+            (Change::BeginRepair, Writable | Repairing | Returning) => Repairing,
             (Change::FinishRepair(offsets), Repairing) => {
                 for (index, offset) in (0..topic.partition_count()).zip(offsets) {
                     let entry = self.image.mirrors.partition((topic.id, index));
@@ -111,11 +111,11 @@ impl ChangeDecision<'_> {
                         MirrorPartition { repaired_to, ..entry.cloned().unwrap_or_default() };
                     self.write(MirrorRecord::Partition((topic.id, index), entry));
                 }
-                Stopped
+                Writable
             }
-            (Change::BeginReturn, Stopped) => Returning,
+            (Change::BeginReturn, Writable) => Returning,
             (Change::FinishReturn, Returning) => Returned,
-            (Change::CancelTransfer, Repairing | Returning | Returned) => Stopped,
+            (Change::CancelTransfer, Repairing | Returning | Returned) => Writable,
             _ => return Err(wrong_state(topic, current)),
         };
         self.advance_epochs(topic);
@@ -164,7 +164,11 @@ impl ChangeDecision<'_> {
         let is_truncating =
             self.image.mirrors.partitions_of(topic.id).any(|(_, it)| it.truncate_to.is_some());
         let cutover_ms = if is_truncating { current.complete_at_ms } else { self.context.now_ms };
-        self.enter(topic.id, &MirrorTopic { cutover_ms, ..current.clone() }, MirrorState::Stopping);
+        self.enter(
+            topic.id,
+            &MirrorTopic { cutover_ms, ..current.clone() },
+            MirrorState::CuttingOver,
+        );
     }
 
     /// Makes the logs reject the appends that are in progress, and restarts the tasks of their leaders.
@@ -224,28 +228,28 @@ impl ChangeDecision<'_> {
         self.check_limits()
     }
 
-    pub(super) fn fence(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
+    pub(super) fn block(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
         let image = self.image;
         let topic = image.topics.by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
         if let Some(current) = image.mirrors.read_only(&topic.id)
             && current.state != MirrorState::Returned
         {
-            let is_repeated = current.state == MirrorState::Fenced;
+            let is_repeated = current.state == MirrorState::Blocked;
             return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
         }
         check_truncation(image, topic, request)?;
         self.advance_epochs(topic);
         // Existing cutover points belong to the topic's previous mirror.
         let current = image.mirrors.topic(&topic.id).unwrap_or(&initial);
-        self.enter(topic.id, current, MirrorState::Fenced);
+        self.enter(topic.id, current, MirrorState::Blocked);
         Ok(())
     }
 
     pub(super) fn truncate(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
         let (topic, current) = find(self.image, request.topic_id)?;
         let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
-        if current.state != MirrorState::Fenced {
+        if current.state != MirrorState::Blocked {
             let is_repeated = current.mirror == request.mirror
                 && matches!(current.state, MirrorState::Truncating | MirrorState::Mirroring);
             return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
@@ -317,9 +321,9 @@ impl ChangeDecision<'_> {
                 }
                 return Ok(());
             }
-            (MirrorReport::Stopped(_), _) if entry.cutover.is_some() => return Ok(()),
+            (MirrorReport::CutOver(_), _) if entry.cutover.is_some() => return Ok(()),
             (MirrorReport::Truncated, _) if entry.truncate_to.is_none() => return Ok(()),
-            (MirrorReport::Stopped(Cutover { point, aborted }), MirrorState::Stopping) => {
+            (MirrorReport::CutOver(Cutover { point, aborted }), MirrorState::CuttingOver) => {
                 let aborted = aborted.iter().take(Cutover::ABORTED_MAX).copied().collect();
                 // A failover keeps the records that were not truncated yet, but the source does not have them.
                 let common = entry.truncate_to.unwrap_or(*point);
@@ -328,7 +332,7 @@ impl ChangeDecision<'_> {
                     last_epoch: point.last_epoch.min(common.last_epoch),
                 };
                 let cutover = Some(Cutover { point, aborted });
-                (MirrorPartition { cutover, truncate_to: None, ..entry }, MirrorState::Stopped)
+                (MirrorPartition { cutover, truncate_to: None, ..entry }, MirrorState::Writable)
             }
             (MirrorReport::Truncated, MirrorState::Truncating) => {
                 (MirrorPartition::default(), MirrorState::Mirroring)

@@ -38,7 +38,7 @@ fn new_topic(name: &str) -> NewMirrorTopic {
 }
 
 fn stopped() -> MirrorReport {
-    MirrorReport::Stopped(Cutover { point: POINT, aborted: Vec::new() })
+    MirrorReport::CutOver(Cutover { point: POINT, aborted: Vec::new() })
 }
 
 fn truncation(topic_id: Uuid, state_epoch: Option<u64>) -> TruncateTopic {
@@ -54,7 +54,7 @@ fn truncation(topic_id: Uuid, state_epoch: Option<u64>) -> TruncateTopic {
 }
 
 fn fence(topic_id: Uuid) -> MirrorChange {
-    MirrorChange::Fence(truncation(topic_id, None))
+    MirrorChange::Block(truncation(topic_id, None))
 }
 
 fn truncate(topic_id: Uuid) -> MirrorChange {
@@ -287,12 +287,12 @@ fn a_truncation_needs_the_fence_under_which_it_was_checked() {
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::UnknownTopicId);
     assert_eq!(cluster.mirror(fence(topic_id)), OK);
     assert_eq!(cluster.mirrored(topic_id), ("fenced", vec![1]));
-    let cancel = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::CancelFailback };
+    let cancel = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::CancelResync };
     assert_eq!(cluster.mirror(cancel), OK);
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidRequest);
     assert_eq!(cluster.mirror(fence(topic_id)), ErrorCode::InvalidUpdateVersion);
     assert_eq!(cluster.mirrored(topic_id), ("stopped", vec![2]));
-    assert_eq!(cluster.mirror(MirrorChange::Fence(truncation(topic_id, Some(2)))), OK);
+    assert_eq!(cluster.mirror(MirrorChange::Block(truncation(topic_id, Some(2)))), OK);
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidUpdateVersion);
 }
 
@@ -316,7 +316,7 @@ fn a_failover_does_not_count_untruncated_records_as_mirrored() {
     let failover = MirrorChange::Topic { topic_id, state_epoch: 2, change: Change::Failover };
     assert_eq!(cluster.mirror(failover), OK);
     let point = CutoverPoint { end_offset: Offset(20), last_epoch: Some(LeaderEpoch(3)) };
-    let report = MirrorReport::Stopped(Cutover { point, aborted: Vec::new() });
+    let report = MirrorReport::CutOver(Cutover { point, aborted: Vec::new() });
     assert_eq!(cluster.report_mirrored((topic_id, 0), 2002, report), OK);
     let entry = cluster.image.mirrors.partition((topic_id, 0)).unwrap();
     assert_eq!((entry.cutover.as_ref().unwrap().point, entry.truncate_to), (POINT, None));

@@ -42,7 +42,7 @@ impl WriteMode {
         let first_local = partition.and_then(|it| it.first_local_epoch).unwrap_or_default();
         let access = match image.mirrors.read_only(&id.0) {
             None => ClientAccess::ReadWrite,
-            Some(_) if topic.state == MirrorState::Fenced => ClientAccess::Fenced,
+            Some(_) if topic.state == MirrorState::Blocked => ClientAccess::Blocked,
             Some(_) => ClientAccess::ReadOnly,
         };
         Self {

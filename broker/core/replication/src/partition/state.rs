@@ -46,7 +46,7 @@ pub(super) enum ClientAccess {
     ReadWrite,
     ReadOnly,
     /// Clients cannot read either. A consumer would get a position among records that may be replaced.
-    Fenced,
+    Blocked,
 }
 
 /// A snapshot of a [`SharedState`].
@@ -154,7 +154,7 @@ impl ReplicaState {
         match Field::Access.get(self.fields) {
             0 => ClientAccess::ReadWrite,
             1 => ClientAccess::ReadOnly,
-            _ => ClientAccess::Fenced,
+            _ => ClientAccess::Blocked,
         }
     }
 
@@ -195,7 +195,7 @@ impl ReplicaState {
     /// Returns a retriable error if clients must not use the log.
     #[inline]
     pub(super) fn check_not_fenced(self) -> Result<(), PartitionError> {
-        if self.access() == ClientAccess::Fenced {
+        if self.access() == ClientAccess::Blocked {
             return Err(PartitionError::NotLeader(None));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The steps of a partition leader in the states `Stopping` and `Truncating`.
+//! The steps of a partition leader in the states `CuttingOver` and `Truncating`.
 //!
 //! They never contact the source, and the leader of a later epoch repeats them until the controller has a report.
 
@@ -76,7 +76,7 @@ async fn stop(
         first_offset: txn.first_offset,
     });
     let point = CutoverPoint { end_offset: end.offset, last_epoch: end.last_epoch };
-    Ok(Some(MirrorReport::Stopped(Cutover { point, aborted: aborted.collect() })))
+    Ok(Some(MirrorReport::CutOver(Cutover { point, aborted: aborted.collect() })))
 }
 
 /// Waits until the in-sync replicas have durably deleted the records that the source has, because nothing repeats that

@@ -69,8 +69,8 @@ impl Phase {
         partition: Option<&MirrorPartition>,
     ) -> Option<Self> {
         Some(match (&topic.state, partition) {
-            (state, _) if !state.is_copying() && *state != MirrorState::Stopping => return None,
-            (MirrorState::Stopping, Some(partition)) if partition.cutover.is_none() => {
+            (state, _) if !state.is_copying() && *state != MirrorState::CuttingOver => return None,
+            (MirrorState::CuttingOver, Some(partition)) if partition.cutover.is_none() => {
                 partition.first_local_epoch.map_or(Self::Idle, Self::Stop)
             }
             (MirrorState::Truncating, Some(partition)) if partition.truncate_to.is_some() => {

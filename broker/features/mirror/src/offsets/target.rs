@@ -15,7 +15,7 @@ use crate::context::LocalTopic;
 /// Returns whether the offsets for a topic are synced. After a failover, the source may have progress whose results this
 /// cluster lacks, so a group must repeat those records.
 pub(super) fn is_synced(topic: &MirrorTopic) -> bool {
-    let has_stopped = matches!(topic.state, MirrorState::Stopping | MirrorState::Stopped);
+    let has_stopped = matches!(topic.state, MirrorState::CuttingOver | MirrorState::Writable);
     topic.state.is_fetching() || (has_stopped && !topic.is_forced)
 }
 

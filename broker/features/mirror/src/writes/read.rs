@@ -79,7 +79,7 @@ pub(crate) async fn transactional_ids(
 pub(crate) fn samples(context: &Context, mirror: &str) -> Vec<PartitionSample> {
     let image = context.node.image();
     let mut topics = LocalTopic::all(&image, mirror);
-    topics.retain(|local| local.mirrored.state == MirrorState::Stopped);
+    topics.retain(|local| local.mirrored.state == MirrorState::Writable);
     let mut samples = Vec::new();
     for local in topics {
         for (index, registration) in local.topic.numbered_partitions() {

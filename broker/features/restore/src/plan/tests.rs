@@ -103,7 +103,7 @@ fn an_offset_in_a_missing_segment_moves_to_the_restored_start_offset() {
 #[test]
 fn a_mirror_topic_stays_read_only_but_does_not_resume() {
     for (state, expected) in
-        [(MirrorState::Mirroring, Some("failed")), (MirrorState::Stopped, None)]
+        [(MirrorState::Mirroring, Some("failed")), (MirrorState::Writable, None)]
     {
         let mirrored = MirrorTopic {
             mirror: "m".into(),

@@ -38,7 +38,7 @@ pub enum MirrorRequest {
     /// for the mirror's topics. Unlike `Describe`, it finds pending transactional commits, but reports no past activity.
     CompareGroup { mirror: String, group: String },
     /// Begins a promotion and returns a [`StartedCutover`]. Its topics complete together, and are writable once
-    /// `Describe` reports [`TopicState::Stopped`]. It fails without a change if the promotion could not complete now.
+    /// `Describe` reports [`TopicState::Writable`]. It fails without a change if the promotion could not complete now.
     Promote {
         mirror: String,
         topics: Selection,
@@ -192,13 +192,13 @@ pub enum TopicState {
     /// A promotion waits for the last records, and can still be cancelled.
     Draining,
     /// The leaders are recording their cutover points.
-    Stopping,
+    CuttingOver,
     /// The topic was promoted or has failed over.
-    Stopped,
+    Writable,
     /// The copy cannot continue safely.
     Failed,
     /// A failback blocks this cluster's clients during its checks. This state is unrelated to a source fence.
-    Fenced,
+    Blocked,
     /// A failback is discarding the records that the source lacks.
     Truncating,
     /// A repair is appending the records that reached the source after the cutover.
@@ -332,7 +332,7 @@ impl StartedTopic {
 impl MirrorStatus {
     /// Returns whether the mirror has topics, and all are writable. Its source may then have been shut down.
     pub fn is_finished(&self) -> bool {
-        !self.topics.is_empty() && self.topics.iter().all(|it| it.state == TopicState::Stopped)
+        !self.topics.is_empty() && self.topics.iter().all(|it| it.state == TopicState::Writable)
     }
 }
 
@@ -349,10 +349,10 @@ impl TopicState {
         match self {
             Self::Mirroring => "mirroring",
             Self::Draining => "draining",
-            Self::Stopping => "stopping",
-            Self::Stopped => "stopped",
+            Self::CuttingOver => "stopping",
+            Self::Writable => "stopped",
             Self::Failed => "failed",
-            Self::Fenced => "fenced",
+            Self::Blocked => "fenced",
             Self::Truncating => "truncating",
             Self::Repairing => "repairing",
             Self::Returning => "returning",
@@ -362,6 +362,6 @@ impl TopicState {
 
     /// Returns whether the topic was promoted or has failed over, and has not been mirrored since.
     pub fn is_cut_over(self) -> bool {
-        matches!(self, Self::Stopped | Self::Repairing | Self::Returning | Self::Returned)
+        matches!(self, Self::Writable | Self::Repairing | Self::Returning | Self::Returned)
     }
 }

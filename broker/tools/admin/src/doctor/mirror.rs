@@ -31,7 +31,7 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
 
 /// Names the clients that use the source of a migration, which begins when a topic is promoted. A standby has none.
 fn remaining_clients(status: &MirrorStatus) -> Vec<String> {
-    if status.topics.iter().all(|topic| topic.state != TopicState::Stopped) {
+    if status.topics.iter().all(|topic| topic.state != TopicState::Writable) {
         return Vec::new();
     }
     let Readiness { topics, groups, .. } = Readiness::of(status, IDLE_DEFAULT_MS, &|_| true);

@@ -16,7 +16,7 @@ const DIVERGED_MAX: usize = 5;
 /// been rehearsed, and their offsets no longer follow the source. If the source is unavailable, it uses the last comparison.
 pub fn groups_used_before_cutover(status: &MirrorStatus) -> Vec<&GroupStatus> {
     let topics = status.topics.iter();
-    let topics = topics.filter(|it| !it.state.is_cut_over() && it.state != TopicState::Stopping);
+    let topics = topics.filter(|it| !it.state.is_cut_over() && it.state != TopicState::CuttingOver);
     let read_only: BTreeSet<&String> = topics.map(|it| &it.topic).collect();
     let is_used = |group: &&GroupStatus| match group.state {
         GroupState::Synced => false,

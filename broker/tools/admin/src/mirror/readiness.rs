@@ -250,7 +250,7 @@ fn topic_use(
     } else if lag != Some(0) {
         add("are not completely copied; run barnabas mirror describe");
     }
-    if topic.state.is_cut_over() && topic.state != TopicState::Stopped {
+    if topic.state.is_cut_over() && topic.state != TopicState::Writable {
         add("are in a repair or have returned to the source; run barnabas mirror describe");
     }
     if topic.is_forced {

@@ -95,7 +95,7 @@ fn is_fetching(topic: &TopicStatus) -> bool {
 
 /// Returns whether the source fence of a topic is partly reverted, which is the only sync error of a stopped topic.
 pub(super) fn has_broken_fence(status: &MirrorStatus, topic: &TopicStatus) -> bool {
-    topic.state == TopicState::Stopped
+    topic.state == TopicState::Writable
         && !topic.fenced_configs.is_empty()
         && status.sync.as_ref().is_some_and(|sync| sync.topic_errors.contains_key(&topic.topic))
 }
@@ -254,7 +254,7 @@ fn topic_problems(status: &MirrorStatus) -> Vec<String> {
         } else if let Some(error) = partitions.iter().find_map(|entry| entry.error.as_deref()) {
             reasons.add(name, error);
         }
-        if topic.state == TopicState::Fenced {
+        if topic.state == TopicState::Blocked {
             reasons.add(name, "an incomplete failback blocks the clients; repeat it, or fail over");
         }
         if matches!(topic.state, TopicState::Repairing | TopicState::Returning) {
@@ -377,7 +377,7 @@ mod tests {
     fn finished_mirror_reports_late_writes_but_not_a_retired_source() {
         let mut status = status();
         for topic in &mut status.topics {
-            topic.state = TopicState::Stopped;
+            topic.state = TopicState::Writable;
         }
         let sync = status.sync.as_mut().unwrap();
         sync.error = Some("refused".to_owned());

@@ -185,13 +185,13 @@ impl Mirror {
         if status.is_paused && !force {
             self.set_paused(false).await?;
         }
-        let mut begun = vec![TopicState::Stopping, TopicState::Stopped];
+        let mut begun = vec![TopicState::CuttingOver, TopicState::Writable];
         begun.extend((!force).then_some(TopicState::Draining));
         let topics = self.topics_outside(&status, &begun);
         if !topics.include.is_empty() {
             self.begin_stop(topics, safeguard).await?;
         }
-        self.check_state(&status, TopicState::Stopped).map(|()| status)
+        self.check_state(&status, TopicState::Writable).map(|()| status)
     }
 
     fn check_state(&self, status: &MirrorStatus, state: TopicState) -> Result<(), String> {

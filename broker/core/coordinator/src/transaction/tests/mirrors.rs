@@ -54,8 +54,8 @@ async fn a_topic_that_is_read_only_in_the_newest_image_joins_no_transaction() {
     };
     for (index, state, expected) in [
         (2, MirrorState::Mirroring, ErrorCode::ConcurrentTransactions),
-        (1, MirrorState::Stopped, ErrorCode::ConcurrentTransactions),
-        (3, MirrorState::Stopped, ErrorCode::None),
+        (1, MirrorState::Writable, ErrorCode::ConcurrentTransactions),
+        (3, MirrorState::Writable, ErrorCode::None),
     ] {
         coordinator.update_metadata(&image(index, state));
         assert_eq!(coordinator.add(add_to(producer, 0)).await, expected, "image {index}");

@@ -279,7 +279,7 @@ impl Transfer<'_> {
             let Some(offsets) = by_name.remove(topic.topic.as_str()) else { continue };
             // A rehearsal may be evident only in a topic that is not being returned.
             let is_synced = topic.state == TopicState::Mirroring
-                || (topic.state == TopicState::Stopped && !topic.is_forced);
+                || (topic.state == TopicState::Writable && !topic.is_forced);
             if !is_synced && !selected.contains(topic.topic.as_str()) {
                 continue;
             }

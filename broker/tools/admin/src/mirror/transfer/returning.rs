@@ -153,7 +153,7 @@ impl Transfer<'_> {
         (selection, skips_deleted): (&Selection, bool),
         report: &dyn Fn(&PartitionReturn),
     ) -> Result<ReturnPlan, TransferError> {
-        let writable = planned.topics.iter().filter(|topic| topic.state == TopicState::Stopped);
+        let writable = planned.topics.iter().filter(|topic| topic.state == TopicState::Writable);
         let mut steps: Vec<_> =
             writable.map(|topic| step(topic, TransferStep::Begin(Direction::Return))).collect();
         self.advance(&steps).await?;
@@ -198,7 +198,7 @@ impl Transfer<'_> {
         skips_deleted: bool,
     ) -> Result<ReturnPlan, TransferError> {
         let plan = self.plan_return(selection, skips_deleted).await?;
-        if let Some(topic) = plan.topics.iter().find(|topic| topic.state == TopicState::Stopped) {
+        if let Some(topic) = plan.topics.iter().find(|topic| topic.state == TopicState::Writable) {
             let name = &topic.topic;
             return Err(TransferError::Refused(format!(
                 "another command has made topic {name} writable"

@@ -143,8 +143,8 @@ fn initial_offsets_wait_for_the_promotion_and_are_no_progress() {
     mirror(&mut machine, 1, MirrorState::Mirroring);
     assert_eq!(copy(&mut machine, 0, 5), Ok(2), "the offset and the partition count");
     assert_eq!(mirror(&mut machine, 2, MirrorState::Mirroring), 0);
-    assert_eq!(mirror(&mut machine, 2, MirrorState::Stopped), 1);
-    assert_eq!(mirror(&mut machine, 3, MirrorState::Stopped), 1);
+    assert_eq!(mirror(&mut machine, 2, MirrorState::Writable), 1);
+    assert_eq!(mirror(&mut machine, 3, MirrorState::Writable), 1);
     assert_eq!(copy(&mut machine, 1, 6), Ok(1));
 
     let mut request = request(6);

@@ -64,7 +64,7 @@ async fn a_fenced_leader_rejects_clients_and_reports_where_its_log_diverges() {
     partition.skip_to(LeaderEpoch(9), Offset(4), Some(LEADER_EPOCH.next()), 0).unwrap();
     let registration = elect(&partition, 10, 0, None);
     assert!(partition.leader_log(None).is_ok());
-    let mode = WriteMode { access: ClientAccess::Fenced, ..WriteMode::default() };
+    let mode = WriteMode { access: ClientAccess::Blocked, ..WriteMode::default() };
     partition.update(&registration, mode);
     assert!(partition.leader_log(None).is_err());
     let point = CutoverPoint { end_offset: Offset(4), last_epoch: Some(LEADER_EPOCH) };
@@ -168,10 +168,10 @@ fn the_state_of_a_mirror_topic_determines_who_may_write_and_truncate() {
     let partition =
         MirrorPartition { first_local_epoch: Some(local), truncate_to, ..Default::default() };
     for (state, access, first_local_epoch, common_end) in [
-        (MirrorState::Fenced, ClientAccess::Fenced, local, None),
+        (MirrorState::Blocked, ClientAccess::Blocked, local, None),
         (MirrorState::Truncating, ClientAccess::ReadOnly, LeaderEpoch(i32::MAX), truncate_to),
-        (MirrorState::Stopping, ClientAccess::ReadOnly, local, None),
-        (MirrorState::Stopped, ClientAccess::ReadWrite, local, None),
+        (MirrorState::CuttingOver, ClientAccess::ReadOnly, local, None),
+        (MirrorState::Writable, ClientAccess::ReadWrite, local, None),
     ] {
         let expected = WriteMode { access, first_local_epoch, common_end };
         assert_eq!(mode_in(state, partition.clone()), expected);
@@ -185,8 +185,8 @@ async fn a_follower_without_space_defers_a_copy_but_not_a_failover_or_a_truncati
         (MirrorState::Mirroring, None, true, true),
         (MirrorState::Mirroring, None, false, false),
         (MirrorState::Truncating, Some(point), true, false),
-        (MirrorState::Stopping, None, true, false),
-        (MirrorState::Stopped, None, true, false),
+        (MirrorState::CuttingOver, None, true, false),
+        (MirrorState::Writable, None, true, false),
     ] {
         let logs = open_logs();
         let partition = lead(&logs);
