@@ -20,7 +20,6 @@ pub mod groups;
 pub mod load;
 pub mod log_dirs;
 pub mod mirror;
-mod names;
 pub mod placement;
 pub mod quorum;
 pub mod quotas;

@@ -21,6 +21,7 @@ pub mod json;
 pub mod load_history;
 pub mod logging;
 pub mod memory;
+pub mod names;
 pub mod pattern;
 pub mod per_owner;
 pub mod principal;

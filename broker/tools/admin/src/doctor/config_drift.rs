@@ -13,7 +13,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use super::finding::{Check, Finding, Level, Report};
 use crate::acls;
-use crate::names::abbreviate;
+use node_common::names::abbreviate;
 
 const GROUPS_CLAIM: &str = "barnabas.oauth.groups.claim";
 

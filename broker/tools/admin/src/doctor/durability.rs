@@ -7,8 +7,8 @@ use node_common::internal_topics;
 
 use super::finding::{Check, Finding, Report};
 use crate::configs::{Config, describe_for_topics};
-use crate::names::abbreviate;
 use crate::topics;
+use node_common::names::abbreviate;
 
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let topics = topics::list(cluster).await?;

@@ -6,7 +6,7 @@ use node_common::shell;
 
 use super::finding::{Check, Finding, Level, Report};
 use crate::mirror::{self, IDLE_DEFAULT_MS, Readiness, Summary};
-use crate::names::abbreviate;
+use node_common::names::abbreviate;
 
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let mirrors = match mirror::list(cluster).await {

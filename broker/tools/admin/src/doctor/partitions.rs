@@ -1,8 +1,8 @@
 //! Checks for offline brokers and controllers, and for offline or under-replicated partitions.
 
 use super::finding::{Check, Finding};
-use crate::names::abbreviate;
 use crate::status::{ClusterView, PartitionView};
+use node_common::names::abbreviate;
 
 pub(super) fn evaluate(view: &ClusterView) -> Vec<Finding> {
     let mut findings = Vec::new();

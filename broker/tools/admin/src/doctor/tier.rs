@@ -8,8 +8,8 @@ use broker_client::json_api::call_each;
 use broker_client::json_api::tier::TierRequest;
 
 use super::finding::{Check, Finding, Report};
-use crate::names::abbreviate;
 use crate::tier::status::{self, TierStatus};
+use node_common::names::abbreviate;
 
 /// This leaves a broker enough time to report that the store does not respond.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(9);

@@ -7,7 +7,7 @@ use broker_client::json_api::mirror::groups::{
 };
 use broker_client::json_api::mirror::{MirrorStatus, TopicState};
 
-use crate::names::abbreviate;
+use node_common::names::abbreviate;
 
 /// The most groups that get a message of their own.
 const DIVERGED_MAX: usize = 5;

@@ -15,7 +15,7 @@ use node_common::sort::OrderBy as _;
 use serde::Serialize;
 
 use super::summary::{OBSERVATION_AGE_MAX_MS, Progress, has_broken_fence, unsynced_topics};
-use crate::names::abbreviate;
+use node_common::names::abbreviate;
 
 /// The default of [`Readiness::idle_ms`].
 pub const IDLE_DEFAULT_MS: u64 = 5 * 60 * 1000;

@@ -8,7 +8,7 @@ use node_common::shell;
 use serde::Serialize;
 
 use super::group_problems;
-use crate::names::abbreviate;
+use node_common::names::abbreviate;
 
 /// An older observation of the source is ignored. The syncing broker pauses for at most 20 s between two.
 pub(super) const OBSERVATION_AGE_MAX_MS: u64 = 60_000;

@@ -13,8 +13,8 @@ use protocol_codec::messages::list_config_resources;
 use crate::configs::{Config, describe_for_topics};
 use crate::doctor::config_drift::{self, BrokerConfigs};
 use crate::doctor::timed_out;
-use crate::names::abbreviate;
 use crate::status::ClusterView;
+use node_common::names::abbreviate;
 
 pub(super) const DEFAULT_REPLICAS: &str = "default.replication.factor";
 pub(super) const MIN_ISR: &str = "min.insync.replicas";

@@ -9,8 +9,8 @@ use node_common::sort::CollectBTree as _;
 use super::configs::{ClusterConfigs, MIN_ISR, TopicConfigs};
 use super::{IN_SYNC_MIN, Outcome};
 use crate::doctor::finding::{Check, Report};
-use crate::names::abbreviate;
 use crate::status::{ClusterView, PartitionView};
+use node_common::names::abbreviate;
 
 /// Everything that the items of a cluster are evaluated on.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Formats lists of names for messages.
 
 /// Lists the first few names and counts the rest.
-pub(crate) fn abbreviate(names: &[String]) -> String {
+pub fn abbreviate(names: &[String]) -> String {
     const SHOWN_MAX: usize = 3;
     let shown = names.iter().take(SHOWN_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(SHOWN_MAX) {
