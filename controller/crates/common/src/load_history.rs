@@ -286,8 +286,8 @@ mod tests {
     fn a_sporadic_topic_without_a_history_is_omitted_and_not_idle() {
         let topic =
             |name: &str, bytes_in| TopicLoad { name: name.into(), bytes_in, ..Default::default() };
-        let mut history = LoadHistory::default();
-        history.topics = (0..2000).map(|number| topic(&format!("t{number}"), 100.0)).collect();
+        let topics = (0..2000).map(|number| topic(&format!("t{number}"), 100.0)).collect();
+        let mut history = LoadHistory { topics, ..Default::default() };
         history.topics.push(topic("sporadic", 1.0));
         for (slot, is_omitted) in [(1, true), (2, true), (721, false)] {
             history.push(sample(slot));
