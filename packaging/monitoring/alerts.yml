@@ -101,7 +101,7 @@ groups:
         expr: |-
           max by (namespace, job, mirror) (
             barnabas_mirror_stalled_partitions > 0
-            or barnabas_mirror_topics{state=~"failed|fenced|repairing|returning|stopping|truncating"} > 0
+            or barnabas_mirror_topics{state=~"failed|promoting|resyncing|repairing|returning"} > 0
             or barnabas_mirror_sync_errors > 0
             or barnabas_mirror_offsets_age_seconds > 60
           )

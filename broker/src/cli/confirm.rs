@@ -29,6 +29,11 @@ impl ConfirmArgs {
         self.dry_run
     }
 
+    /// Returns whether [`Self::confirm`] fails because it cannot ask.
+    pub(super) fn cannot_ask(&self) -> bool {
+        !(self.yes || self.dry_run || (io::stdin().is_terminal() && io::stderr().is_terminal()))
+    }
+
     /// Prints a harmless plan without prompting, and returns whether to apply it.
     pub(super) fn announce(
         &self,
@@ -52,16 +57,14 @@ impl ConfirmArgs {
         output: &OutputArgs,
         prompt: &str,
     ) -> Result<bool, Failure> {
-        let is_decided = self.yes || self.dry_run;
-        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
-        if !(is_decided || is_interactive) {
+        if self.cannot_ask() {
             return Err(Failure::usage(
                 "confirmation required, but stdin or stderr is not a terminal; pass --yes to \
                  proceed, or --dry-run to preview the changes",
             ));
         }
         let proceeds = self.announce(plan, output)?;
-        if is_decided {
+        if self.yes || self.dry_run {
             return Ok(proceeds);
         }
         write!(io::stderr(), "{} [y/N] ", escape_lines(prompt))?;

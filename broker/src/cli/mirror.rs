@@ -1,26 +1,23 @@
 //! `barnabas mirror`: copies the topics of another cluster, and makes them writable.
 
 mod cutover;
-mod observed;
-mod readiness;
 mod settings;
 mod text;
 mod transfer;
 mod wait;
-mod wait_group;
 
 use std::time::Duration;
 
-use broker_admin::mirror::{self, Summary};
+use broker_admin::mirror;
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::check::{CheckReport, Severity};
-use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Settings, TopicState};
+use broker_client::json_api::mirror::{MirrorRequest, Settings};
 use clap::{Args, Subcommand};
 use node_common::shell;
-use tokio::time::{Instant, sleep};
+use serde::de::DeserializeOwned;
+use tokio::time::sleep;
 
-use self::cutover::{ChangeArgs, PromoteArgs, UnfenceArgs};
-use self::readiness::ReadinessArgs;
+use self::cutover::{ChangeArgs, PromoteArgs, TopicsTarget};
 use self::settings::SettingsArgs;
 use self::text::Description;
 use self::transfer::{ReturnArgs, TransferArgs};
@@ -32,56 +29,44 @@ use super::session::{ClusterArgs, OutputArgs};
 use super::style::print_done;
 use super::zone::parse_duration_ms;
 
-pub(super) const EXAMPLES: &str = "Example:\n  barnabas mirror check kafka\n  barnabas mirror create \
-     kafka\n  barnabas mirror wait kafka --max-lag 10000\n  barnabas mirror promote kafka --fence";
+pub(super) const EXAMPLES: &str = "Example:\n  barnabas mirror create kafka --dry-run\n  barnabas mirror create \
+     kafka\n  barnabas mirror wait kafka --max-lag 10000\n  barnabas mirror promote kafka";
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The interval at which a waiting command prints its progress.
-const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MirrorCommand {
-    /// Report the size, duration and problems of a migration, without changing anything.
-    ///
-    /// The exit code is 3 if a problem would block the migration, or if something could not be checked.
-    Check(CheckArgs),
     /// Create a mirror, which starts to copy the selected topics and groups.
-    Create(DefineArgs),
-    /// Change the given settings of a mirror. Its existing topics continue to be mirrored.
+    Create(CreateArgs),
+    /// Change the given settings of a mirror, or pause it. Its existing topics continue to be mirrored.
+    ///
+    /// Without an option, it adds the source's new topics to a mirror whose topics are all writable.
     Alter(AlterArgs),
     /// List the mirrors with their lag and remaining time.
     List(ListArgs),
-    /// Show the topics, problems and cutover offsets of a mirror.
+    /// Show the topics, groups and problems of a mirror, and the clients that use its source.
     Describe(DescribeArgs),
-    /// Wait until a mirror has caught up with the records and the committed offsets of its source.
+    /// Wait until a mirror has caught up, a group can move, or the source is unused.
     Wait(WaitArgs),
-    /// Show the producers and the groups that are active in each cluster.
+    /// Make mirror topics writable without losing a record, and make the source reject their producers.
     ///
-    /// The exit code is 3 if a client is left on the source, or if that cannot be ruled out.
-    Readiness(ReadinessArgs),
-    /// Pause a mirror. Its topics stay read-only.
-    Pause(Target),
-    /// Resume a paused mirror.
-    Resume(Target),
-    /// Make mirror topics writable without losing a record.
-    ///
-    /// It needs --fence or --source-stopped, and changes nothing if it could not complete now. Until everything is
-    /// copied, producers on this cluster get a retriable error. Interrupting the command does not cancel the promotion.
-    #[command(visible_alias = "stop")]
+    /// It changes nothing if it could not complete now. After the confirmation, producers on this cluster get a retriable
+    /// error until the source is idle and everything is copied. Interrupting the command does not cancel the promotion.
     Promote(PromoteArgs),
-    /// Let the source topics accept writes again after `promote --fence`. Their new records are not copied.
-    Unfence(UnfenceArgs),
     /// Make mirror topics writable at once, without contacting the source.
     ///
     /// Records that are not copied yet will be missing, and open transactions are aborted.
     Failover(ChangeArgs),
-    /// Mirror existing topics again: promoted ones, or those that the source took over from this cluster.
+    /// Cancel a promotion that still waits, or an interrupted resync, repair or return.
     ///
-    /// The topics become read-only. Records that the source lacks are listed, and discarded after a confirmation.
-    #[command(visible_alias = "failback")]
-    Start(ChangeArgs),
+    /// The topics get their previous state. The writes that producers are retrying during a promotion then fail.
+    Cancel(TopicsTarget),
+    /// Let the source accept writes to promoted topics again. Their new records are not copied.
+    Unfence(TopicsTarget),
+    /// Discard the records that the source lacks, and mirror the topics again.
+    ///
+    /// It applies to promoted topics, and to those that the source took over from this cluster. They become read-only.
+    Resync(ChangeArgs),
     /// Move back to the source: copy the records since the cutover and the positions of the groups to it.
     ///
     /// The promoted topics become read-only in this cluster. An interrupted command can be repeated.
@@ -104,28 +89,28 @@ pub(super) struct Target {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct DefineArgs {
+pub(super) struct CreateArgs {
     #[command(flatten)]
     settings: SettingsArgs,
+    /// Only report the size, duration and problems of the migration. The exit code is 3 if a problem would block it, or
+    /// if something could not be checked.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    output: OutputArgs,
     #[command(flatten)]
     target: Target,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct CheckArgs {
-    #[command(flatten)]
-    output: OutputArgs,
-    #[command(flatten)]
-    define: DefineArgs,
-}
-
-#[derive(Debug, Args)]
 pub(super) struct AlterArgs {
+    #[command(flatten)]
+    settings: SettingsArgs,
     /// Remove the override of a topic config. May be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
     #[command(flatten)]
-    define: DefineArgs,
+    target: Target,
 }
 
 #[derive(Debug, Args)]
@@ -138,9 +123,9 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct DescribeArgs {
-    /// Also show the offsets of each partition.
+    /// Show all partitions, producers and groups, instead of those that most need attention.
     #[arg(long)]
-    partitions: bool,
+    all: bool,
     /// Refresh the output every second.
     #[arg(long)]
     watch: bool,
@@ -158,145 +143,98 @@ pub(super) struct DeleteArgs {
     target: Target,
 }
 
-fn parse_limit(text: &str) -> Result<Duration, String> {
-    parse_duration_ms(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
+/// Parses a duration that may be zero into milliseconds.
+fn parse_ms(text: &str) -> Result<u64, String> {
+    if matches!(text, "0" | "0s") { Ok(0) } else { parse_duration_ms(text).map(i64::unsigned_abs) }
 }
 
-/// Applies the controller's rule before the confirmation, so that a dry run fails too.
-fn check_deletable(status: &MirrorStatus) -> Result<(), Failure> {
-    match status
-        .topics
-        .iter()
-        .find(|it| !matches!(it.state, TopicState::Writable | TopicState::Returned))
-    {
-        Some(active) => Err(Failure::new(format!(
-            "topic {} is not stopped; promote the topics of the mirror or fail over first, or pause the mirror \
-             and delete them",
-            active.topic
-        ))),
-        None => Ok(()),
-    }
+/// Sends a request that can be repeated safely.
+async fn submit<T: DeserializeOwned>(
+    cluster: &Cluster,
+    request: &MirrorRequest,
+) -> Result<T, Failure> {
+    Ok(cluster.retry(|| mirror::call(cluster, request)).await?)
 }
 
 impl MirrorCommand {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let connection = match self {
             Self::List(args) => &args.cluster,
-            Self::Check(CheckArgs { define, .. })
-            | Self::Alter(AlterArgs { define, .. })
-            | Self::Create(define) => &define.target.cluster,
-            Self::Describe(DescribeArgs { target, .. })
+            Self::Create(CreateArgs { target, .. })
+            | Self::Alter(AlterArgs { target, .. })
+            | Self::Describe(DescribeArgs { target, .. })
             | Self::Wait(WaitArgs { target, .. })
-            | Self::Readiness(ReadinessArgs { target, .. })
-            | Self::Promote(PromoteArgs { target, .. })
-            | Self::Unfence(UnfenceArgs { target, .. })
-            | Self::Failover(ChangeArgs { target, .. })
-            | Self::Start(ChangeArgs { target, .. })
+            | Self::Promote(PromoteArgs {
+                change: ChangeArgs { topics: TopicsTarget { target, .. }, .. },
+                ..
+            })
+            | Self::Failover(ChangeArgs { topics: TopicsTarget { target, .. }, .. })
+            | Self::Resync(ChangeArgs { topics: TopicsTarget { target, .. }, .. })
+            | Self::Cancel(TopicsTarget { target, .. })
+            | Self::Unfence(TopicsTarget { target, .. })
             | Self::Return(ReturnArgs { transfer: TransferArgs { target, .. }, .. })
             | Self::Repair(TransferArgs { target, .. })
-            | Self::Delete(DeleteArgs { target, .. })
-            | Self::Pause(target)
-            | Self::Resume(target) => &target.cluster,
+            | Self::Delete(DeleteArgs { target, .. }) => &target.cluster,
         };
         connection.run(async |cluster| self.run_on(&cluster).await)
     }
 
     async fn run_on(&self, cluster: &Cluster) -> Result<(), Failure> {
         match self {
-            Self::Check(args) => args.check(cluster).await,
-            Self::Create(DefineArgs { settings, target }) => {
-                let settings = settings.apply_to(Settings::default());
-                let request = MirrorRequest::Create { mirror: target.name.clone(), settings };
-                let problem: Option<String> = mirror::call(cluster, &request).await?;
-                print_done(&format!("Created mirror {}.", target.name));
-                if let Some(problem) = problem {
-                    print_stderr(&format!(
-                        "some topics are not mirrored yet: {problem}\nThe mirror keeps trying; see barnabas mirror \
-                         describe {}",
-                        shell::operand(&target.name)
-                    ));
-                }
-                Ok(())
-            }
+            Self::Create(args) => args.create(cluster).await,
             Self::Alter(args) => args.alter(cluster).await,
-            Self::List(args) => {
-                let mirrors = mirror::list(cluster).await?;
-                args.output.show(&mirrors.iter().map(Summary::of).collect::<Vec<_>>())
-            }
+            Self::List(args) => args.output.show(&mirror::list(cluster).await?),
             Self::Describe(args) => args.describe(cluster).await,
             Self::Wait(args) => args.wait(cluster).await,
-            Self::Readiness(args) => args.show(cluster).await,
-            Self::Pause(target) | Self::Resume(target) => {
-                let is_paused = matches!(self, Self::Pause(_));
-                let request = MirrorRequest::SetPaused { mirror: target.name.clone(), is_paused };
-                target.change(cluster, &request, if is_paused { "Paused" } else { "Resumed" }).await
-            }
             Self::Promote(args) => args.promote(cluster).await,
-            Self::Unfence(args) => args.unfence(cluster).await,
             Self::Failover(args) => args.fail_over(cluster).await,
-            Self::Start(args) => args.start(cluster).await,
+            Self::Cancel(args) => args.cancel(cluster).await,
+            Self::Unfence(args) => args.unfence(cluster).await,
+            Self::Resync(args) => args.resync(cluster).await,
             Self::Return(args) => Box::pin(args.run(cluster)).await,
             Self::Repair(args) => Box::pin(args.repair(cluster)).await,
-            Self::Delete(DeleteArgs { confirm, target }) => {
-                let status = mirror::describe(cluster, &target.name).await?;
-                check_deletable(&status)?;
-                cutover::print_remaining_fences(&status);
-                let plan = vec![Summary::of(&status)];
-                let prompt = "Delete the mirror and its cutover offsets, which a failback needs?";
-                if confirm.confirm(&plan, &OutputArgs::TABLE, prompt)? {
-                    let request = MirrorRequest::Delete { mirror: target.name.clone() };
-                    target.change(cluster, &request, "Deleted").await?;
-                }
-                Ok(())
-            }
+            Self::Delete(args) => args.delete(cluster).await,
         }
     }
 }
 
 impl Target {
-    async fn change(
+    /// Creates or alters the mirror.
+    async fn define(
         &self,
         cluster: &Cluster,
         request: &MirrorRequest,
         verb: &str,
     ) -> Result<(), Failure> {
-        mirror::call::<()>(cluster, request).await?;
+        let problem: Option<String> = submit(cluster, request).await?;
         print_done(&format!("{verb} mirror {}.", self.name));
-        Ok(())
-    }
-
-    /// Polls the mirror until `is_settled` accepts its status or `limit` has passed, and returns the last status.
-    async fn poll(
-        &self,
-        cluster: &Cluster,
-        limit: Duration,
-        is_settled: &mut dyn FnMut(&MirrorStatus) -> bool,
-    ) -> Result<MirrorStatus, Failure> {
-        let (started_at, mut reported_at) = (Instant::now(), Instant::now());
-        loop {
-            let status = mirror::describe(cluster, &self.name).await?;
-            if is_settled(&status) || started_at.elapsed() >= limit {
-                return Ok(status);
-            }
-            if reported_at.elapsed() >= REPORT_INTERVAL {
-                reported_at = Instant::now();
-                print_stderr(&text::progress(&Summary::of(&status)));
-            }
-            sleep(POLL_INTERVAL).await;
+        if let Some(problem) = problem {
+            let name = shell::operand(&self.name);
+            print_stderr(&format!(
+                "some topics are not mirrored yet: {problem}\nSee barnabas mirror describe {name}"
+            ));
         }
+        Ok(())
     }
 }
 
-impl CheckArgs {
-    async fn check(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let settings = self.define.settings.apply_to(Settings::default());
-        let request = MirrorRequest::Check { mirror: self.define.target.name.clone(), settings };
-        let report: CheckReport = mirror::call(cluster, &request).await?;
+impl CreateArgs {
+    async fn create(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let (mirror, settings) =
+            (self.target.name.clone(), self.settings.apply_to(Settings::default()));
+        if !self.dry_run {
+            return self
+                .target
+                .define(cluster, &MirrorRequest::Create { mirror, settings }, "Created")
+                .await;
+        }
+        let report: CheckReport =
+            mirror::call(cluster, &MirrorRequest::Check { mirror, settings }).await?;
         self.output.show(&report)?;
         let message = match report.severity() {
             Some(Severity::Blocker) => {
-                "the migration is blocked; fix the listed problems, or exclude their topics. barnabas mirror create does \
-                 not repeat this check, so you can proceed if a difference affects none of your clients"
+                "the migration is blocked; fix the listed problems, or exclude their topics. You can create the mirror \
+                 regardless if a difference affects none of your clients"
             }
             Some(Severity::Unknown) => {
                 "the check is incomplete; fix or verify the items that are listed as unknown"
@@ -309,19 +247,20 @@ impl CheckArgs {
 
 impl AlterArgs {
     async fn alter(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let target = &self.define.target;
-        let mut settings = mirror::describe(cluster, &target.name).await?.settings;
-        for key in &self.unset {
-            if settings.configs.remove(key).is_none() {
-                return Err(Failure::new(format!(
-                    "the mirror does not override {key}; barnabas mirror describe {} lists its overrides",
-                    shell::operand(&target.name)
-                )));
-            }
+        let mirror = self.target.name.clone();
+        let mut status = mirror::describe(cluster, &mirror).await?;
+        if let Some(key) =
+            self.unset.iter().find(|key| status.settings.configs.remove(*key).is_none())
+        {
+            return Err(Failure::new(format!(
+                "the mirror does not override {key}; barnabas mirror describe {} lists its overrides",
+                shell::operand(&mirror)
+            )));
         }
-        let settings = self.define.settings.apply_to(settings);
-        let request = MirrorRequest::Alter { mirror: target.name.clone(), settings };
-        target.change(cluster, &request, "Changed").await
+        let (version, settings) = (status.version, self.settings.apply_to(status.settings));
+        self.target
+            .define(cluster, &MirrorRequest::Alter { mirror, version, settings }, "Changed")
+            .await
     }
 }
 
@@ -329,12 +268,40 @@ impl DescribeArgs {
     async fn describe(&self, cluster: &Cluster) -> Result<(), Failure> {
         loop {
             let status = mirror::describe(cluster, &self.target.name).await?;
-            let description = Description::new(status, self.partitions);
+            let description = Description { status, shows_all: self.all };
             if !self.watch {
                 return self.output.show(&description);
             }
             self.output.show_update(&description)?;
             sleep(WATCH_INTERVAL).await;
         }
+    }
+}
+
+impl DeleteArgs {
+    async fn delete(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let request = |dry_run| MirrorRequest::Delete { mirror: self.target.name.clone(), dry_run };
+        submit::<()>(cluster, &request(true)).await?;
+        let status = mirror::describe(cluster, &self.target.name).await?;
+        // The original configs of a fence are deleted with the mirror.
+        for topic in status.topics.iter().filter(|topic| !topic.fenced_configs.is_empty()) {
+            let options = topic.fenced_configs.iter().map(|(name, value)| match value {
+                Some(value) => shell::option("--set", &format!("{name}={value}")),
+                None => format!("--unset {name}"),
+            });
+            print_stderr(&format!(
+                "topic {} stays fenced; to lift the fence without the mirror, run this against the source: barnabas \
+                 topic alter {}",
+                topic.topic,
+                shell::operand_with(&topic.topic, &options.collect::<Vec<_>>().join(" "))
+            ));
+        }
+        status.problems.iter().for_each(|problem| print_stderr(&format!("problem: {problem}")));
+        let prompt = "Delete the mirror and its cutover offsets, which every way back needs?";
+        if self.confirm.confirm(&vec![status], &OutputArgs::TABLE, prompt)? {
+            mirror::call::<()>(cluster, &request(false)).await?;
+            print_done(&format!("Deleted mirror {}.", self.target.name));
+        }
+        Ok(())
     }
 }

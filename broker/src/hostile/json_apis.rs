@@ -33,8 +33,9 @@ const SEEDS: [&[&str]; 6] = [
     &[
         r#"{"describe":{"mirror":null}}"#,
         r#"{"check":{"mirror":"m","settings":{"topics":{"include":["a.*"]},"configs":{"retention.ms":"1"}}}}"#,
-        r#"{"failover":{"mirror":"m","topics":{"exclude":["b"]}}}"#,
-        r#"{"promote":{"mirror":"m","topics":{},"safeguard":"fence_when_idle"}}"#,
+        r#"{"failover":{"mirror":"m","topics":{"exclude":["b"]},"dry_run":false}}"#,
+        r#"{"promote":{"mirror":"m","topics":{},"options":{"idle_ms":5},"dry_run":true}}"#,
+        r#"{"assess":{"mirror":"m","goal":{"source_unused":{"topics":{},"idle_ms":5}}}}"#,
         r#"{"unfence":{"mirror":"m","topics":{}}}"#,
         r#"{"compare_group":{"mirror":"m","group":"g"}}"#,
         r#"{"compare_offsets":{"mirror":"m","group":"g","is_share_group":false,"topic":"t","offsets":[[0,1]]}}"#,

@@ -198,7 +198,7 @@ impl ChangeDecision<'_> {
         let active = image.mirrors.topics_of(name).find(|(_, it)| !is_done(it));
         if let Some(topic) = active.and_then(|(id, _)| image.topics.by_id(&id)) {
             return Err(ApiError::invalid(format!(
-                "Topic {} of mirror {name} is not stopped. Promote the topics of the mirror or fail over first, or \
+                "Topic {} of mirror {name} is not writable. Promote the topics of the mirror or fail over first, or \
                  pause the mirror and delete them.",
                 topic.name
             )));
@@ -270,17 +270,10 @@ impl ChangeDecision<'_> {
             mirror: mirror.clone(),
             source_topic_id,
             since_ms: self.context.now_ms,
-            state: MirrorState::Mirroring,
-            state_epoch: 0,
             state_since_ms: self.context.now_ms,
-            is_forced: false,
             complete_at_ms: self.context.now_ms,
             is_initial_copy: true,
-            delete_retention: None,
-            cutover_ms: 0,
-            promotion: None,
-            source_fence: None,
-            has_transactions: false,
+            ..MirrorTopic::default()
         })
     }
 
@@ -365,6 +358,7 @@ fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
             let initial = || (mirror.clone(), image.mirrors.topics_of(&mirror.name).count());
             let (mirror, remaining) = changed.entry(&mirror.name).or_insert_with(initial);
             let mirror = Arc::make_mut(mirror);
+            mirror.version += 1;
             *remaining = remaining.saturating_sub(1);
             mirror.is_paused |= *remaining == 0;
             mirror.topics.exclude.push(topic.name.replace('.', r"\."));
@@ -397,7 +391,7 @@ fn check_config_records(image: &MetadataImage, records: &[MetadataRecord]) -> Re
         {
             let message = format!(
                 "Mirror {mirror} copies the configs of topic {}. Change {name} on the source cluster, or override it \
-                 with `barnabas mirror alter {mirror} --config {name}=VALUE`.",
+                 with `barnabas mirror alter {mirror} --set {name}=VALUE`.",
                 topic.name
             );
             return Err(ApiError::new(ErrorCode::InvalidConfig, message));

@@ -7,8 +7,8 @@ mod copying;
 mod cutover;
 mod ecosystem;
 mod groups;
+mod producers;
 mod promotion;
-mod readiness;
 mod remedies;
 mod schemas;
 mod security;
@@ -72,8 +72,16 @@ impl Site {
 
     /// Commits an offset for partition 0 of `orders` without joining the group. It may be beyond the log end.
     fn commit(&self, group: &str, committed_offset: i64) {
-        let partitions =
-            vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
+        self.commit_with(group, committed_offset, "");
+    }
+
+    fn commit_with(&self, group: &str, committed_offset: i64, metadata: &str) {
+        let committed_metadata = Some(metadata.into());
+        let partitions = vec![OffsetCommitRequestPartition {
+            committed_offset,
+            committed_metadata,
+            ..Default::default()
+        }];
         let topics = vec![OffsetCommitRequestTopic {
             name: "orders".into(),
             partitions,
@@ -155,7 +163,7 @@ impl Pair {
 
     /// Pauses the mirror. The restart ensures that no fetch is in flight.
     fn pause(&mut self) {
-        self.mirror.run("pause");
+        self.mirror.run("alter --paused");
         self.destination.restart();
     }
 }

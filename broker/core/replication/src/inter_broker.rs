@@ -115,6 +115,7 @@ pub fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client>
             Link::Coordinators => "coordinators".to_owned(),
             Link::Lag => "lag".to_owned(),
             Link::Markers => "markers".to_owned(),
+            Link::MirrorQueries => "mirror-queries".to_owned(),
             Link::Mirrors => "mirrors".to_owned(),
             Link::RegistryReads => "registry-reads".to_owned(),
             Link::RegistryWrites => "registry-writes".to_owned(),

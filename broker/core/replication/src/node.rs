@@ -82,6 +82,8 @@ pub enum Link {
     Lag,
     /// Transaction markers, which wait for the followers of their partitions.
     Markers,
+    /// The requests for a new snapshot of a mirror's source, which wait for that source.
+    MirrorQueries,
     /// The progress of mirrors, and the committed offsets that they copy.
     Mirrors,
     /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.

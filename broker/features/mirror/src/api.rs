@@ -45,21 +45,21 @@ impl JsonApi for MirrorApi<'_> {
 fn access(request: &MirrorRequest) -> (Operation, bool) {
     match request {
         MirrorRequest::Describe { .. }
+        | MirrorRequest::Assess { .. }
         | MirrorRequest::CompareGroup { .. }
         | MirrorRequest::Cutovers { .. } => (Operation::Describe, false),
         MirrorRequest::Peer(_) => (Operation::ClusterAction, false),
         MirrorRequest::Check { .. }
         | MirrorRequest::DescribeTransfer { .. }
         | MirrorRequest::CompareOffsets(_) => (Operation::Alter, false),
-        MirrorRequest::Start { dry_run, .. } => (Operation::Alter, !dry_run),
+        MirrorRequest::Promote { dry_run, .. }
+        | MirrorRequest::Failover { dry_run, .. }
+        | MirrorRequest::Resync { dry_run, .. }
+        | MirrorRequest::Delete { dry_run, .. } => (Operation::Alter, !dry_run),
         MirrorRequest::Create { .. }
         | MirrorRequest::Alter { .. }
-        | MirrorRequest::SetPaused { .. }
-        | MirrorRequest::Delete { .. }
         | MirrorRequest::AdvanceTransfer { .. }
-        | MirrorRequest::Promote { .. }
-        | MirrorRequest::Failover { .. }
         | MirrorRequest::Unfence { .. }
-        | MirrorRequest::CancelPromotion { .. } => (Operation::Alter, true),
+        | MirrorRequest::Cancel { .. } => (Operation::Alter, true),
     }
 }

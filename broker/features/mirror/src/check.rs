@@ -26,6 +26,7 @@ use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
 use protocol_codec::topic_partition::is_legal_topic_name;
 
 pub(crate) use self::brokers::check_this_broker;
+pub(crate) use self::clients::Visibility;
 use self::findings::Findings;
 use crate::context::{Context, message, source_error};
 use crate::selection::Matcher;
@@ -55,8 +56,8 @@ pub(crate) async fn check(
     name: &str,
     settings: &Settings,
 ) -> Result<CheckReport, ApiError> {
-    let topic_matcher = Matcher::new(&settings.topics.include, &settings.topics.exclude)?;
-    let group_matcher = Matcher::new(&settings.groups.include, &settings.groups.exclude)?;
+    let topic_matcher = Matcher::of(&settings.topics)?;
+    let group_matcher = Matcher::of(&settings.groups)?;
     let (image, config) = (context.node.image(), Arc::clone(&*context.node.config()));
     let base = Mirror { name: name.into(), ..Default::default() };
     let mut mirror = definition::apply(base, settings.clone(), &config)?;
@@ -136,7 +137,7 @@ fn check_topic(topic: &MetadataResponseTopic, findings: &mut Findings) {
             name,
         );
     } else if topic.topic_authorized_operations & FENCE_BITS != FENCE_BITS {
-        let advice = "to use promote --fence, grant the mirror's user AlterConfigs and Write on these topics";
+        let advice = "to let a promotion fence the source, grant the mirror's user AlterConfigs and Write on these topics";
         findings.note(Permission, advice, name);
     }
     if topic.partitions.iter().any(|partition| partition.leader_id < 0) {

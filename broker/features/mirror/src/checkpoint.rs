@@ -10,7 +10,6 @@ use protocol_codec::Uuid;
 use tokio::time::Instant;
 
 use crate::context::{Context, LocalTopic, message};
-use crate::promotion::SourceEnds;
 
 /// The bounds of the time between two rounds of a topic. A round writes a metadata record with the time of the previous one.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -32,7 +31,7 @@ impl Checkpoints {
         context: &Context,
         mirror: &str,
         topics: &[LocalTopic<'_>],
-        ends: &SourceEnds,
+        ends: &BTreeMap<Uuid, Vec<i64>>,
         at_ms: i64,
     ) {
         let image = context.node.image();
@@ -67,7 +66,7 @@ impl Checkpoints {
             let mut target = self.pending.remove(&id);
             changes.extend(target.take_if(|it| is_copied(&it.0, progress)).map(|it| it.1));
             let change = local.change(MirrorTopicChange::Checkpoint(at_ms));
-            let target = target.or_else(|| Some((ends.offsets(id)?, change)));
+            let target = target.or_else(|| Some((ends.get(&id)?.clone(), change)));
             self.pending.extend(target.map(|target| (id, target)));
         }
         if !changes.is_empty()

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::cluster::ClusterError;
+use broker_client::json_api::mirror::snapshot::Snapshot;
 use broker_client::json_api::mirror::{
-    MirrorRequest, PartitionProgress, PeerRequest, SyncStatus, TopicProgress,
+    MirrorRequest, PartitionCutover, PartitionProgress, PeerRequest, Query, TopicProgress,
 };
 use broker_client::json_api::{JsonResponse as _, encode_request};
 use broker_coordinator::group::GroupCoordinator;
@@ -19,19 +20,29 @@ use broker_replication::error_mapping::ToErrorCode as _;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use bytes::Bytes;
-use controller::command::{Barrier, MirrorChange, MirrorTopicChange};
-use controller::features::mirror::image::MirrorTopic;
+use controller::command::{Barrier, MirrorChange, MirrorTopicChange, ValidateMirrors};
+use controller::features::mirror::image::{Cutover, MirrorTopic};
 use controller::image::topics::TopicImage;
 use controller::{ApiError, BoxFuture, MetadataImage};
 use futures_util::future::join_all;
 use node_common::sort::OrderBy as _;
-use protocol_codec::{BrokerId, ErrorCode};
+use protocol_codec::{BrokerId, ErrorCode, Offset, Uuid};
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::rules::Facts;
 use crate::source::Sources;
 use crate::submit::submit_in_batches;
+use crate::topics::SourceId;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A query can wait for the end of one round and for the next. It ends before the CLI's default timeout.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long a query waits for a broker to start the sync task, and how often it asks.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const TAKEOVER_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts creating the internal topic with the given name.
 pub type CreateTopic = Arc<dyn Fn(&str) + Send + Sync>;
@@ -74,18 +85,25 @@ impl Context {
     }
 
     async fn exchange(&self, broker: BrokerId, request: PeerRequest) -> Result<Bytes, ApiError> {
-        if broker == self.node.node_id {
-            return (self.local)(request).await;
-        }
+        let is_query = matches!(request, PeerRequest::Snapshot { query: Some(_), .. });
+        let (link, limit) = if is_query {
+            (Link::MirrorQueries, QUERY_TIMEOUT)
+        } else {
+            (Link::Mirrors, PEER_TIMEOUT)
+        };
         let unreachable = || {
             ApiError::new(ErrorCode::NetworkException, format!("broker {broker} does not respond"))
         };
-        let client = client_on(&self.node, broker, Link::Mirrors).ok_or_else(unreachable)?;
+        if broker == self.node.node_id {
+            let limit = if is_query { limit } else { Duration::MAX };
+            return timeout(limit, (self.local)(request)).await.map_err(|_| unreachable())?;
+        }
+        let client = client_on(&self.node, broker, link).ok_or_else(unreachable)?;
         let request = encode_request(&MirrorRequest::Peer(request)).map_err(api_error)?;
         let response = tokio::select! {
             response = client.call(0, &request) => response.map_err(|error| api_error(error.into()))?,
             () = self.node.connectivity.until_unreachable(broker) => return Err(unreachable()),
-            () = tokio::time::sleep(PEER_TIMEOUT) => return Err(unreachable()),
+            () = sleep(limit) => return Err(unreachable()),
         };
         response.checked_body().map_err(api_error)?;
         Ok(response.body)
@@ -130,11 +148,57 @@ impl Context {
         }
     }
 
-    /// Returns the status of a mirror's sync task, or `None` if no reachable broker runs it.
-    pub(crate) async fn sync_status(&self, mirror: &str) -> Option<SyncStatus> {
-        let broker = syncing_broker(&self.node.image())?;
-        let request = PeerRequest::SyncStatus { mirror: mirror.to_owned() };
-        self.call::<Option<SyncStatus>>(broker, request).await.ok().flatten()
+    /// Returns the latest snapshot of a mirror's source, or a new one for a `query`. Returns `None` if no reachable broker
+    /// runs the sync task.
+    pub(crate) async fn snapshot(&self, mirror: &str, query: Option<Query>) -> Option<Snapshot> {
+        let deadline = Instant::now() + TAKEOVER_TIMEOUT;
+        loop {
+            let request = PeerRequest::Snapshot { mirror: mirror.to_owned(), query: query.clone() };
+            let snapshot =
+                self.call(syncing_broker(&self.node.image())?, request).await.ok().flatten();
+            if snapshot.is_some() || query.is_none() || Instant::now() >= deadline {
+                return snapshot;
+            }
+            sleep(TAKEOVER_INTERVAL).await;
+        }
+    }
+
+    /// Returns all facts about a mirror. With a `query`, each is read after the call, and the progress after the source.
+    pub(crate) async fn facts(
+        &self,
+        mirror: &str,
+        query: Option<Query>,
+    ) -> Result<Facts, ApiError> {
+        self.node.image().mirrors.get(mirror).ok_or_else(|| unknown_mirror(mirror))?;
+        let (snapshot, progress) = if query.is_some() {
+            let snapshot = self.snapshot(mirror, query).await;
+            // The sync task may have created topics.
+            self.latest_image().await?;
+            (snapshot, self.progress(mirror).await)
+        } else {
+            tokio::join!(self.snapshot(mirror, None), self.progress(mirror))
+        };
+        Facts::of(&self.node.image(), mirror, snapshot, progress)
+            .ok_or_else(|| unknown_mirror(mirror))
+    }
+
+    /// Like [`Self::facts`], but without the progress, so that it needs no other broker.
+    pub(crate) fn local_facts(
+        &self,
+        mirror: &str,
+        snapshot: Option<Snapshot>,
+    ) -> Result<Facts, ApiError> {
+        Facts::of(&self.node.image(), mirror, snapshot, BTreeMap::new())
+            .ok_or_else(|| unknown_mirror(mirror))
+    }
+
+    /// Returns the first error that the controller would find in the changes.
+    pub(crate) async fn validate(&self, changes: Vec<MirrorChange>) -> Result<(), ApiError> {
+        let results = self.node.controller.submit(ValidateMirrors(changes)).await;
+        results
+            .map_err(|error| ApiError::new(error.error_code(), error.to_string()))?
+            .into_iter()
+            .collect()
     }
 
     /// Submits changes to the controller, and returns the result of each.
@@ -180,6 +244,10 @@ impl<'a> LocalTopic<'a> {
         &self.topic.name
     }
 
+    pub(crate) fn source_id(self) -> SourceId<'a> {
+        (self.name(), self.mirrored.source_topic_id)
+    }
+
     /// Returns a command that applies `change` only if the state has not changed in the meantime.
     pub(crate) fn change(self, change: MirrorTopicChange) -> MirrorChange {
         let (topic_id, state_epoch) = (self.topic.id, self.mirrored.state_epoch);
@@ -204,4 +272,46 @@ pub(crate) fn message(error: ApiError) -> String {
 /// Returns the broker that syncs the mirrors, which is the active one with the lowest ID.
 pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
     image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id).min()
+}
+
+pub(crate) fn unknown_mirror(name: &str) -> ApiError {
+    let message = format!("there is no mirror {name}; `barnabas mirror list` shows all mirrors");
+    ApiError::new(ErrorCode::ResourceNotFound, message)
+}
+
+/// Returns whether the cutover of all topics has begun. The source may then be gone, which is no error.
+pub(crate) fn may_retire_source(image: &MetadataImage, mirror: &str) -> bool {
+    let topics = || image.mirrors.topics_of(mirror);
+    topics().all(|(_, topic)| !topic.state.is_copying())
+        && topics().any(|(id, _)| has_cutover(image, id))
+}
+
+/// Returns false for a writable topic that joined its mirror only through a cancelled resync.
+pub(crate) fn has_cutover(image: &MetadataImage, topic_id: Uuid) -> bool {
+    image.mirrors.partition((topic_id, 0)).is_some()
+}
+
+/// Returns the recorded cutover points of a topic, in index order.
+pub(crate) fn cutover_points(image: &MetadataImage, topic_id: Uuid) -> Vec<PartitionCutover> {
+    let entries = image.mirrors.partitions_of(topic_id).filter_map(|(partition, entry)| {
+        let cutover = entry.cutover.as_ref()?;
+        Some(PartitionCutover {
+            partition,
+            offset: cutover.point.end_offset.0,
+            epoch: cutover.point.last_epoch.map_or(-1, |epoch| epoch.0),
+            first_local_epoch: entry.first_local_epoch?.0,
+            aborted_producer_ids: cutover.aborted.iter().map(|it| it.producer_id.0).collect(),
+            last_stable_offset: last_stable_offset(cutover).0,
+            repaired_to: entry.repaired_to.map(|offset| offset.0),
+        })
+    });
+    entries.collect()
+}
+
+/// Returns the first offset of the oldest transaction that was open at a cutover, or zero if the list is incomplete.
+fn last_stable_offset(cutover: &Cutover) -> Offset {
+    if cutover.aborted.len() >= Cutover::ABORTED_MAX {
+        return Offset::ZERO;
+    }
+    cutover.aborted.iter().map(|it| it.first_offset).fold(cutover.point.end_offset, Offset::min)
 }

@@ -1,9 +1,9 @@
 //! Converts between the settings of the Mirror API and a mirror in the metadata.
 
-use broker_client::json_api::mirror::{Selection, Settings};
+use broker_client::json_api::mirror::Settings;
 use broker_config::BrokerConfig;
 use broker_config::alter::Configs;
-use controller::features::mirror::image::{Mirror, NameFilter};
+use controller::features::mirror::image::Mirror;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::ErrorCode;
 
@@ -24,9 +24,8 @@ pub(crate) fn apply(
         let message = format!("the replication factor is {factor}, but it must be at least 1");
         return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
     }
-    let filter = |Selection { include, exclude }| {
-        Matcher::new(&include, &exclude).map(|_| NameFilter { include, exclude })
-    };
+    Matcher::of(&settings.topics)?;
+    Matcher::of(&settings.groups)?;
     let configs = settings.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let mut validated: Configs<'_> = configs.clone().collect();
     // The local retention is checked against the total one, which each topic gets from the source.
@@ -38,11 +37,12 @@ pub(crate) fn apply(
         .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     Ok(Mirror {
         config_overrides: configs.map(|(name, value)| (name.into(), value.into())).collect(),
-        topics: filter(settings.topics)?,
-        groups: filter(settings.groups)?,
+        topics: settings.topics,
+        groups: settings.groups,
         syncs_acls: settings.sync_acls,
         rate_limit: settings.bytes_per_second,
         replication_factor: settings.replication_factor,
+        is_paused: settings.is_paused,
         ..base
     })
 }
@@ -59,14 +59,14 @@ pub(crate) fn check_source(image: &MetadataImage, cluster_id: &str) -> Result<()
 }
 
 pub(crate) fn settings(mirror: &Mirror) -> Settings {
-    let selection = |NameFilter { include, exclude }| Selection { include, exclude };
     let configs = mirror.config_overrides.iter();
     Settings {
-        topics: selection(mirror.topics.clone()),
-        groups: selection(mirror.groups.clone()),
+        topics: mirror.topics.clone(),
+        groups: mirror.groups.clone(),
         sync_acls: mirror.syncs_acls,
         bytes_per_second: mirror.rate_limit,
         configs: configs.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
         replication_factor: mirror.replication_factor,
+        is_paused: mirror.is_paused,
     }
 }

@@ -4,27 +4,21 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `source.rs` | the connections to the source clusters |
-//! | `context.rs` | access to this broker and to the other brokers |
-//! | `selection.rs` | the patterns for topics and groups |
-//! | `definition.rs` | the settings of a mirror |
-//! | `configs.rs` | the topic configs that are copied |
-//! | `delete_retention.rs` | observing how long the source keeps tombstones |
+//! | `service.rs`, `api.rs` | the component, and the requests and permissions of the Mirror API |
 //! | `fetcher.rs` | copying the partitions that this broker leads |
-//! | `topics.rs`, `offsets.rs`, `acls.rs` | the sync of topics, committed offsets and ACLs |
-//! | `checkpoint.rs` | recording when each topic was last complete |
-//! | `preflight.rs` | deciding whether a promotion can begin |
+//! | `sync.rs` | the task that one broker runs for each mirror |
+//! | `reader.rs` | how that task reads the source into a snapshot |
+//! | `rules.rs` | all decisions, as pure functions of the snapshot and the metadata |
+//! | `topics.rs`, `configs.rs`, `offsets.rs`, `acls.rs` | the sync of topics, their configs, committed offsets and ACLs |
+//! | `ends.rs`, `producers.rs`, `writes.rs` | the end offsets and the producers of the source |
+//! | `delete_retention.rs`, `checkpoint.rs` | how long the source keeps tombstones, and when each topic was last complete |
 //! | `fence.rs` | making the source reject its producers |
-//! | `promotion.rs` | deciding when a draining topic can stop |
-//! | `cutover.rs` | beginning a promotion, a failover or a failback |
-//! | `rewind.rs` | preparing groups and transactions for a failback |
+//! | `check.rs` | the dry run of a new mirror |
+//! | `cutover.rs` | beginning and cancelling a promotion or a failover |
+//! | `resync.rs`, `rewind.rs` | mirroring a writable topic again, and preparing its groups and transactions |
 //! | `transfer.rs` | the brokers' part of a repair or a return |
-//! | `producers.rs` | the state of the source's producers |
-//! | `writes.rs` | observing the producers of both clusters |
-//! | `check.rs` | the dry run |
-//! | `sync.rs` | the tasks that one broker runs for each mirror |
-//! | `api.rs` | the permissions of the Mirror API |
-//! | `service.rs` | the component, and the requests of the Mirror API |
+//! | `source.rs`, `context.rs` | access to the source clusters, and to the brokers of this one |
+//! | `definition.rs`, `selection.rs` | the settings of a mirror, and its patterns |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod acls;
@@ -36,13 +30,15 @@ mod context;
 mod cutover;
 mod definition;
 mod delete_retention;
+mod ends;
 mod fence;
 mod fetcher;
 mod offsets;
-mod preflight;
 mod producers;
-mod promotion;
+mod reader;
+mod resync;
 mod rewind;
+mod rules;
 mod selection;
 mod service;
 mod source;

@@ -7,7 +7,6 @@
 mod commit_log;
 pub(crate) mod configs;
 pub(crate) mod list;
-mod moved;
 mod read;
 mod round;
 pub(crate) mod share;
@@ -23,21 +22,20 @@ use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::groups::{
     GroupActivity, GroupState, GroupStatus, LISTED_GROUPS_MAX, OffsetsStatus,
 };
-use controller::ApiError;
+use broker_client::json_api::mirror::snapshot::Answer;
 use controller::features::mirror::image::Mirror;
-use node_common::prometheus::exposition::Exposition;
 use node_common::sort::OrderBy as _;
-use protocol_codec::Uuid;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::commit_log::CommitLog;
 use self::list::Gap;
 use self::read::Known;
-use self::round::{Report, Round, Scope};
+pub(crate) use self::round::Scope;
+use self::round::{Report, Round};
 use self::target::is_synced;
 pub(crate) use self::write::{commit, send};
+use crate::check::Visibility;
 use crate::context::Context;
-use crate::selection::Matcher;
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.
 pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
@@ -80,6 +78,8 @@ pub(crate) struct OffsetSync {
 #[derive(Debug, Default)]
 struct History {
     position: i64,
+    /// The time of the first round with the group, and of the last one.
+    seen: Option<(Instant, Instant)>,
     changed: Option<Instant>,
     moved_since: Option<Instant>,
     had_promoted_topic: bool,
@@ -92,6 +92,7 @@ impl History {
         let status = &report.status;
         let has_committed = is_in_log || self.position != status.source_position;
         self.position = status.source_position;
+        self.seen = Some((self.seen.map_or(now, |(first, _)| first), now));
         if has_committed {
             self.changed = Some(now);
         }
@@ -108,28 +109,26 @@ impl History {
         self.is_left_behind = report.has_promoted_topic && (status.source.has_members || is_active);
         self.had_promoted_topic = report.has_promoted_topic;
     }
+
+    /// Returns for how long the rounds have shown no commit.
+    fn idle_ms(&self) -> i64 {
+        let idle = self.seen.map(|(first, last)| last - self.changed.unwrap_or(first));
+        i64::try_from(idle.unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
+    }
 }
 
 impl OffsetSync {
-    /// Runs one round for all topics that are mirrored or promoted, or the final one for the topics in `final_for`.
-    ///
-    /// # Errors
-    /// A failure that can affect any group, such as an unreachable source. A final round also fails for an incomplete
-    /// listing, a pending transactional commit, or a group that cannot be read, is behind or has diverged.
+    /// Runs one round for all topics that are mirrored or promoted. There is no `source` during a pause or an outage.
     pub(crate) async fn sync(
         &mut self,
         context: &Context,
-        mirror: &str,
-        source: &Cluster,
-        final_for: &[Uuid],
-    ) -> Result<(), String> {
+        mirror: &Mirror,
+        source: Option<Cluster>,
+    ) {
+        let Some(source) = &source else { return mark_unknown(&mut self.status) };
         let now_ms = context.node.clock.wall_ms();
-        let mirror = context.node.image().mirrors.get(mirror).cloned();
-        let mirror = mirror.ok_or("the mirror was deleted")?;
-        let is_final = !final_for.is_empty();
-        let scope = if is_final { Scope::Promotion(final_for) } else { Scope::All };
-        let round = Round::run(context, &mirror, source, scope, &mut self.known).await;
-        if is_final || self.configs_due.is_none_or(|due| due <= Instant::now()) {
+        let round = Round::run(context, mirror, source, Scope::All, &mut self.known).await;
+        if self.configs_due.is_none_or(|due| due <= Instant::now()) {
             let groups = groups_with_configs(&round);
             let result = configs::sync(context, &mirror.name, source, &groups, &[], false).await;
             self.status.config_error = result.err();
@@ -137,11 +136,9 @@ impl OffsetSync {
             let interval = CONFIGS_INTERVAL + CONFIGS_INTERVAL_PER_GROUP * count;
             self.configs_due = (count > 0).then(|| Instant::now() + interval);
         }
-        if is_final {
-            return round.blockers().into_iter().next().map_or(Ok(()), Err);
-        }
         self.status.error = round.first_error();
         let is_complete = self.status.error.is_none() && round.gap.is_none();
+        self.status.is_complete = is_complete;
         if is_complete {
             self.status.synced_at_ms = Some(now_ms);
         }
@@ -161,7 +158,6 @@ impl OffsetSync {
             self.observed_topics = round.topics;
         }
         self.report_gap(round.gap, now);
-        round.error.map_or(Ok(()), Err)
     }
 
     /// Stores a gap in the status once it has lasted for [`GRACE_PERIOD`], so that an election is not reported as an error.
@@ -177,35 +173,77 @@ impl OffsetSync {
         self.status.clone()
     }
 
-    /// Returns the groups that count as moved for a promotion of `topics`. The operator has `confirmed` that some have. It
-    /// writes nothing, so any broker can call it.
-    ///
-    /// # Errors
-    /// The reasons for which the promotion must be refused before any producer moves.
-    pub(crate) async fn preflight(
+    /// Compares the groups of `scope` with their pending commits, before clients rely on their offsets.
+    pub(crate) async fn check(
+        &mut self,
         context: &Context,
-        mirror: &str,
+        mirror: &Mirror,
         source: &Cluster,
-        topics: &[Uuid],
-        confirmed: &[String],
-    ) -> Result<Vec<String>, Vec<String>> {
-        let mirror = context.node.image().mirrors.get(mirror).cloned();
-        let Some(mirror) = mirror.filter(|_| !topics.is_empty()) else { return Ok(Vec::new()) };
-        let deadline = Instant::now() + GRACE_PERIOD;
-        let mut known = Known::new();
-        loop {
-            let scope = Scope::Preflight(topics);
-            let round = Round::run(context, &mirror, source, scope, &mut known).await;
-            if (round.first_error().is_none() && round.gap.is_none()) || Instant::now() >= deadline
-            {
-                let reports = round.reports.values().filter(|it| it.keeps_local_offsets);
-                let groups: Vec<_> = reports.map(|report| &report.status).collect();
-                let reasons = [round.blockers(), moved::refusals(&groups, confirmed)].concat();
-                let names = groups.iter().map(|status| status.group.clone());
-                return if reasons.is_empty() { Ok(names.collect()) } else { Err(reasons) };
+        scope: Scope<'_>,
+    ) -> Answer {
+        let mut single = match scope {
+            Scope::Group(group) => Some(Known::from([(group.to_owned(), false)])),
+            _ => None,
+        };
+        let mut round =
+            Round::run(context, mirror, source, scope, single.as_mut().unwrap_or(&mut self.known))
+                .await;
+        round.check_group(mirror, source).await;
+        let groups = groups_with_configs(&round);
+        let configs =
+            configs::sync(context, &mirror.name, source, &groups, &[], single.is_some()).await;
+        // A source that does not report the permissions gets the benefit of the doubt, because the reads have succeeded.
+        let visibility = match scope {
+            Scope::Preflight(_) => Visibility::read(source).await.unwrap_or_default(),
+            _ => Visibility::default(),
+        };
+        let gap = round.gap.filter(|_| single.is_none()).map(|gap| gap.to_string());
+        let mut answer = Answer {
+            error: round.error.or(gap),
+            hides_groups: visibility.hides_groups,
+            ..Answer::default()
+        };
+        for (name, mut report) in round.reports {
+            match &configs {
+                Ok(true) if single.is_some() => {
+                    report.raise(
+                        GroupState::Behind,
+                        Some(format!("the configs of group {name} have not been copied yet")),
+                    );
+                }
+                // Only the configs of a share group decide which records it gets.
+                Err(reason) if report.status.is_share_group => {
+                    report.raise(GroupState::Unknown, Some(reason.clone()))
+                }
+                _ => {}
             }
-            sleep(GRACE_POLL_INTERVAL).await;
+            if report.status.is_share_group
+                && report.status.state == GroupState::Synced
+                && visibility.hides_share_state
+            {
+                let reason = format!(
+                    "the mirror's user cannot read the last acknowledgements of share group {name}, so their records \
+                     would be repeated; grant ClusterAction on the cluster, or exclude the group"
+                );
+                report.raise(GroupState::Unknown, Some(reason));
+            }
+            report.status.source_idle_ms = self.history.get(&name).map_or(0, History::idle_ms);
+            answer.moved.extend(report.keeps_local_offsets.then_some(name));
+            answer.groups.push(report.status);
         }
+        // A client that repairs a share group needs its type even if the group cannot be compared.
+        if let Some((group, true)) =
+            single.and_then(|mut known| known.pop_first()).filter(|_| answer.groups.is_empty())
+            && answer.error.is_some()
+        {
+            answer.groups.push(GroupStatus {
+                group,
+                is_share_group: true,
+                state: GroupState::Unknown,
+                ..Default::default()
+            });
+        }
+        answer
     }
 
     /// Replaces the groups in the status. Those `in_log` have committed on the source since the last round.
@@ -295,64 +333,8 @@ fn groups_with_configs<'a>(round: &'a Round<'_>) -> Vec<&'a str> {
     reports.map(|(name, _)| name.as_str()).collect()
 }
 
-/// Reads one group in both clusters. Returns `None` if the source has no offsets of it for the mirror's topics.
-///
-/// # Errors
-/// The mirror does not select the group. Its credentials must not reveal the source's other groups.
-pub(crate) async fn compare_group(
-    context: &Context,
-    mirror: &Mirror,
-    group: &str,
-) -> Result<Option<GroupStatus>, ApiError> {
-    if !Matcher::new(&mirror.groups.include, &mirror.groups.exclude)?.matches(group) {
-        return Err(ApiError::invalid(format!(
-            "the offsets of group {group} are not synced, because the mirror does not select it; add it with barnabas \
-             mirror alter --groups"
-        )));
-    }
-    Ok(compare(context, mirror, group).await)
-}
-
-async fn compare(context: &Context, mirror: &Mirror, group: &str) -> Option<GroupStatus> {
-    let unknown = |reason| GroupStatus {
-        group: group.to_owned(),
-        state: GroupState::Unknown,
-        reason: Some(reason),
-        ..GroupStatus::default()
-    };
-    let source = context.sources.open(&mirror.name, Some(&*mirror.source_cluster_id));
-    let source = match source.cluster().await {
-        Ok(source) => source,
-        Err(error) => return Some(unknown(error.to_string())),
-    };
-    let mut known = Known::from([(group.to_owned(), false)]);
-    let mut round = Round::run(context, mirror, &source, Scope::Group(group), &mut known).await;
-    round.check_group(mirror, &source).await;
-    if let Some(error) = round.error.take() {
-        return Some(GroupStatus {
-            is_share_group: known.get(group) == Some(&true),
-            ..unknown(error)
-        });
-    }
-    let groups = groups_with_configs(&round);
-    let configs = configs::sync(context, &mirror.name, &source, &groups, &[], true).await;
-    let mut report = round.reports.remove(group)?;
-    match configs {
-        Ok(true) => {
-            let reason = format!("the configs of group {group} have not been copied yet");
-            report.raise(GroupState::Behind, Some(reason));
-        }
-        // Only the configs of a share group decide which records it gets.
-        Err(reason) if report.status.is_share_group => {
-            report.raise(GroupState::Unknown, Some(reason));
-        }
-        Ok(false) | Err(_) => {}
-    }
-    Some(report.status)
-}
-
 /// Clears the state of the groups while the source is not being read. Consumers move here when it fails.
-pub(crate) fn mark_unknown(status: &mut OffsetsStatus) {
+fn mark_unknown(status: &mut OffsetsStatus) {
     let mut listed = std::mem::take(&mut status.listed);
     for group in &mut listed {
         group.source = GroupActivity::default();
@@ -370,24 +352,6 @@ pub(crate) fn mark_unknown(status: &mut OffsetsStatus) {
         error: status.error.take(),
         ..OffsetsStatus::default()
     };
-}
-
-/// Writes the metrics of one mirror's offsets. `now_ms` is in milliseconds since the Unix epoch.
-pub(crate) fn collect(mirror: &str, status: &OffsetsStatus, now_ms: i64, out: &mut Exposition) {
-    let labels = [("mirror", mirror)];
-    if let Some(synced_at_ms) = status.synced_at_ms {
-        let help = "Time since the committed offsets of all groups were last synced.";
-        let seconds = now_ms.saturating_sub(synced_at_ms).max(0) as f64 / 1e3;
-        out.gauge("barnabas_mirror_offsets_age_seconds", help, &labels, seconds);
-    }
-    let help = "Groups that have offsets for mirrored topics on the source.";
-    out.gauge("barnabas_mirror_groups", help, &labels, status.groups as f64);
-    let help = "Groups that have members in both clusters.";
-    out.gauge("barnabas_mirror_groups_active_in_both", help, &labels, status.active_in_both as f64);
-    let help = "Groups whose progress on the source cannot be synced.";
-    out.gauge("barnabas_mirror_groups_diverged", help, &labels, status.diverged as f64);
-    let help = "Groups that still use the source although one of their topics is promoted.";
-    out.gauge("barnabas_mirror_groups_left_behind", help, &labels, status.left_behind as f64);
 }
 
 #[cfg(test)]

@@ -30,17 +30,27 @@ const INTERNAL_PREFIXES: [&str; 11] = [
 pub(crate) struct Matcher {
     include: Vec<Pattern>,
     exclude: Vec<Pattern>,
+    /// If set, no other name matches.
+    only: Option<BTreeSet<String>>,
 }
 
 impl Matcher {
-    /// Compiles the patterns. An empty `include` selects all names.
-    pub(crate) fn new(include: &[String], exclude: &[String]) -> Result<Self, ApiError> {
-        Ok(Self { include: compile(include)?, exclude: compile(exclude)? })
+    pub(crate) const ALL: Self = Self { include: Vec::new(), exclude: Vec::new(), only: None };
+
+    /// Compiles the patterns.
+    pub(crate) fn of(Selection { include, exclude }: &Selection) -> Result<Self, ApiError> {
+        Ok(Self { include: compile(include)?, exclude: compile(exclude)?, only: None })
+    }
+
+    /// Selects these names.
+    pub(crate) fn exactly(names: &[&str]) -> Self {
+        Self { only: Some(names.iter().map(|name| (*name).to_owned()).collect()), ..Self::ALL }
     }
 
     pub(crate) fn matches(&self, name: &str) -> bool {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches(name));
-        (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
+        let is_listed = self.only.as_ref().is_none_or(|names| names.contains(name));
+        is_listed && (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
     }
 
     /// Like [`Self::matches`], but never selects an internal topic.
@@ -56,7 +66,7 @@ pub(crate) fn select<'a>(
     selection: &Selection,
     is_affected: fn(&MirrorState) -> bool,
 ) -> Result<Vec<LocalTopic<'a>>, ApiError> {
-    let matcher = Matcher::new(&selection.include, &selection.exclude)?;
+    let matcher = Matcher::of(selection)?;
     let mut topics = LocalTopic::all(image, mirror);
     let affected = topics.iter().filter(|local| is_affected(&local.mirrored.state));
     check_schedules(image, &affected.map(|local| local.name()).collect(), &matcher)?;
@@ -103,14 +113,18 @@ mod tests {
 
     #[test]
     fn patterns_match_whole_names_and_exclusions_win() {
-        let matcher = Matcher::new(&["a.*".into(), "b".into()], &["ax".into()]).unwrap();
+        let matcher = Matcher::of(&Selection {
+            include: vec!["a.*".into(), "b".into()],
+            exclude: vec!["ax".into()],
+        })
+        .unwrap();
         let selected = ["axe", "ax", "b", "bb"].map(|name| matcher.matches(name));
         assert_eq!(selected, [true, false, true, false]);
     }
 
     #[test]
     fn the_default_selects_the_topics_of_applications() {
-        let matcher = Matcher::new(&[], &[]).unwrap();
+        let matcher = Matcher::ALL;
         for name in ["_schemas", "__debezium-heartbeat.db", "_confluent-ksql-a_command_topic"] {
             assert!(matcher.matches_topic(name), "{name}");
         }

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use broker_client::json_api::encode_body;
 use broker_client::json_api::mirror::{
-    MirrorRequest, MirrorStatus, PeerRequest, Settings, TopicState, TopicStatus,
+    Goal, MirrorRequest, MirrorStatus, Obstacles, PeerRequest, Query, Settings,
 };
 use broker_component::Component;
 use broker_coordinator::group::GroupCoordinator;
@@ -16,25 +15,26 @@ use broker_replication::ReplicaManager;
 use broker_replication::node::NodeContext;
 use bytes::Bytes;
 use controller::command::MirrorChange;
-use controller::features::mirror::image::{Mirror, MirrorState};
+use controller::features::mirror::image::Mirror;
 use controller::{ApiError, BoxFuture, MetadataDelta, MetadataImage};
 use node_common::prometheus::exposition::Exposition;
-use node_common::task::TaskSet;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 use storage::fs::Fs;
 use tokio::runtime::Handle;
 
 use crate::context::{
-    Context, CreateTopic, LocalPeer, LocalTopic, ShareStore, message, syncing_broker,
+    Context, CreateTopic, LocalPeer, ShareStore, may_retire_source, syncing_broker, unknown_mirror,
 };
 use crate::fetcher::Fetchers;
+use crate::rules::{Facts, goals, status};
+use crate::selection::Matcher;
 use crate::source::Sources;
-use crate::sync::{MirrorSync, may_retire_source};
-use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics, transfer, writes};
+use crate::sync::SyncTask;
+use crate::{check, cutover, definition, offsets, resync, rewind, transfer};
 
-/// How long a request waits for the source's new topics.
-const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// An attempt to begin or cancel a cutover fails if a topic changes its state at the same time.
+const CUTOVER_ATTEMPTS: usize = 3;
 
 /// A broker's part of cluster mirroring.
 pub struct Mirroring {
@@ -50,7 +50,7 @@ struct Tasks {
     /// The last update before the start. It may be newer than the published image.
     early_image: Option<Arc<MetadataImage>>,
     /// By mirror name. Dropping an entry aborts its task.
-    running: BTreeMap<Arc<str>, (Arc<MirrorSync>, TaskSet<()>)>,
+    running: BTreeMap<Arc<str>, SyncTask>,
 }
 
 impl Mirroring {
@@ -93,7 +93,19 @@ impl Mirroring {
     /// Handles a request that the caller has authorized, and returns the body of the response.
     pub fn handle(self: &Arc<Self>, request: MirrorRequest) -> BoxFuture<Result<Bytes, ApiError>> {
         let own = self.clone();
-        Box::pin(async move { own.execute(request).await })
+        Box::pin(async move {
+            use MirrorRequest::{Cancel, Failover, Promote, Unfence};
+            if matches!(request, Promote { .. } | Failover { .. } | Cancel { .. } | Unfence { .. })
+            {
+                for _ in 1..CUTOVER_ATTEMPTS {
+                    match Box::pin(own.execute(request.clone())).await {
+                        Err(error) if error.code == ErrorCode::InvalidUpdateVersion => {}
+                        result => return result,
+                    }
+                }
+            }
+            own.execute(request).await
+        })
     }
 
     async fn execute(&self, request: MirrorRequest) -> Result<Bytes, ApiError> {
@@ -105,41 +117,39 @@ impl Mirroring {
             MirrorRequest::Create { mirror, settings } => {
                 encode_body(&self.create(&mirror, settings).await?)
             }
-            MirrorRequest::Alter { mirror, settings } => {
-                let old = self.find(&mirror)?;
-                let new = definition::apply((*old).clone(), settings, &context.node.config())?;
-                encode_body(&self.alter(old, new).await?)
+            MirrorRequest::Alter { mirror, version, settings } => {
+                encode_body(&self.alter(&mirror, version, settings).await?)
             }
-            MirrorRequest::SetPaused { mirror, is_paused } => {
-                let old = self.find(&mirror)?;
-                let new = Mirror { is_paused, ..(*old).clone() };
-                encode_body(&self.alter(old, new).await?)
+            MirrorRequest::Delete { mirror, dry_run } => {
+                let changes = vec![MirrorChange::DeleteMirror(self.find(&mirror)?.name.clone())];
+                encode_body(&if dry_run {
+                    context.validate(changes).await?
+                } else {
+                    context.submit_all(changes).await?
+                })
             }
-            MirrorRequest::Delete { mirror } => {
-                let change = MirrorChange::DeleteMirror(self.find(&mirror)?.name.clone());
-                encode_body(&context.submit_all(vec![change]).await?)
+            MirrorRequest::Describe { mirror } => encode_body(&self.describe(mirror).await?),
+            MirrorRequest::Assess { mirror, goal } => {
+                encode_body(&self.assess(&mirror, goal).await?)
             }
-            MirrorRequest::Describe { mirror } => encode_body(&self.describe_all(mirror).await?),
             MirrorRequest::CompareGroup { mirror, group } => {
-                encode_body(&offsets::compare_group(context, &*self.find(&mirror)?, &group).await?)
+                encode_body(&self.group_facts(&mirror, &group).await?.answer.groups.first())
             }
-            MirrorRequest::Promote { mirror, topics, safeguard, moved } => {
-                let (mirror, safeguard) = (self.find(&mirror)?, Some(safeguard));
-                encode_body(&cutover::stop(context, &mirror, &topics, safeguard, &moved).await?)
+            MirrorRequest::Promote { mirror, topics, options, dry_run } => {
+                encode_body(&cutover::promote(context, &mirror, &topics, &options, dry_run).await?)
             }
-            MirrorRequest::Failover { mirror, topics } => {
-                let mirror = self.find(&mirror)?;
-                encode_body(&cutover::stop(context, &mirror, &topics, None, &[]).await?)
+            MirrorRequest::Failover { mirror, topics, dry_run } => encode_body(
+                &cutover::fail_over(context, &self.find(&mirror)?.name, &topics, dry_run).await?,
+            ),
+            MirrorRequest::Cancel { mirror, topics } => {
+                encode_body(&cutover::cancel(context, &self.find(&mirror)?.name, &topics).await?)
             }
             MirrorRequest::Unfence { mirror, topics } => {
-                encode_body(&fence::lift(context, &*self.find(&mirror)?, &topics).await?)
+                encode_body(&cutover::unfence(context, &self.find(&mirror)?.name, &topics).await?)
             }
-            MirrorRequest::CancelPromotion { mirror, topics } => {
-                encode_body(&cutover::cancel(context, &*self.find(&mirror)?, &topics).await?)
-            }
-            MirrorRequest::Start { mirror, topics, dry_run, confirmed } => {
+            MirrorRequest::Resync { mirror, topics, dry_run, confirmed } => {
                 let mirror = self.find(&mirror)?;
-                encode_body(&cutover::restart(context, &mirror, &topics, dry_run, confirmed).await?)
+                encode_body(&resync::resync(context, &mirror, &topics, dry_run, confirmed).await?)
             }
             MirrorRequest::DescribeTransfer { mirror, topics, direction } => {
                 let mirror = self.find(&mirror)?;
@@ -154,43 +164,66 @@ impl Mirroring {
             MirrorRequest::Cutovers { source_cluster_id } => {
                 // With stale metadata, the other cluster would truncate to an earlier cutover.
                 let image = context.latest_image().await?;
-                encode_body(&cutover::taken_over_from(&image, &source_cluster_id))
+                encode_body(&resync::taken_over_from(&image, &source_cluster_id))
             }
             MirrorRequest::Peer(request) => self.execute_for_peer(request).await,
         }
     }
 
     /// Describes the mirror `name`, or all mirrors.
-    async fn describe_all(&self, name: Option<String>) -> Result<Vec<MirrorStatus>, ApiError> {
-        let mirrors = match name {
-            Some(name) => vec![self.find(&name)?],
-            None => self.context.node.image().mirrors.by_name.values().cloned().collect(),
-        };
+    async fn describe(&self, name: Option<String>) -> Result<Vec<MirrorStatus>, ApiError> {
+        let all =
+            || self.context.node.image().mirrors.by_name.keys().map(ToString::to_string).collect();
         let mut statuses = Vec::new();
-        for mirror in mirrors {
-            statuses.push(self.describe(&mirror).await);
+        for name in name.map_or_else(all, |name| vec![name]) {
+            statuses.push(status::of(&self.context.facts(&name, None).await?));
         }
         Ok(statuses)
+    }
+
+    async fn assess(&self, mirror: &str, goal: Goal) -> Result<Obstacles, ApiError> {
+        let facts = self.context.facts(mirror, Some(Query::Everything));
+        Ok(match goal {
+            Goal::CaughtUp { max_lag } => goals::caught_up(&facts.await?, max_lag),
+            Goal::GroupSynced(group) => {
+                goals::group_synced(&self.group_facts(mirror, &group).await?, &group)
+            }
+            Goal::SourceUnused { topics, idle_ms } => {
+                let (matcher, idle_ms) =
+                    (Matcher::of(&topics)?, i64::try_from(idle_ms).unwrap_or(i64::MAX));
+                goals::source_unused(&facts.await?, &matcher, idle_ms)
+            }
+        })
+    }
+
+    /// Fails unless the mirror selects the group, because its credentials must not reveal the source's other groups.
+    async fn group_facts(&self, mirror: &str, group: &str) -> Result<Facts, ApiError> {
+        if !Matcher::of(&self.find(mirror)?.groups)?.matches(group) {
+            return Err(ApiError::invalid(format!(
+                "the offsets of group {group} are not synced, because the mirror does not select it; add it with \
+                 barnabas mirror alter --groups"
+            )));
+        }
+        let snapshot = self.context.snapshot(mirror, Some(Query::Group(group.to_owned()))).await;
+        self.context.local_facts(mirror, snapshot)
     }
 
     async fn execute_for_peer(&self, request: PeerRequest) -> Result<Bytes, ApiError> {
         match request {
             PeerRequest::Progress { mirror } => encode_body(&self.fetchers.progress(&mirror)),
-            PeerRequest::SyncStatus { mirror } => {
-                let sync = self.tasks.lock().running.get(mirror.as_str()).map(|it| it.0.clone());
-                encode_body(&sync.map(|sync| sync.status()))
+            PeerRequest::Snapshot { mirror, query } => {
+                let task =
+                    self.tasks.lock().running.get(mirror.as_str()).map(|it| it.shared.clone());
+                encode_body(&match (task, query) {
+                    (Some(task), Some(query)) => task.query(query).await,
+                    (task, _) => task.map(|task| task.latest()),
+                })
             }
             PeerRequest::CheckSource { mirror, cluster_id } => {
                 encode_body(&check::check_this_broker(&self.context, &mirror, &cluster_id).await?)
             }
-            PeerRequest::Writes { mirror } => {
-                encode_body(&writes::read::samples(&self.context, &mirror))
-            }
-            PeerRequest::TransactionalIds(ids) => {
-                encode_body(&writes::read::transactional_ids(&self.context, ids).await?)
-            }
             PeerRequest::PlanTruncations { topics } => {
-                encode_body(&cutover::plan_truncations(&self.context, &topics).await?)
+                encode_body(&resync::plan_truncations(&self.context, &topics).await?)
             }
             PeerRequest::PrepareFailback { topics, validate_only } => {
                 rewind::handle(&self.context, &topics, validate_only).await?;
@@ -203,11 +236,7 @@ impl Mirroring {
     }
 
     fn find(&self, name: &str) -> Result<Arc<Mirror>, ApiError> {
-        self.context.node.image().mirrors.get(name).cloned().ok_or_else(|| {
-            let message =
-                format!("there is no mirror {name}; `barnabas mirror list` shows all mirrors");
-            ApiError::new(ErrorCode::ResourceNotFound, message)
-        })
+        self.context.node.image().mirrors.get(name).cloned().ok_or_else(|| unknown_mirror(name))
     }
 
     async fn create(&self, name: &str, settings: Settings) -> Result<Option<String>, ApiError> {
@@ -216,92 +245,51 @@ impl Mirroring {
         let source = self.context.sources.connect(name, None).await?;
         mirror.source_cluster_id = source.id().unwrap_or_default().into();
         definition::check_source(&self.context.node.image(), &mirror.source_cluster_id)?;
-        self.store(None, mirror.clone()).await?;
-        Ok(self.discover(&mirror).await.err())
+        self.store(None, mirror, true).await
     }
 
-    async fn alter(&self, old: Arc<Mirror>, new: Mirror) -> Result<(), ApiError> {
-        let selects_topics = old.topics != new.topics || old.is_paused;
-        self.store(Some(old), new.clone()).await?;
-        // The sync task of such a mirror creates no topics.
-        if selects_topics && may_retire_source(&self.context.node.image(), &new.name) {
-            self.discover(&new).await.map_err(|reason| {
-                ApiError::invalid(format!(
-                    "the mirror was changed, but cannot add topics: {reason}; pause and resume it to try again"
-                ))
-            })?;
-        }
-        Ok(())
+    async fn alter(
+        &self,
+        name: &str,
+        version: u64,
+        settings: Settings,
+    ) -> Result<Option<String>, ApiError> {
+        let current = self.find(name)?;
+        // A mirror that has ended creates no topics by itself, and a change of another setting must not revive it.
+        let adds_topics = may_retire_source(&self.context.node.image(), name)
+            && (current.topics != settings.topics
+                || current.is_paused
+                || definition::settings(&current) == settings);
+        let base = Mirror { version: version.saturating_add(1), ..Mirror::clone(&current) };
+        let mirror = definition::apply(base, settings, &self.context.node.config())?;
+        self.store(
+            Some(Arc::new(Mirror { version, ..Mirror::clone(&current) })),
+            mirror,
+            adds_topics,
+        )
+        .await
     }
 
-    async fn store(&self, expected: Option<Arc<Mirror>>, mirror: Mirror) -> Result<(), ApiError> {
-        let change = MirrorChange::SetMirror { expected, mirror: Arc::new(mirror) };
-        self.context.submit_all(vec![change]).await
-    }
-
-    /// Creates the source's new topics now, so that the operator's next step includes them.
-    async fn discover(&self, mirror: &Mirror) -> Result<(), String> {
-        if mirror.is_paused {
-            return Ok(());
+    /// Stores a mirror. With `adds_topics`, it creates the source's new topics now, so that the operator's next step
+    /// includes them, and returns the reason if some are missing.
+    async fn store(
+        &self,
+        expected: Option<Arc<Mirror>>,
+        mirror: Mirror,
+        adds_topics: bool,
+    ) -> Result<Option<String>, ApiError> {
+        let mirror = Arc::new(mirror);
+        self.context
+            .submit_all(vec![MirrorChange::SetMirror { expected, mirror: mirror.clone() }])
+            .await?;
+        if !adds_topics || mirror.is_paused {
+            return Ok(None);
         }
-        let round = async {
-            let cluster_id = Some(&*mirror.source_cluster_id);
-            let source = self.context.sources.connect(&mirror.name, cluster_id).await?;
-            if mirror.syncs_acls {
-                acls::sync(&self.context, mirror, &source).await;
-            }
-            topics::sync(&self.context, mirror, &source).await
-        };
-        let result = tokio::time::timeout(DISCOVERY_TIMEOUT, round).await;
-        let mut report = result.map_err(|_| "the source does not respond")?.map_err(message)?;
-        let Some((topic, reason)) = report.errors.pop_first() else { return Ok(()) };
-        Err(match report.errors.len() {
-            0 => format!("{topic}: {reason}"),
-            others => format!("{topic}: {reason} ({others} other topic(s) also failed)"),
-        })
-    }
-
-    async fn describe(&self, mirror: &Mirror) -> MirrorStatus {
-        let sync = self.context.sync_status(&mirror.name);
-        let (sync, mut progress) = tokio::join!(sync, self.context.progress(&mirror.name));
-        let image = self.context.node.image();
-        let mut topics = Vec::new();
-        for local in LocalTopic::all(&image, &mirror.name) {
-            let (state, failure) = match &local.mirrored.state {
-                MirrorState::Blocked => (TopicState::Blocked, None),
-                MirrorState::Truncating => (TopicState::Truncating, None),
-                MirrorState::Mirroring => (TopicState::Mirroring, None),
-                MirrorState::Draining => (TopicState::Draining, None),
-                MirrorState::CuttingOver => (TopicState::CuttingOver, None),
-                MirrorState::Writable => (TopicState::Writable, None),
-                MirrorState::Repairing => (TopicState::Repairing, None),
-                MirrorState::Returning => (TopicState::Returning, None),
-                MirrorState::Returned => (TopicState::Returned, None),
-                MirrorState::Failed { reason } => (TopicState::Failed, Some(reason.to_string())),
-            };
-            let partitions = progress.remove(local.name()).filter(|_| !state.is_cut_over());
-            let is_unfenced = sync.as_ref().is_some_and(|it| it.unfenced.contains(local.name()));
-            let fence =
-                local.mirrored.source_fence.as_ref().filter(|it| !(it.is_lifting && is_unfenced));
-            topics.push(TopicStatus {
-                topic: local.name().to_owned(),
-                state,
-                failure,
-                is_forced: local.mirrored.is_forced,
-                partition_count: local.topic.partition_count(),
-                partitions: partitions.unwrap_or_default(),
-                cutover: cutover::points(&image, local.topic.id),
-                fenced_configs: fence.map(|it| it.original_configs.clone()).unwrap_or_default(),
-            });
-        }
-        MirrorStatus {
-            mirror: mirror.name.to_string(),
-            source_cluster_id: mirror.source_cluster_id.to_string(),
-            settings: definition::settings(mirror),
-            is_paused: mirror.is_paused,
-            sync,
-            topics,
-        }
+        let facts = self.context.facts(&mirror.name, Some(Query::NewTopics)).await?;
+        Ok(Facts { may_retire_source: false, ..facts }
+            .sync_errors(&Matcher::ALL)
+            .into_iter()
+            .next())
     }
 
     fn update_tasks(&self, tasks: &mut Tasks, image: &MetadataImage) {
@@ -313,14 +301,15 @@ impl Mirroring {
             return;
         }
         let _entered = runtime.enter();
-        tasks.running.retain(|_, (sync, _)| sync.mirror(image).is_some());
+        tasks.running.retain(|name, task| {
+            image
+                .mirrors
+                .get(name)
+                .is_some_and(|mirror| mirror.source_cluster_id == task.source_cluster_id)
+        });
         for (name, mirror) in &image.mirrors.by_name {
-            tasks.running.entry(name.clone()).or_insert_with(|| {
-                let sync = Arc::new(MirrorSync::new(self.context.clone(), mirror));
-                let mut task = TaskSet::default();
-                task.spawn(sync.clone().run(image.last_applied.index));
-                (sync, task)
-            });
+            let start = || SyncTask::start(self.context.clone(), mirror, image.last_applied.index);
+            tasks.running.entry(name.clone()).or_insert_with(start);
         }
     }
 }
@@ -343,8 +332,19 @@ impl Component for Mirroring {
     }
 
     fn collect(&self, out: &mut Exposition) {
-        let running: Vec<_> = self.tasks.lock().running.values().map(|it| it.0.clone()).collect();
-        running.iter().for_each(|sync| sync.collect(out));
+        let running: Vec<_> = self
+            .tasks
+            .lock()
+            .running
+            .iter()
+            .map(|(name, it)| (name.clone(), it.shared.clone()))
+            .collect();
+        for facts in running
+            .iter()
+            .filter_map(|(name, it)| self.context.local_facts(name, Some(it.latest())).ok())
+        {
+            status::collect(&facts, self.context.node.clock.wall_ms(), out);
+        }
     }
 
     fn on_drain(&self) {

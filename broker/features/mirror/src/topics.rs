@@ -15,8 +15,11 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
 use crate::configs::{self, Described};
 use crate::context::{Context, LocalTopic, message, source_error};
-use crate::delete_retention;
 use crate::selection::Matcher;
+use crate::{definition, delete_retention};
+
+/// The name of a topic, and its ID on the source. [`Uuid::ZERO`] matches any ID.
+pub(crate) type SourceId<'a> = (&'a str, Uuid);
 
 /// The source's topics by name, with their partitions in index order.
 #[derive(Debug)]
@@ -35,9 +38,28 @@ impl SourceTopics {
         Ok(Self(topics))
     }
 
+    /// Reads the metadata of these topics.
+    pub(crate) async fn of(source: &Cluster, topics: &[SourceId<'_>]) -> Result<Self, String> {
+        let names: Vec<&str> = topics.iter().map(|(name, _)| *name).collect();
+        Self::read(source, Some(&names)).await.map_err(message)
+    }
+
+    /// Returns the partition indexes of a topic by leader, if all partitions have one.
+    pub(crate) fn leaders(&self, name: &str, id: Uuid) -> Result<BTreeMap<i32, Vec<i32>>, String> {
+        let mut leaders: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+        for partition in &self.get(name, id)?.partitions {
+            let index = partition.partition_index;
+            if partition.leader_id < 0 {
+                return Err(format!("{name}-{index} has no leader on the source"));
+            }
+            leaders.entry(partition.leader_id).or_default().push(index);
+        }
+        Ok(leaders)
+    }
+
     /// Returns the names of the topics that `mirror` selects.
     pub(crate) fn selected(&self, mirror: &Mirror) -> Result<Vec<&str>, ApiError> {
-        let matcher = Matcher::new(&mirror.topics.include, &mirror.topics.exclude)?;
+        let matcher = Matcher::of(&mirror.topics)?;
         let mut names = Vec::new();
         for (name, topic) in &self.0 {
             if !topic.is_internal && matcher.matches_topic(name) {
@@ -70,9 +92,9 @@ impl SourceTopics {
 
     /// Returns whether the source of a mirror topic was deleted or recreated. The metadata must be read by name,
     /// because a full listing also omits the topics that the user may not describe.
-    pub(crate) fn is_gone(&self, local: LocalTopic<'_>) -> bool {
-        self.0.get(local.name()).is_some_and(|topic| match topic.error_code {
-            0 => self.get(local.name(), local.mirrored.source_topic_id).is_err(),
+    pub(crate) fn is_gone(&self, (name, id): SourceId<'_>) -> bool {
+        self.0.get(name).is_some_and(|topic| match topic.error_code {
+            0 => self.get(name, id).is_err(),
             code => code == ErrorCode::UnknownTopicOrPartition.code(),
         })
     }
@@ -85,6 +107,8 @@ pub(crate) struct Report {
     pub(crate) errors: BTreeMap<String, String>,
     /// By config name.
     pub(crate) skipped_configs: BTreeMap<String, String>,
+    /// The result of [`find_unmirrored`].
+    pub(crate) unmirrored: Vec<String>,
 }
 
 /// A source topic to create or update.
@@ -168,7 +192,8 @@ pub(crate) async fn sync(
             report.errors.insert(name, reason.clone());
         }
     }
-    if context.node.image().mirrors.get(&mirror.name).is_none_or(|it| **it != *mirror) {
+    let current = context.node.image().mirrors.get(&mirror.name).map(|it| definition::settings(it));
+    if current != Some(definition::settings(mirror)) {
         return Ok(report);
     }
     let (names, changes): (Vec<String>, Vec<MirrorChange>) = planned.into_iter().unzip();
@@ -179,6 +204,21 @@ pub(crate) async fn sync(
         }
     }
     Ok(report)
+}
+
+/// Lists the selected topics that the mirror does not have, and changes nothing.
+pub(crate) async fn find_unmirrored(
+    context: &Context,
+    mirror: &Mirror,
+    source: &Cluster,
+) -> Result<Report, ApiError> {
+    let (listed, image) = (SourceTopics::read(source, None).await?, context.node.image());
+    let is_mirrored = |name: &str| {
+        let topic = image.topics.by_name(name).and_then(|topic| image.mirrors.topic(&topic.id));
+        topic.is_some_and(|topic| topic.mirror == mirror.name)
+    };
+    let names = listed.selected(mirror)?.into_iter().filter(|name| !is_mirrored(name));
+    Ok(Report { unmirrored: names.map(str::to_owned).collect(), ..Report::default() })
 }
 
 /// Copies the ACLs, which may be as new as the topics. Returns the reason if no topic may be created, because its records
@@ -218,7 +258,7 @@ fn candidates<'a>(
             Some(Some(mirrored)) if mirrored.mirror == mirror.name => continue,
             Some(_) => Err(format!(
                 "a topic with this name already exists in this cluster; if the source took it over from this \
-                 cluster, run `barnabas mirror failback {}`; otherwise exclude it from the mirror, or delete it \
+                 cluster, run `barnabas mirror resync {}`; otherwise exclude it from the mirror, or delete it \
                  here if you need none of its records",
                 mirror.name
             )),

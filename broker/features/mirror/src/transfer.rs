@@ -16,11 +16,10 @@ use controller::features::mirror::image::{Cutover, Mirror, MirrorState};
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, Offset};
 
-use crate::context::{Context, LocalTopic, source_error};
+use crate::context::{Context, LocalTopic, cutover_points, has_cutover, source_error};
 use crate::offsets::share_state::correct_reported;
 use crate::selection::{Matcher, select};
-use crate::sync::has_cutover;
-use crate::{cutover, offsets, rewind};
+use crate::{offsets, rewind};
 
 /// The offsets that the source lacks, by topic name and partition.
 type Ranges<'a> = BTreeMap<(&'a str, i32), &'a Truncation>;
@@ -47,7 +46,7 @@ pub(crate) async fn describe(
         let state_epoch = Some(local.mirrored.state_epoch);
         unchanged.insert(local.name().to_owned(), FailbackTopic { state_epoch, offsets });
         if *state != TopicState::Mirroring {
-            points.insert(local.name().to_owned(), cutover::points(&image, local.topic.id));
+            points.insert(local.name().to_owned(), cutover_points(&image, local.topic.id));
         }
     }
     if direction == Direction::Return {
@@ -96,7 +95,7 @@ fn state_for(
         (MirrorState::Mirroring, Direction::Return) => return Ok(Some(TopicState::Mirroring)),
         (state, Direction::Return) => {
             return Err(ApiError::invalid(format!(
-                "topic {name} has the state {}, but a return needs the state stopped or mirroring; complete or \
+                "topic {name} has the state {}, but a return needs the state writable or mirroring; complete or \
                  cancel that operation, or omit the topic with --exclude",
                 state.name()
             )));
@@ -106,7 +105,7 @@ fn state_for(
         let fix = match direction {
             Direction::Repair => "omit it with --exclude, and schedule its late records again",
             Direction::Return => {
-                "omit it and its target with --exclude, and run barnabas mirror failback on the source for them"
+                "omit it and its target with --exclude, and run barnabas mirror resync on the source for them"
             }
         };
         return Err(ApiError::invalid(format!(
@@ -163,9 +162,7 @@ pub(crate) async fn compare(
     let SourceOffsets { group, is_share_group, topic, mut offsets, .. } = source;
     let since_ms = find(&context.node.image(), mirror, &topic)?.mirrored.since_ms;
     // The last copy is a corrected start offset, so the reported one would look like progress on the source.
-    if is_share_group
-        && Matcher::new(&mirror.groups.include, &mirror.groups.exclude)?.matches(&group)
-    {
+    if is_share_group && Matcher::of(&mirror.groups)?.matches(&group) {
         let source =
             context.sources.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await?;
         correct_reported(&source, &group, &topic, &mut offsets).await.map_err(source_error)?;

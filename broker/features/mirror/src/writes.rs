@@ -1,214 +1,218 @@
-//! Observes which topics and producers write in each cluster.
+//! Derives the producers of a source topic and their pauses from successive reads. It reads no clock.
 //!
-//! The growth of the end offsets reveals every write. The producer state attributes writes to the producers that have an
-//! ID. A write is dated when it is observed, because producers choose the timestamps of their records.
+//! The growth of the end offsets reveals every write, and the producer state attributes it. A write is dated when it is
+//! observed, because producers choose the timestamps of their records. Only earlier writes are dated by their timestamps.
 
-mod history;
-pub(crate) mod read;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use broker_client::json_api::mirror::snapshot::{End, Producer, SourceTopic, Writes};
+use controller::features::mirror::image::{FenceState, MirrorTopic};
+use node_common::sort::OrderBy as _;
 
-use broker_client::cluster::Cluster;
-use broker_client::json_api::mirror::PeerRequest;
-use broker_client::json_api::mirror::writes::{PartitionSample, Writes, WritesStatus};
-use controller::MetadataImage;
-use controller::features::mirror::image::MirrorState;
-use parking_lot::Mutex;
-use protocol_codec::Uuid;
-use tokio::time::{Instant, sleep};
+/// The writes to a topic with more producers are not attributed to them.
+const TRACKED_MAX: usize = 10_000;
 
-use self::history::{History, Producers, add_sample, millis};
-use crate::context::{Context, LocalTopic, message};
-use crate::promotion::SourceEnds;
-use crate::source::Source;
-use crate::topics::SourceTopics;
+/// A snapshot has this many producers of a topic, if they have written within `LISTED_AGE_MAX_MS`.
+const LISTED_MAX: usize = 20;
 
-const INTERVAL_MIN: Duration = Duration::from_secs(1);
-const INTERVAL_MAX: Duration = Duration::from_secs(20);
+/// It includes a nightly job.
+const LISTED_AGE_MAX_MS: i64 = 25 * 3_600_000;
 
-/// The interval grows by this multiple of the time that reading the producers and the topics took, which bounds the load on the leaders.
-const INTERVAL_FACTOR: u32 = 10;
+/// The usual time between two reads.
+const READ_INTERVAL_MS: i64 = 1_000;
 
-/// Limits the size of a DescribeProducers response.
-const TOPICS_PER_REQUEST: usize = 50;
+/// A pause is remembered for this many times its duration.
+const MEMORY_FACTOR: i64 = 10;
 
-/// Observes the writes to the topics of one mirror. It stores nothing, so another broker begins a new observation.
-#[derive(Debug, Default)]
-pub(crate) struct WriteWatcher(Mutex<(Option<Instant>, WritesStatus)>);
-
-/// The topics of one cluster, by local topic ID.
-#[derive(Debug, Default)]
-struct Side(BTreeMap<Uuid, History>);
-
-impl WriteWatcher {
-    pub(crate) fn status(&self) -> WritesStatus {
-        let (began, status) = self.0.lock().clone();
-        WritesStatus { age_ms: began.map(|at| millis(at.elapsed())), ..status }
-    }
-
-    /// Runs until it is aborted.
-    pub(crate) async fn run(&self, context: &Context, mirror: &str, source: Source) {
-        let mut remote = Side::default();
-        let mut local = Side::default();
-        loop {
-            let began = Instant::now();
-            let image = context.node.image();
-            let topics = LocalTopic::all(&image, mirror);
-            let cluster = if image.mirrors.get(mirror).is_some_and(|it| !it.is_paused) {
-                source.cluster().await.map_err(|error| error.to_string())
-            } else {
-                Err("the mirror is paused; resume it".to_owned())
-            };
-            let changed = remote.observe_ends(&cluster, &topics).await;
-            let reading = Instant::now();
-            let mut missing_topics = None;
-            if let Ok(cluster) = &cluster {
-                remote.observe_producers(cluster, &changed).await;
-                missing_topics = find_missing(&image, mirror, cluster, &topics).await;
-            }
-            local.observe_destination(context, mirror, &topics).await;
-            let status = WritesStatus {
-                age_ms: None,
-                missing_topics,
-                source: remote.report(&topics),
-                destination: local.report(&topics),
-            };
-            *self.0.lock() = (Some(began), status);
-            sleep(INTERVAL_MAX.min(INTERVAL_MIN + reading.elapsed() * INTERVAL_FACTOR)).await;
-        }
-    }
+/// The state of a producer in all partitions of a topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sample {
+    /// A number that grows with each write. It shrinks when a partition expires the producer.
+    pub(crate) position: i64,
+    /// The timestamp of the last record, converted to the monotonic clock.
+    pub(crate) dated_ms: i64,
+    pub(crate) has_open_transaction: bool,
 }
 
-/// Lists the source's topics, because the sync of the topics ends with the last cutover.
-async fn find_missing(
-    image: &MetadataImage,
-    mirror: &str,
-    source: &Cluster,
-    topics: &[LocalTopic<'_>],
-) -> Option<Vec<String>> {
-    let listed = SourceTopics::read(source, None).await.ok()?;
-    let mut names = listed.selected(image.mirrors.get(mirror)?).ok()?;
-    let mirrored: BTreeSet<&str> = topics.iter().map(|local| local.name()).collect();
-    names.retain(|name| !mirrored.contains(name));
-    Some(names.into_iter().map(str::to_owned).collect())
+/// The times of the writes of one producer or topic.
+#[derive(Clone, Copy, Debug, Default)]
+struct Series {
+    /// The time of the last observed write.
+    last_ms: Option<i64>,
+    pause_ms: i64,
+    pause_ended_ms: i64,
 }
 
-impl Side {
-    fn topic(&mut self, local: &LocalTopic<'_>) -> &mut History {
-        self.0.entry(local.topic.id).or_default()
-    }
-
-    /// Reads the source's end offsets, and returns the topics whose producers may have changed.
-    async fn observe_ends<'a>(
-        &mut self,
-        source: &Result<Cluster, String>,
-        topics: &[LocalTopic<'a>],
-    ) -> Vec<LocalTopic<'a>> {
-        let sent = Instant::now();
-        let mut ends = SourceEnds::default();
-        let result = match source {
-            Ok(source) => ends.observe(source, topics).await.map_err(message),
-            Err(reason) => Err(reason.clone()),
-        };
-        let mut changed = Vec::new();
-        for local in topics {
-            let offsets = result.clone().and_then(|()| {
-                let reason = "the source does not report all end offsets; check that the topic \
-                              exists there and that its partitions have leaders";
-                let offsets = ends.offsets(local.topic.id).ok_or(reason)?;
-                Ok(offsets.into_iter().fold(0, i64::saturating_add))
-            });
-            let history = self.topic(local);
-            history.observe_offsets(offsets, sent, Instant::now());
-            changed.extend(history.needs_producers().then_some(*local));
-        }
-        changed
-    }
-
-    async fn observe_producers(&mut self, source: &Cluster, topics: &[LocalTopic<'_>]) {
-        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-            let names: Vec<&str> = chunk.iter().map(|local| local.name()).collect();
-            let mut described = read::source_producers(source, &names).await;
-            for local in chunk {
-                if let Some(producers) = described.remove(local.name()) {
-                    self.topic(local).observe_producers(producers);
-                }
-            }
-        }
-        let unnamed = self.unnamed();
-        if !unnamed.is_empty()
-            && let Ok(names) = read::source_transactional_ids(source, unnamed).await
+impl Series {
+    /// Records a write that was not there at `absent_ms`. The time after that may be an outage, so it is no pause.
+    fn record(&mut self, absent_ms: i64, seen_ms: i64) {
+        let Some(last_ms) = self.last_ms.replace(seen_ms) else { return };
+        let pause_ms = (absent_ms - last_ms).max(0) + READ_INTERVAL_MS;
+        if pause_ms >= self.pause_ms
+            || seen_ms - self.pause_ended_ms > self.pause_ms * MEMORY_FACTOR
         {
-            self.name(names);
+            self.pause_ms = pause_ms;
+            self.pause_ended_ms = seen_ms;
         }
     }
 
-    async fn observe_destination(
-        &mut self,
-        context: &Context,
-        mirror: &str,
-        topics: &[LocalTopic<'_>],
-    ) {
-        let sent = Instant::now();
-        let is_writable = |local: &LocalTopic<'_>| local.mirrored.state == MirrorState::Writable;
-        let mut totals: BTreeMap<String, (usize, i64, Producers)> = BTreeMap::new();
-        if topics.iter().any(is_writable) {
-            let request = PeerRequest::Writes { mirror: mirror.to_owned() };
-            for sample in context.gather::<PartitionSample>(request).await {
-                let (partitions, offsets, producers) = totals.entry(sample.topic).or_default();
-                *partitions += 1;
-                *offsets = offsets.saturating_add(sample.offsets);
-                for (id, producer) in sample.producers {
-                    add_sample(producers, id, producer);
-                }
-            }
-        }
-        for local in topics {
-            let (partitions, offsets, producers) = totals.remove(local.name()).unwrap_or_default();
-            let history = self.topic(local);
-            if !is_writable(local) {
-                // Every write after the cutover is then new, and a failback forgets the earlier ones.
-                *history = History::default();
-                history.observe_offsets(Ok(0), sent, sent);
-                history.observe_producers(Producers::new());
-            } else if partitions == local.topic.partitions().len() {
-                history.observe_offsets(Ok(offsets), sent, Instant::now());
-                history.observe_producers(producers);
-            } else {
-                let reason = "a partition has no available leader; run barnabas cluster status";
-                history.observe_offsets(Err(reason.to_owned()), sent, sent);
-            }
-        }
-        let unnamed = self.unnamed();
-        if !unnamed.is_empty() {
-            self.name(context.gather(PeerRequest::TransactionalIds(unnamed)).await);
-        }
-    }
-
-    /// Returns the IDs of the reported producers whose transactional IDs have not been looked up.
-    fn unnamed(&self) -> Vec<i64> {
-        let ids: BTreeSet<i64> = self.0.values().flat_map(History::unnamed).collect();
-        ids.into_iter().collect()
-    }
-
-    fn name(&mut self, names: Vec<(i64, String)>) {
-        let names: BTreeMap<i64, String> = names.into_iter().collect();
-        for history in self.0.values_mut() {
-            history.name(&names);
-        }
-    }
-
-    /// Returns the writes to `topics` by name, and forgets all other topics.
-    fn report(&mut self, topics: &[LocalTopic<'_>]) -> BTreeMap<String, Writes> {
-        let mut previous = std::mem::take(&mut self.0);
-        let mut report = BTreeMap::new();
-        for local in topics {
-            if let Some(history) = previous.remove(&local.topic.id) {
-                report.insert(local.name().to_owned(), history.report());
-                self.0.insert(local.topic.id, history);
-            }
-        }
-        report
+    fn until(self, now_ms: i64) -> Option<Writes> {
+        Some(Writes { idle_ms: (now_ms - self.last_ms?).max(0), pause_ms: self.pause_ms })
     }
 }
+
+#[derive(Debug, Default)]
+struct Tracked {
+    sample: Sample,
+    series: Series,
+    /// `None` until it has been looked up.
+    name: Option<String>,
+}
+
+/// The observed writes to one topic.
+#[derive(Debug, Default)]
+pub(crate) struct History {
+    error: Option<String>,
+    ends: Vec<End>,
+    /// When the last successful request was sent.
+    read_ms: i64,
+    unfenced_since_ms: i64,
+    state: Option<(u64, i64)>,
+    all: Series,
+    unidentified: Series,
+    /// By producer ID. `None` if there is no earlier state with which the producers can be compared.
+    producers: Option<BTreeMap<i64, Tracked>>,
+    /// The last time for which `producers` explains the end offsets.
+    attributed_ms: Option<i64>,
+    /// Whether the last read of the producers has found a write, which the end offsets may not have included yet.
+    has_early_write: bool,
+}
+
+impl History {
+    /// Records the result of a request for the end offsets. A write during an outage is dated at its end.
+    pub(crate) fn observe_ends(
+        &mut self,
+        topic: &MirrorTopic,
+        ends: Result<Vec<End>, String>,
+        sent_ms: i64,
+        received_ms: i64,
+    ) {
+        let is_fenced =
+            topic.source_fence.as_ref().is_some_and(|it| it.state != FenceState::Lifted);
+        if is_fenced || self.ends.is_empty() {
+            self.unfenced_since_ms = received_ms;
+        }
+        self.error = ends.as_ref().err().cloned();
+        let Ok(ends) = ends else { return };
+        if self.state.is_none_or(|(epoch, _)| epoch != topic.state_epoch) {
+            self.state = Some((topic.state_epoch, received_ms));
+        }
+        let total = |ends: &[End]| ends.iter().fold(0_i64, |sum, end| sum.wrapping_add(end.offset));
+        if !self.ends.is_empty() && total(&ends) != total(&self.ends) {
+            self.all.record(self.read_ms, received_ms);
+        } else if self.attributed_ms == Some(self.read_ms) {
+            self.attributed_ms = Some(sent_ms);
+            self.has_early_write = false;
+        }
+        self.ends = ends;
+        self.read_ms = sent_ms;
+    }
+
+    /// Returns whether the topic has a write that no read of the producers has followed.
+    pub(crate) fn needs_producers(&self) -> bool {
+        self.error.is_none() && self.attributed_ms != Some(self.read_ms)
+    }
+
+    /// Attributes the last change of the end offsets to the producers that have ended a transaction or have advanced.
+    pub(crate) fn observe_producers(&mut self, samples: BTreeMap<i64, Sample>) {
+        let absent_ms = self.attributed_ms.replace(self.read_ms).unwrap_or(self.read_ms);
+        let seen_ms = self.all.last_ms.unwrap_or(self.read_ms);
+        let mut previous = self.producers.take();
+        let mut producers = BTreeMap::new();
+        let mut is_explained = false;
+        let is_tracked = samples.len() <= TRACKED_MAX;
+        for (id, sample) in samples.into_iter().filter(|_| is_tracked) {
+            let known = previous.as_mut().and_then(|it| it.remove(&id));
+            let has_written =
+                known.as_ref().map_or(previous.is_some(), |Tracked { sample: old, .. }| {
+                    sample.position > old.position
+                        || (old.has_open_transaction && !sample.has_open_transaction)
+                });
+            let dated_ms = known.as_ref().map_or(sample.dated_ms, |it| it.sample.dated_ms);
+            let mut producer =
+                Tracked { sample: Sample { dated_ms, ..sample }, ..known.unwrap_or_default() };
+            if has_written {
+                producer.series.record(absent_ms, seen_ms);
+            }
+            is_explained |= has_written;
+            producers.insert(id, producer);
+        }
+        let was_explained = std::mem::replace(&mut self.has_early_write, is_explained);
+        if !is_explained && !was_explained && self.all.last_ms.is_some() {
+            self.unidentified.record(absent_ms, seen_ms);
+        }
+        self.producers = is_tracked.then_some(producers);
+    }
+
+    /// Returns the producers for a snapshot, with their IDs.
+    fn listed(&self) -> Vec<(Option<i64>, Producer)> {
+        let unidentified = self.unidentified.until(self.read_ms);
+        let mut listed = Vec::from_iter(
+            unidentified.map(|writes| (None, Producer { writes, ..Default::default() })),
+        );
+        for (id, Tracked { sample, series, name }) in self.producers.iter().flatten() {
+            let idle_ms = self.read_ms.saturating_sub(sample.dated_ms).max(0);
+            let producer = Producer {
+                name: name.clone().or_else(|| Some(format!("producer {id}"))),
+                writes: series.until(self.read_ms).unwrap_or(Writes { idle_ms, pause_ms: 0 }),
+                has_open_transaction: sample.has_open_transaction,
+            };
+            listed.push((Some(*id), producer));
+        }
+        listed.retain(|(_, it)| it.has_open_transaction || it.writes.idle_ms < LISTED_AGE_MAX_MS);
+        // A slow producer that will write again matters more than a fast one that has just ended.
+        let is_due = |it: &Writes| it.idle_ms < 2 * it.pause_ms;
+        listed.order_by_key(|(_, it)| {
+            (Reverse((it.has_open_transaction, is_due(&it.writes))), it.writes.idle_ms)
+        });
+        listed.truncate(LISTED_MAX);
+        listed
+    }
+
+    /// Returns the IDs of the listed producers whose transactional IDs have not been looked up.
+    pub(crate) fn unnamed(&self) -> Vec<i64> {
+        let is_unnamed = |id: &i64| {
+            self.producers.iter().any(|it| it.get(id).is_some_and(|it| it.name.is_none()))
+        };
+        self.listed().into_iter().filter_map(|(id, _)| id).filter(is_unnamed).collect()
+    }
+
+    /// Stores the transactional IDs that were found for [`Self::unnamed`].
+    pub(crate) fn name(&mut self, names: &BTreeMap<i64, String>) {
+        for id in self.unnamed() {
+            if let Some(producer) = self.producers.as_mut().and_then(|it| it.get_mut(&id)) {
+                producer.name =
+                    Some(names.get(&id).cloned().unwrap_or_else(|| format!("producer {id}")));
+            }
+        }
+    }
+
+    /// Returns the topic for a snapshot, without its fence.
+    pub(crate) fn report(&self) -> SourceTopic {
+        let (state_epoch, state_since_ms) = self.state.unwrap_or((0, self.read_ms));
+        SourceTopic {
+            error: self.error.clone(),
+            ends: self.ends.clone(),
+            writes: self.all.until(self.read_ms),
+            observed_ms: (self.read_ms - self.unfenced_since_ms).max(0),
+            state_epoch,
+            state_ms: (self.read_ms - state_since_ms).max(0),
+            producers: self.listed().into_iter().map(|(_, producer)| producer).collect(),
+            ..SourceTopic::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

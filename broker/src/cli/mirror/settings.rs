@@ -40,6 +40,9 @@ pub(super) struct SettingsArgs {
     /// The replication factor of new mirror topics [default: the source's, up to the number of brokers].
     #[arg(long, visible_alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
+    /// Suspend the copying, until --paused=false. The topics stay read-only.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    paused: Option<bool>,
 }
 
 fn parse_rate(text: &str) -> Result<u64, String> {
@@ -86,6 +89,7 @@ impl SettingsArgs {
         settings.bytes_per_second =
             self.rate_limit.or(settings.bytes_per_second).filter(|rate| *rate > 0);
         settings.configs.extend(self.set.iter().cloned());
+        settings.is_paused = self.paused.unwrap_or(settings.is_paused);
         settings.replication_factor = self.replicas.or(settings.replication_factor);
         settings
     }

@@ -1,9 +1,10 @@
 //! Formats the output of `barnabas mirror`.
 
-use broker_admin::mirror::{Progress, Summary};
 use broker_client::json_api::mirror::check::{CheckReport, Severity};
+use broker_client::json_api::mirror::groups::{GroupActivity, GroupStatus};
+use broker_client::json_api::mirror::status::{Progress, SourceUse};
 use broker_client::json_api::mirror::{
-    MirrorStatus, Selection, StartedTopic, TopicState, TopicStatus,
+    CutoverPlan, MirrorStatus, ResyncedTopic, Selection, TopicState, TopicStatus,
 };
 use node_common::terminal;
 use serde::Serialize;
@@ -16,30 +17,30 @@ use crate::cli::table::{Row, heading, table};
 
 const PROGRESS_COLUMNS: [&str; 4] = ["LAG", "TO COPY", "RATE", "TIME LEFT"];
 
-/// The number of problems and notes that a waiting command prints at a time.
-const PROGRESS_MESSAGES_MAX: usize = 5;
+/// The rows of the table of groups, and the producers of each topic, without `--all`.
+const GROUPS_MAX: usize = 20;
+const PRODUCERS_MAX: usize = 3;
 
 /// The output of `describe`.
 #[derive(Debug, Serialize)]
 pub(super) struct Description {
     #[serde(flatten)]
-    status: MirrorStatus,
-    summary: Summary,
+    pub(super) status: MirrorStatus,
     #[serde(skip)]
-    shows_partitions: bool,
+    pub(super) shows_all: bool,
 }
 
-pub(super) fn rendered(rows: &[Row]) -> String {
+fn rendered(rows: &[Row]) -> String {
     let mut out = String::new();
     table(&mut out, rows);
     out
 }
 
-pub(super) fn or_unknown(value: Option<impl ToString>) -> String {
+fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "unknown".to_owned(), |value| value.to_string())
 }
 
-pub(super) fn or_dash(text: String) -> String {
+fn or_dash(text: String) -> String {
     if text.is_empty() { "-".to_owned() } else { text }
 }
 
@@ -47,7 +48,7 @@ fn rate(bytes_per_second: u64) -> String {
     format!("{}/s", size(bytes_per_second))
 }
 
-pub(super) fn labelled(style: Style, label: &str, message: &str) -> String {
+fn labelled(style: Style, label: &str, message: &str) -> String {
     format!("{}: {}\n", style.paint(label), terminal::escape(message))
 }
 
@@ -61,39 +62,108 @@ fn with_progress(mut row: Row, progress: &Progress) -> Row {
     row
 }
 
-/// Returns the lag of a mirror, followed by a line for each of its first problems and notes.
-pub(super) fn progress(summary: &Summary) -> String {
-    let left = summary.progress.remaining_ms.map(|ms| format!(", about {} left", time_left(ms)));
-    let lag = or_unknown(summary.progress.lag);
-    let mut lines = vec![format!("the lag is {lag}{}", left.unwrap_or_default())];
-    let messages = summary.problems.iter().chain(&summary.notes).take(PROGRESS_MESSAGES_MAX);
-    lines.extend(messages.map(|message| format!("  {}", terminal::escape(message))));
-    lines.join("\n")
-}
-
-impl Printable for Vec<Summary> {
+impl Printable for Vec<MirrorStatus> {
     fn text(&self) -> String {
         let names = ["MIRROR", "STATUS", "TOPICS", "WRITABLE"];
         let mut rows = vec![[heading(&names), heading(&PROGRESS_COLUMNS)].concat()];
-        for summary in self {
-            let status = match summary.problems.len() {
-                0 if summary.is_paused => Style::Warning.paint("paused"),
-                0 if summary.has_caught_up(i64::MAX) => Style::Good.paint("ok"),
+        for MirrorStatus { mirror, settings, progress, sync, topics, problems, .. } in self {
+            let status = match problems.len() {
+                0 if settings.is_paused => Style::Warning.paint("paused"),
+                0 if progress.lag.is_some() && sync.is_some() && !topics.is_empty() => {
+                    Style::Good.paint("ok")
+                }
                 0 => Style::Warning.paint("unknown"),
                 count => Style::Bad.paint(counted(count, "problem")),
             };
-            let topics = &summary.topics;
             let writable =
                 topics.iter().filter(|topic| topic.state == TopicState::Writable).count();
-            let row = vec![
-                summary.mirror.clone(),
-                status,
-                topics.len().to_string(),
-                writable.to_string(),
-            ];
-            rows.push(with_progress(row, &summary.progress));
+            let row = vec![mirror.clone(), status, topics.len().to_string(), writable.to_string()];
+            rows.push(with_progress(row, progress));
         }
         rendered(&rows)
+    }
+}
+
+fn topics_table(topics: &[TopicStatus]) -> String {
+    let names = ["TOPIC", "STATE", "SOURCE", "PARTITIONS"];
+    let mut rows = vec![[heading(&names), heading(&PROGRESS_COLUMNS)].concat()];
+    for topic in topics {
+        let style = match topic.state {
+            TopicState::Writable | TopicState::Mirroring => Style::Good,
+            TopicState::Failed => Style::Bad,
+            _ => Style::Warning,
+        };
+        let source = match topic.source {
+            SourceUse::Active => "active",
+            SourceUse::Unknown => "unknown",
+            SourceUse::Fenced => "fenced",
+            SourceUse::Idle => "idle",
+        };
+        let state = style.paint(topic.state.name());
+        let row =
+            vec![topic.topic.clone(), state, source.to_owned(), topic.partition_count.to_string()];
+        rows.push(with_progress(row, &topic.progress));
+    }
+    rendered(&rows)
+}
+
+/// Returns a table with the first `limit` producers of each topic, or nothing if there are none.
+fn producers_table(topics: &[TopicStatus], limit: usize) -> String {
+    let mut rows = vec![heading(&["TOPIC", "PRODUCER ON THE SOURCE (LAST WRITE)"])];
+    for TopicStatus { topic, producers, .. } in topics {
+        let more = producers
+            .len()
+            .checked_sub(limit)
+            .filter(|more| *more > 0)
+            .map(|more| format!("and {more} more"));
+        rows.extend(
+            producers
+                .iter()
+                .take(limit)
+                .cloned()
+                .chain(more)
+                .map(|producer| vec![topic.clone(), producer]),
+        );
+    }
+    if rows.len() > 1 { rendered(&rows) } else { String::new() }
+}
+
+fn groups_table(groups: &[GroupStatus], limit: usize) -> String {
+    let consumers = |activity: GroupActivity| {
+        let members = activity.has_members.then(|| "members".to_owned());
+        let commit = activity.commit_age_ms.map(|ms| format!("commit {} ago", time_left(ms)));
+        or_dash(members.into_iter().chain(commit).collect::<Vec<_>>().join(", "))
+    };
+    let mut rows = vec![heading(&["GROUP", "OFFSETS", "ON THE SOURCE", "HERE"])];
+    rows.extend(groups.iter().take(limit).map(|group| {
+        let state = if group.is_left_behind { "left behind" } else { group.state.name() };
+        vec![
+            group.group.clone(),
+            state.to_owned(),
+            consumers(group.source),
+            consumers(group.destination),
+        ]
+    }));
+    match groups.len().saturating_sub(limit) {
+        _ if groups.is_empty() => String::new(),
+        0 => rendered(&rows),
+        more => format!("{}Add --all to list {more} more.\n", rendered(&rows)),
+    }
+}
+
+fn joined(mut sections: Vec<String>) -> String {
+    sections.retain(|section| !section.is_empty());
+    sections.join("\n")
+}
+
+impl Printable for CutoverPlan {
+    fn text(&self) -> String {
+        let warnings = self.warnings.iter().map(|text| labelled(Style::Warning, "warning", text));
+        joined(vec![
+            topics_table(&self.topics),
+            producers_table(&self.topics, usize::MAX),
+            warnings.collect(),
+        ])
     }
 }
 
@@ -103,13 +173,15 @@ fn patterns(Selection { include, exclude }: &Selection) -> String {
 }
 
 impl Description {
-    pub(super) fn new(status: MirrorStatus, shows_partitions: bool) -> Self {
-        Self { summary: Summary::of(&status), status, shows_partitions }
-    }
-
     fn settings(&self) -> String {
         let settings = &self.status.settings;
-        let synced = self.summary.groups.map(|count| format!(" ({count} synced)"));
+        let offsets = self
+            .status
+            .sync
+            .as_ref()
+            .map(|sync| &sync.offsets)
+            .filter(|it| it.synced_at_ms.is_some());
+        let synced = offsets.map(|it| format!(" ({} synced)", it.groups));
         let mut rows = vec![
             ("Source cluster", self.status.source_cluster_id.clone()),
             ("Topics", patterns(&settings.topics)),
@@ -147,28 +219,25 @@ impl Description {
 
 impl Printable for Description {
     fn text(&self) -> String {
-        let names = ["TOPIC", "STATE", "PARTITIONS"];
-        let mut rows = vec![[heading(&names), heading(&PROGRESS_COLUMNS)].concat()];
-        for topic in &self.summary.topics {
-            let state = match topic.state {
-                TopicState::Writable => Style::Good.paint("stopped (writable)"),
-                TopicState::Mirroring => Style::Good.paint(topic.state.name()),
-                TopicState::Failed => Style::Bad.paint(topic.state.name()),
-                _ => Style::Warning.paint(topic.state.name()),
-            };
-            let row = vec![topic.topic.clone(), state, topic.partition_count.to_string()];
-            rows.push(with_progress(row, &topic.progress));
+        let MirrorStatus { sync, topics, problems, notes, .. } = &self.status;
+        let limit = |limit| if self.shows_all { usize::MAX } else { limit };
+        let mut sections = vec![
+            self.settings(),
+            topics_table(topics),
+            producers_table(topics, limit(PRODUCERS_MAX)),
+        ];
+        sections
+            .extend(sync.iter().map(|sync| groups_table(&sync.offsets.listed, limit(GROUPS_MAX))));
+        if self.shows_all {
+            sections.extend([self.partitions(), topics.text()]);
         }
-        let mut sections = vec![self.settings(), rendered(&rows)];
-        if self.shows_partitions {
-            sections.extend([self.partitions(), self.status.topics.text()]);
-        }
-        let problems =
-            self.summary.problems.iter().map(|text| labelled(Style::Bad, "problem", text));
-        let notes = self.summary.notes.iter().map(|text| labelled(Style::Warning, "note", text));
-        sections.push(problems.chain(notes).collect());
-        sections.retain(|section| !section.is_empty());
-        sections.join("\n")
+        let problems = problems.iter().map(|text| labelled(Style::Bad, "problem", text));
+        sections.push(
+            problems
+                .chain(notes.iter().map(|text| labelled(Style::Warning, "note", text)))
+                .collect(),
+        );
+        joined(sections)
     }
 }
 
@@ -189,10 +258,10 @@ impl Printable for Vec<TopicStatus> {
     }
 }
 
-impl Printable for Vec<StartedTopic> {
+impl Printable for Vec<ResyncedTopic> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "OFFSETS TO DISCARD"])];
-        for StartedTopic { topic, truncations } in self {
+        for ResyncedTopic { topic, truncations } in self {
             if truncations.is_empty() {
                 rows.push(vec![topic.clone(), "all".to_owned(), "none".to_owned()]);
             }

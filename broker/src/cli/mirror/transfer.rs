@@ -204,7 +204,7 @@ impl ReturnArgs {
         let done = done.inspect_err(|_| {
             print_stderr(&format!(
                 "The return is incomplete, so do not start the clients. Repeat the command, or keep the promoted topics \
-                 in this cluster with barnabas mirror failover {} --topics REGEX",
+                 in this cluster with barnabas mirror cancel {}",
                 shell::operand(&args.target.name)
             ));
         })?;

@@ -1,92 +1,109 @@
-//! `barnabas mirror wait`: waits until clients can move to the destination.
+//! `barnabas mirror wait`: waits until the brokers report no obstacle to a goal.
 
 use std::time::Duration;
 
-use broker_admin::mirror::Summary;
 use broker_client::cluster::Cluster;
-use broker_client::json_api::mirror::MirrorStatus;
+use broker_client::json_api::mirror::{Goal, MirrorRequest, Obstacles};
 use clap::Args;
-use node_common::{shell, terminal};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use super::observed::{Fresh, Observed};
-use super::{Target, parse_limit, text, wait_group};
-use crate::cli::failure::Failure;
+use super::settings::TopicsArgs;
+use super::{Target, parse_ms, submit};
+use crate::cli::cluster::moves::time_left;
+use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::output::print_stderr;
 use crate::cli::style::print_done;
+
+/// The bounds of the time between two requests. Each can make the brokers read the whole source.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(2);
+
+/// The interval at which a waiting command prints its reasons, and their number.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const REPORTED_MAX: usize = 5;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct WaitArgs {
     /// The number of offsets that may remain in all partitions together. A busy source rarely allows 0.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     max_lag: i64,
-    /// Wait only until this group has stopped on the source, and would resume here at the same position.
-    #[arg(long, conflicts_with = "max_lag")]
+    /// Wait instead until this group has stopped on the source, and would resume here at the same position.
+    #[arg(long, conflicts_with_all = ["max_lag", "idle"])]
     group: Option<String>,
-    /// Fail after this time [default: no limit].
-    #[arg(long = "for", value_name = "DURATION", value_parser = parse_limit)]
-    limit: Option<Duration>,
+    /// Wait instead until the topics have had no producer and no group on the source for this long.
+    #[arg(long, value_name = "DURATION", value_parser = parse_ms, conflicts_with = "max_lag")]
+    idle: Option<u64>,
+    #[command(flatten)]
+    selected: TopicsArgs,
+    /// Fail with exit code 3 after this time. 0s checks once [default: no limit].
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_ms)]
+    limit: Option<u64>,
     #[command(flatten)]
     pub(super) target: Target,
 }
 
 impl WaitArgs {
     pub(super) async fn wait(&self, cluster: &Cluster) -> Result<(), Failure> {
-        if let Some(group) = &self.group {
-            return wait_group::wait(cluster, &self.target.name, group, self.limit).await;
-        }
-        let mut observed = Observed::since(Instant::now());
-        let mut outcome = Ok(false);
-        let mut is_settled = |status: &MirrorStatus| {
-            outcome = self.evaluate(status, observed.next(status.sync.as_ref(), Instant::now()));
-            outcome != Ok(false)
-        };
-        let limit = self.limit.unwrap_or(Duration::MAX);
-        let status = self.target.poll(cluster, limit, &mut is_settled).await?;
-        if !outcome? {
-            return Err(Failure::new(format!(
-                "the records or the committed offsets have not caught up: {}",
-                text::progress(&Summary::of(&status))
-            )));
-        }
-        let (summary, name) = (Summary::of(&status), &self.target.name);
-        for problem in &summary.problems {
-            print_stderr(&format!("problem: {}", terminal::escape(problem)));
-        }
-        print_done(&match summary.progress.lag {
-            Some(lag @ 1..) => {
-                format!("Mirror {name} has a lag of {lag}, which is within --max-lag.")
+        let (mirror, topics) = (self.target.name.clone(), self.selected.selection());
+        let (goal, done) = match (&self.group, self.idle, self.max_lag) {
+            (_, Some(idle_ms), _) => {
+                let done = format!(
+                    "These topics have had no client on the source for {}.",
+                    time_left(idle_ms)
+                );
+                (Goal::SourceUnused { topics, idle_ms }, done)
             }
-            _ => format!("Mirror {name} has caught up."),
-        });
+            _ if topics != Default::default() => {
+                return Err(Failure::usage("--topics and --exclude need --idle"));
+            }
+            (Some(group), ..) => (
+                Goal::GroupSynced(group.clone()),
+                format!("The offsets of group {group} are synced."),
+            ),
+            (.., 0) => (Goal::CaughtUp { max_lag: 0 }, format!("Mirror {mirror} has caught up.")),
+            (.., max_lag) => (
+                Goal::CaughtUp { max_lag },
+                format!("The lag of mirror {mirror} is within --max-lag."),
+            ),
+        };
+        let request = MirrorRequest::Assess { mirror, goal };
+        let obstacles = until_settled(self.limit.map(Duration::from_millis), async || {
+            submit(cluster, &request).await
+        })
+        .await?;
+        if obstacles != Obstacles::default() {
+            return Err(Failure::of_kind(
+                FailureKind::Unhealthy,
+                [obstacles.lasting, obstacles.passing].concat().join("\n"),
+            ));
+        }
+        print_done(&done);
         Ok(())
     }
+}
 
-    /// Returns whether the wait is over, or an error if it cannot succeed.
-    fn evaluate(&self, status: &MirrorStatus, fresh: Fresh) -> Result<bool, Failure> {
-        let topics = &status.topics;
-        if let Some((name, reason)) =
-            topics.iter().find_map(|entry| Some((&entry.topic, entry.failure.as_ref()?)))
+/// Calls `assess` until it finds no obstacle or a lasting one, or until `limit` has passed. Returns the last result.
+pub(super) async fn until_settled(
+    limit: Option<Duration>,
+    mut assess: impl AsyncFnMut() -> Result<Obstacles, Failure>,
+) -> Result<Obstacles, Failure> {
+    let (started, mut reported) = (Instant::now(), Instant::now());
+    loop {
+        let obstacles = assess().await?;
+        if obstacles.passing.is_empty()
+            || !obstacles.lasting.is_empty()
+            || limit.is_some_and(|it| started.elapsed() >= it)
         {
-            return Err(Failure::new(format!("mirroring of topic {name} has failed: {reason}")));
+            return Ok(obstacles);
         }
-        let name = shell::operand(&status.mirror);
-        if !topics.is_empty() && topics.iter().all(|entry| entry.state.is_cut_over()) {
-            return Err(Failure::new(format!(
-                "all topics have had their cutover, so the mirror no longer copies records; run barnabas mirror \
-                 readiness {name} to verify that the source is unused"
-            )));
+        if reported.elapsed() >= REPORT_INTERVAL {
+            reported = Instant::now();
+            obstacles
+                .passing
+                .iter()
+                .take(REPORTED_MAX)
+                .for_each(|reason| print_stderr(&format!("waiting: {reason}")));
         }
-        if status.is_paused {
-            return Err(Failure::new(format!(
-                "the mirror is paused, so it cannot catch up; run barnabas mirror resume {name}"
-            )));
-        }
-        let Some(offsets) = status.sync.as_ref().map(|sync| &sync.offsets) else {
-            return Ok(false);
-        };
-        let is_fresh = fresh.topics && fresh.writes && fresh.offsets;
-        let is_synced = offsets.error.is_none() && (self.max_lag > 0 || offsets.behind == 0);
-        Ok(is_fresh && is_synced && Summary::of(status).has_caught_up(self.max_lag))
+        sleep((started.elapsed() / 20).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
     }
 }

@@ -1,8 +1,5 @@
-//! Manages mirrors, and summarizes their status for the CLI, the web console and `doctor`.
+//! Sends the requests of the Mirror API for the CLI, the web console and `doctor`.
 
-mod group_problems;
-mod readiness;
-mod summary;
 pub mod transfer;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
@@ -10,10 +7,6 @@ use broker_client::json_api;
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus};
 use protocol_codec::ErrorCode;
 use serde::de::DeserializeOwned;
-
-pub use self::group_problems::groups_used_before_cutover;
-pub use self::readiness::{GroupUse, IDLE_DEFAULT_MS, Location, Readiness, TopicSide, TopicUse};
-pub use self::summary::{Progress, Summary, TopicSummary};
 
 /// Sends a request once, and returns the body that [`MirrorRequest`] documents for it.
 ///

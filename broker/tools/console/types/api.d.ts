@@ -210,32 +210,10 @@ declare namespace Api {
 
   interface MirrorTopic extends MirrorProgress {
     topic: string;
-    state:
-      | "mirroring"
-      | "draining"
-      | "stopping"
-      | "stopped"
-      | "failed"
-      | "fenced"
-      | "truncating"
-      | "repairing"
-      | "returning"
-      | "returned";
+    state: "mirroring" | "promoting" | "writable" | "resyncing" | "repairing" | "returning" | "returned" | "failed";
     partition_count: number;
-  }
-
-  type MirrorLocation = "both" | "source" | "unknown" | "idle" | "destination";
-
-  interface MirrorWrites {
-    last_write_ms: number | null;
+    source: "active" | "unknown" | "fenced" | "idle";
     producers: string[];
-  }
-
-  interface MirrorTopicUse {
-    topic: string;
-    location: MirrorLocation;
-    source: MirrorWrites;
-    destination: MirrorWrites;
   }
 
   interface MirrorGroupActivity {
@@ -245,7 +223,6 @@ declare namespace Api {
 
   interface MirrorGroup {
     group: string;
-    location: MirrorLocation;
     state: "synced" | "moved" | "behind" | "unknown" | "diverged";
     reason: string | null;
     is_left_behind: boolean;
@@ -253,21 +230,12 @@ declare namespace Api {
     destination: MirrorGroupActivity;
   }
 
-  interface MirrorReadiness {
-    is_ready: boolean;
-    idle_ms: number;
-    problems: string[];
-    topics: MirrorTopicUse[];
-    groups: MirrorGroup[];
-  }
-
   interface Mirror extends MirrorProgress {
     mirror: string;
     source_cluster_id: string;
-    is_paused: boolean;
     topics: MirrorTopic[];
-    groups: number | null;
-    readiness: MirrorReadiness;
+    sync: { offsets: { synced_at_ms: number | null; groups: number; listed: MirrorGroup[] } } | null;
+    is_source_unused: boolean;
     problems: string[];
     notes: string[];
   }

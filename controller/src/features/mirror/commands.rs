@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
 use crate::features::mirror::image::{
-    Cutover, CutoverPoint, Mirror, PartitionId, Promotion, SourceFence,
+    Cutover, CutoverPoint, FencedConfigs, Mirror, PartitionId, Promotion, SourceFence,
 };
 
 /// Changes the metadata of cluster mirroring.
@@ -25,7 +25,7 @@ pub struct ValidateMirrors(pub Vec<MirrorChange>);
 pub enum MirrorChange {
     /// Creates a mirror if `expected` is `None`, and otherwise replaces the definition `expected`.
     SetMirror { expected: Option<Arc<Mirror>>, mirror: Arc<Mirror> },
-    /// Removes a mirror whose topics are all stopped or returned, with their cutover points.
+    /// Removes a mirror whose topics are all writable or returned, with their cutover points.
     DeleteMirror(Arc<str>),
     /// Creates the missing ACLs as [owned](Mirror::owns_acl) by the mirror. Fails if any is invalid.
     AddAcls { mirror: Arc<str>, acls: Vec<AclBinding> },
@@ -72,7 +72,7 @@ pub struct NewMirrorTopic {
     pub source_epochs: Vec<LeaderEpoch>,
 }
 
-/// Starts a failback, or mirrors a stopped topic again.
+/// Starts a resync, which mirrors a writable topic again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TruncateTopic {
     pub mirror: Arc<str>,
@@ -105,15 +105,15 @@ pub enum MirrorTopicChange {
     AddPartitions(Vec<LeaderEpoch>),
     /// Replaces the configs of the topic. Omitted [local configs](crate::features::mirror::image::is_local_config) are kept.
     SetConfigs(ConfigMap),
-    /// Changes `Mirroring` to `Draining`, or replaces the promotion of a draining topic. Without a new source fence, the
-    /// topic keeps its current one.
-    Drain(Promotion, Option<SourceFence>),
+    /// Changes `Mirroring` to `Draining`, or replaces the promotion of a draining topic. With the original configs of
+    /// the source, it also asks for a source fence. An existing fence keeps its own original configs.
+    Drain(Promotion, Option<FencedConfigs>),
     /// Changes `Draining` back to `Mirroring`, and begins to lift the source fence.
     CancelDrain,
     /// Begins to lift the source fence of a topic that is not draining.
     LiftSourceFence,
-    /// Removes a source fence that has been lifted.
-    ForgetSourceFence,
+    /// Replaces or removes the source fence. Fails with `INVALID_UPDATE_VERSION` unless it has this version.
+    ReplaceSourceFence(u64, Option<SourceFence>),
     /// Changes `Blocked` to `Writable`. The topic keeps its cutover points, if it has any.
     CancelResync,
     /// Changes `Draining` to `CuttingOver`.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 pub use crate::features::balancer::image::PartitionId;
@@ -23,8 +23,8 @@ pub fn is_local_config(name: &str) -> bool {
 
 /// Selects topics or groups by name. Each pattern is a regular expression that must match the whole name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct NameFilter {
+#[serde(default, deny_unknown_fields)]
+pub struct Selection {
     /// An empty list selects all names.
     pub include: Vec<String>,
     pub exclude: Vec<String>,
@@ -37,8 +37,8 @@ pub struct Mirror {
     pub name: Arc<str>,
     /// Never changes.
     pub source_cluster_id: Arc<str>,
-    pub topics: NameFilter,
-    pub groups: NameFilter,
+    pub topics: Selection,
+    pub groups: Selection,
     pub syncs_acls: bool,
     /// The limit for the whole cluster in bytes per second. `None` is unlimited.
     pub rate_limit: Option<u64>,
@@ -47,6 +47,8 @@ pub struct Mirror {
     /// The replication factor of new mirror topics. `None` selects the default.
     pub replication_factor: Option<i16>,
     pub is_paused: bool,
+    /// Increases with each change and each promotion, so that a delayed request cannot take effect after them.
+    pub version: u64,
 }
 
 impl Mirror {
@@ -61,8 +63,55 @@ impl Mirror {
     }
 }
 
-/// The state of a mirror topic. Clients can write only in [`MirrorState::Writable`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The state of a mirror topic as operators see it. [`MirrorState`] divides a promotion and a resync into two steps each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TopicState {
+    /// The topic is a read-only copy.
+    #[default]
+    Mirroring,
+    /// The topic is about to become writable, and its producers wait.
+    Promoting,
+    /// The topic was promoted or has failed over.
+    Writable,
+    /// The topic discards the records that the source lacks, and is then mirrored again.
+    Resyncing,
+    /// A repair is appending the records that reached the source after the cutover.
+    Repairing,
+    /// A return is copying the records after the cutover to the source.
+    Returning,
+    /// The source has all records, and the clients can use it again.
+    Returned,
+    /// The copy cannot continue safely.
+    Failed,
+}
+
+impl TopicState {
+    /// All states, with the names that JSON and metrics use.
+    pub const ALL: [(Self, &str); 8] = [
+        (Self::Mirroring, "mirroring"),
+        (Self::Promoting, "promoting"),
+        (Self::Writable, "writable"),
+        (Self::Resyncing, "resyncing"),
+        (Self::Repairing, "repairing"),
+        (Self::Returning, "returning"),
+        (Self::Returned, "returned"),
+        (Self::Failed, "failed"),
+    ];
+
+    /// Returns the name that JSON and metrics use.
+    pub fn name(self) -> &'static str {
+        Self::ALL.iter().find(|it| it.0 == self).map_or("", |it| it.1)
+    }
+
+    /// Returns whether the topic was promoted or has failed over, and has not been mirrored since.
+    pub fn is_cut_over(self) -> bool {
+        matches!(self, Self::Writable | Self::Repairing | Self::Returning | Self::Returned)
+    }
+}
+
+/// The state of a mirror topic in the metadata. Clients can write only in [`MirrorState::Writable`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum MirrorState {
     /// A failback checks what it would discard, and can still be cancelled. Clients can neither write nor read.
@@ -70,6 +119,7 @@ pub enum MirrorState {
     /// The leaders remove the records that the source does not have. `Mirroring` follows the last report.
     Truncating,
     /// The leaders fetch from the source.
+    #[default]
     Mirroring,
     /// A promotion has begun and can still be cancelled. The leaders fetch from the source.
     Draining,
@@ -103,25 +153,28 @@ impl MirrorState {
         matches!(self, Self::Mirroring | Self::Draining)
     }
 
-    /// Returns the name of the state in lowercase.
-    pub fn name(&self) -> &'static str {
+    /// Returns the state that operators see.
+    pub fn shown(&self) -> TopicState {
         match self {
-            Self::Blocked => "fenced",
-            Self::Truncating => "truncating",
-            Self::Mirroring => "mirroring",
-            Self::Draining => "draining",
-            Self::CuttingOver => "stopping",
-            Self::Writable => "stopped",
-            Self::Repairing => "repairing",
-            Self::Returning => "returning",
-            Self::Returned => "returned",
-            Self::Failed { .. } => "failed",
+            Self::Blocked | Self::Truncating => TopicState::Resyncing,
+            Self::Mirroring => TopicState::Mirroring,
+            Self::Draining | Self::CuttingOver => TopicState::Promoting,
+            Self::Writable => TopicState::Writable,
+            Self::Repairing => TopicState::Repairing,
+            Self::Returning => TopicState::Returning,
+            Self::Returned => TopicState::Returned,
+            Self::Failed { .. } => TopicState::Failed,
         }
+    }
+
+    /// Returns the name of [`Self::shown`].
+    pub fn name(&self) -> &'static str {
+        self.shown().name()
     }
 }
 
 /// A topic that is or was mirrored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorTopic {
     pub mirror: Arc<str>,
@@ -204,21 +257,51 @@ impl DeleteRetention {
 pub struct Promotion {
     /// The topics with the same ID complete together. It is the ID and the state epoch that one of them had at the start.
     pub id: (Uuid, u64),
-    /// Whether the source must be idle for some time before it is fenced, and before the promotion completes.
-    pub waits_for_idle: bool,
+    /// For how long after the start the source must receive no write before it is fenced and the promotion completes.
+    pub idle_ms: u64,
 }
 
 /// Values of topic configs by name. `None` means that the config is not set on the topic.
 pub type FencedConfigs = BTreeMap<String, Option<String>>;
 
 /// The changed configs that make a source topic reject its producers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// The source can apply a request that has lost its connection after a later one, and its config APIs have no conditional
+/// change. Each request is therefore recorded here before it is sent, until it is confirmed or the source has given up.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourceFence {
     /// The configs that the fence sets, with their previous values.
     pub original_configs: FencedConfigs,
-    /// Whether the previous values must be restored.
-    pub is_lifting: bool,
+    pub state: FenceState,
+    /// The seconds for which the source may still apply an unconfirmed request to set the fence. The syncing broker
+    /// counts them down, so that neither a clock nor another syncing broker changes the duration.
+    pub late_set_s: u8,
+    /// Like `late_set_s`, for a request to lift the fence.
+    pub late_lift_s: u8,
+    /// The broker that has sent the last request. It keeps two brokers from sharing one record of a request.
+    pub sender: Option<BrokerId>,
+    /// Increases with every change.
+    pub version: u64,
+}
+
+/// The progress of a [`SourceFence`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FenceState {
+    /// The source must reject writes, unless its promotion still waits.
+    #[default]
+    Wanted,
+    /// The original configs must be restored.
+    Lifting,
+    /// The source has confirmed that. The fence is forgotten once no replica has it and no request can be late.
+    Lifted,
+}
+
+impl SourceFence {
+    /// Returns the next version of this fence, in `state`.
+    pub fn with_state(&self, state: FenceState) -> Self {
+        Self { state, version: self.version + 1, ..self.clone() }
+    }
 }
 
 /// The progress of one partition through a cutover or a failback.

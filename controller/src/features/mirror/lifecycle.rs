@@ -11,8 +11,8 @@ use super::{ChangeDecision, conflict, raised};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::features::mirror::image::{
-    Cutover, CutoverPoint, DeleteRetention, MirrorPartition, MirrorRecord, MirrorState,
-    MirrorTopic, PartitionId, SourceFence, is_local_config,
+    Cutover, CutoverPoint, DeleteRetention, FenceState, FencedConfigs, MirrorPartition,
+    MirrorRecord, MirrorState, MirrorTopic, PartitionId, SourceFence, is_local_config,
 };
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
@@ -32,13 +32,14 @@ impl ChangeDecision<'_> {
         use MirrorTopicChange as Change;
 
         let (topic, current) = find(self.image, topic_id)?;
-        let is_lifting = current.source_fence.as_ref().is_some_and(|it| it.is_lifting);
+        let fence = current.source_fence.as_ref();
+        let is_fence_wanted = fence.is_some_and(|it| it.state == FenceState::Wanted);
         match (change, &current.state) {
-            (Change::Drain(promotion, fence), Draining)
+            (Change::Drain(promotion, configs), Draining)
                 if current.promotion == Some(*promotion)
-                    && (fence.is_none() || *fence == current.source_fence) => {}
-            (Change::LiftSourceFence | Change::ForgetSourceFence, _)
-                if current.source_fence.is_none() => {}
+                    && (configs.is_none() || is_fence_wanted) => {}
+            (Change::LiftSourceFence, _) if !is_fence_wanted => {}
+            (Change::ReplaceSourceFence(_, next), _) if *next == current.source_fence => {}
             (Change::CancelDrain, Mirroring)
             | (Change::CancelResync | Change::CancelTransfer, Writable)
             | (Change::BeginReturn, MirrorState::Returning)
@@ -60,20 +61,24 @@ impl ChangeDecision<'_> {
             (Change::SetDeleteRetention(ms), _) => {
                 self.set_delete_retention(topic_id, current, *ms);
             }
-            (Change::Drain(promotion, fence), Mirroring | Draining) => {
-                let source_fence = fence.clone().or_else(|| current.source_fence.clone());
-                let promotion = Some(*promotion);
-                let next = MirrorTopic { promotion, source_fence, ..current.clone() };
-                self.enter(topic_id, &next, Draining);
+            (Change::Drain(promotion, configs), Mirroring | Draining) => {
+                let next =
+                    configs.as_ref().map_or_else(|| current.clone(), |it| fencing(current, it));
+                self.enter(
+                    topic_id,
+                    &MirrorTopic { promotion: Some(*promotion), ..next },
+                    Draining,
+                );
             }
             (Change::CancelDrain, Draining) => self.enter(topic_id, &lifting(current), Mirroring),
             (Change::LiftSourceFence, state) if *state != Draining => {
-                if !is_lifting {
-                    self.write(MirrorRecord::Topic(topic_id, lifting(current)));
-                }
+                self.write(MirrorRecord::Topic(topic_id, lifting(current)));
             }
-            (Change::ForgetSourceFence, _) if is_lifting => {
-                let next = MirrorTopic { source_fence: None, ..current.clone() };
+            (Change::ReplaceSourceFence(version, next), _) => {
+                if fence.map(|it| it.version) != Some(*version) {
+                    return Err(conflict(format_args!("The source fence of topic {}", topic.name)));
+                }
+                let next = MirrorTopic { source_fence: next.clone(), ..current.clone() };
                 self.write(MirrorRecord::Topic(topic_id, next));
             }
             (Change::Promote, Draining) => self.stop(topic, current),
@@ -348,8 +353,19 @@ impl ChangeDecision<'_> {
 }
 
 fn lifting(topic: &MirrorTopic) -> MirrorTopic {
-    let source_fence = topic.source_fence.clone().map(|it| SourceFence { is_lifting: true, ..it });
-    MirrorTopic { source_fence, ..topic.clone() }
+    let mut topic = topic.clone();
+    if let Some(fence) = topic.source_fence.as_mut().filter(|it| it.state == FenceState::Wanted) {
+        *fence = fence.with_state(FenceState::Lifting);
+    }
+    topic
+}
+
+fn fencing(topic: &MirrorTopic, original_configs: &FencedConfigs) -> MirrorTopic {
+    let fence = match &topic.source_fence {
+        Some(fence) => fence.with_state(FenceState::Wanted),
+        None => SourceFence { original_configs: original_configs.clone(), ..Default::default() },
+    };
+    MirrorTopic { source_fence: Some(fence), ..topic.clone() }
 }
 
 fn check_truncation(

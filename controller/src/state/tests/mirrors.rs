@@ -11,7 +11,7 @@ use crate::command::{
 };
 use crate::delta::MetadataDelta;
 use crate::features::mirror::image::{Cutover, CutoverPoint, Mirror};
-use crate::features::mirror::image::{Promotion, SourceFence};
+use crate::features::mirror::image::{FenceState, FencedConfigs, Promotion, SourceFence};
 use crate::features::tier::image::{ManifestPointer, TierRecord};
 use crate::image::configs::{ConfigResource, DELIVER_TO};
 
@@ -110,32 +110,31 @@ impl ScenarioCluster {
     }
 }
 
-fn drain(fence: Option<SourceFence>) -> Change {
-    Change::Drain(Promotion { id: (ID, 0), waits_for_idle: false }, fence)
+fn drain(original_configs: Option<FencedConfigs>) -> Change {
+    Change::Drain(Promotion { id: (ID, 0), idle_ms: 0 }, original_configs)
 }
 
 #[test]
-fn a_source_fence_is_forgotten_only_after_it_was_lifted() {
+fn a_source_fence_keeps_its_original_configs_and_its_late_requests() {
     let mut cluster = ScenarioCluster::mirroring();
-    let fence = SourceFence { original_configs: [("a".into(), None)].into(), is_lifting: false };
-    let is_lifting = |cluster: &ScenarioCluster| {
-        cluster.image.mirrors.topic(&ID).unwrap().source_fence.as_ref().map(|it| it.is_lifting)
-    };
-    assert_eq!(cluster.change_mirrored(0, drain(Some(fence.clone()))), OK);
-    for change in [Change::LiftSourceFence, Change::ForgetSourceFence] {
-        assert_eq!(cluster.change_mirrored(1, change), ErrorCode::InvalidRequest);
-    }
+    let fence = |cluster: &ScenarioCluster| cluster.image.mirrors.topic(&ID)?.source_fence.clone();
+    let configs = |name: &str| Some([(name.to_owned(), None)].into());
+    assert_eq!(cluster.change_mirrored(0, drain(configs("a"))), OK);
+    assert_eq!(cluster.change_mirrored(1, Change::LiftSourceFence), ErrorCode::InvalidRequest);
     assert_eq!(cluster.change_mirrored(1, Change::CancelDrain), OK);
-    assert_eq!(is_lifting(&cluster), Some(true));
-    assert_eq!(cluster.change_mirrored(2, drain(Some(fence))), OK);
-    let stale = cluster.change_mirrored(2, Change::ForgetSourceFence);
-    assert_eq!(stale, ErrorCode::InvalidUpdateVersion);
+    let lifting = fence(&cluster).unwrap();
+    assert_eq!(lifting.state, FenceState::Lifting);
+    let late = SourceFence { late_lift_s: 60, ..lifting.with_state(FenceState::Lifting) };
+    assert_eq!(cluster.change_mirrored(2, Change::ReplaceSourceFence(1, Some(late.clone()))), OK);
+    let forget = |version| Change::ReplaceSourceFence(version, None);
+    assert_eq!(cluster.change_mirrored(2, forget(1)), ErrorCode::InvalidUpdateVersion);
+
+    assert_eq!(cluster.change_mirrored(2, drain(configs("b"))), OK);
     assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
-    assert_eq!(is_lifting(&cluster), Some(false));
-    for change in [Change::LiftSourceFence, Change::ForgetSourceFence] {
-        assert_eq!(cluster.change_mirrored(4, change), OK);
-    }
-    assert_eq!(is_lifting(&cluster), None);
+    assert_eq!(fence(&cluster), Some(late.with_state(FenceState::Wanted)));
+    assert_eq!(cluster.change_mirrored(4, Change::LiftSourceFence), OK);
+    assert_eq!(cluster.change_mirrored(4, forget(4)), OK);
+    assert_eq!(fence(&cluster), None);
 }
 
 #[test]
@@ -149,12 +148,12 @@ fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
     assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
     assert_eq!(cluster.report_mirrored((ID, 1), 1000, stopped()), ErrorCode::FencedLeaderEpoch);
     assert_eq!(cluster.report_mirrored((ID, 1), 1001, stopped()), OK);
-    assert_eq!(cluster.mirrored(ID), ("stopping", vec![1051, 1001]));
+    assert_eq!(cluster.mirrored(ID), ("promoting", vec![1051, 1001]));
     assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), ErrorCode::InvalidRequest);
 
     let before = Arc::new(cluster.image.clone());
     assert_eq!(cluster.report_mirrored((ID, 0), 1051, stopped()), OK);
-    assert_eq!(cluster.mirrored(ID), ("stopped", vec![1051, 1001]));
+    assert_eq!(cluster.mirrored(ID), ("writable", vec![1051, 1001]));
     assert_eq!(MetadataDelta::between(&before, &cluster.image).partitions_changed[&ID].len(), 2);
     assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), OK);
     assert_eq!(cluster.image.mirrors.records().count(), 0);
@@ -271,7 +270,7 @@ fn a_failback_raises_the_epoch_and_mirrors_after_the_report() {
     let id = cluster.image.topics.by_name("old").unwrap().id;
     assert_eq!([fence(id), truncate(id)].map(|it| cluster.mirror(it)), [OK; 2]);
     assert_eq!(cluster.image.mirrors.topic(&id).unwrap().complete_at_ms, 77);
-    assert_eq!(cluster.mirrored(id), ("truncating", vec![2001]));
+    assert_eq!(cluster.mirrored(id), ("resyncing", vec![2001]));
     assert_eq!(cluster.report_mirrored((id, 0), 2001, MirrorReport::Truncated), OK);
     // A delayed request must not truncate the records that were mirrored since.
     assert_eq!(cluster.mirror(truncate(id)), OK);
@@ -286,12 +285,12 @@ fn a_truncation_needs_the_fence_under_which_it_was_checked() {
     let topic_id = cluster.image.topics.by_name("old").unwrap().id;
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::UnknownTopicId);
     assert_eq!(cluster.mirror(fence(topic_id)), OK);
-    assert_eq!(cluster.mirrored(topic_id), ("fenced", vec![1]));
+    assert_eq!(cluster.mirrored(topic_id), ("resyncing", vec![1]));
     let cancel = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::CancelResync };
     assert_eq!(cluster.mirror(cancel), OK);
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidRequest);
     assert_eq!(cluster.mirror(fence(topic_id)), ErrorCode::InvalidUpdateVersion);
-    assert_eq!(cluster.mirrored(topic_id), ("stopped", vec![2]));
+    assert_eq!(cluster.mirrored(topic_id), ("writable", vec![2]));
     assert_eq!(cluster.mirror(MirrorChange::Block(truncation(topic_id, Some(2)))), OK);
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidUpdateVersion);
 }

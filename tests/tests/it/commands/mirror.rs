@@ -39,11 +39,14 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     let _ = run_cli(old, "topic create orders --partitions 1").ok();
     let _ = produce(old, &[], "1\n2\n3\n").ok();
 
-    assert_contains(&cli("mirror check other").failed(), "other.properties");
-    assert_contains(&cli("mirror check kafka").ok(), "orders 1 3");
-    assert_contains(&cli("mirror check kafka --replicas 2").failed(), "only 1 broker(s)");
+    assert_contains(&cli("mirror create other --dry-run").failed(), "other.properties");
+    assert_contains(&cli("mirror create kafka --dry-run").ok(), "orders 1 3");
     assert_contains(
-        &cli("mirror check kafka --replicas 1 --topics a,b").ok(),
+        &cli("mirror create kafka --dry-run --replicas 2").failed(),
+        "only 1 broker(s)",
+    );
+    assert_contains(
+        &cli("mirror create kafka --dry-run --replicas 1 --topics a,b").ok(),
         "regular expressions",
     );
     assert_eq!(cli("mirror list --json").ok(), "[]\n");
@@ -51,7 +54,7 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     let _ = cli("mirror alter kafka --rate-limit 1MiB").ok();
     let _ = cli("mirror wait kafka").ok();
     assert_contains(&cli("mirror list").ok(), "kafka ok 1 0 0");
-    assert_contains(&cli("mirror describe kafka --partitions").ok(), "orders 0 3 3 0");
+    assert_contains(&cli("mirror describe kafka --all").ok(), "orders 0 3 3 0");
     assert_contains(&produce(new, &[], "early\n").failed(), "kafka");
 
     assert_contains(&cli("mirror wait kafka --group billing").failed(), "shows no offsets");
@@ -60,13 +63,19 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     let _ = cli("mirror wait kafka --group billing").ok();
     assert_eq!(cli("consume orders --group billing").ok(), "3\n");
 
-    assert_contains(&cli("mirror delete kafka --dry-run").failed(), "orders is not stopped");
+    assert_contains(
+        &cli("mirror delete kafka --dry-run").failed(),
+        "orders of mirror kafka is not writable",
+    );
     assert_contains(&cli("mirror failover kafka").failed(), "confirmation required");
     assert_contains(&cli("mirror failover kafka --dry-run").ok(), "orders mirroring");
-    assert_contains(&cli("mirror promote kafka --fence --moved billing").ok(), "orders 0 3 -");
+    assert_contains(
+        &cli("mirror promote kafka --idle 0s --yes --moved billing").ok(),
+        "orders 0 3 -",
+    );
     let _ = produce(new, &[], "4\n").ok();
-    assert_contains(&cli("mirror start kafka --dry-run").ok(), "orders 0 3 to 3");
-    assert_contains(&cli("mirror start kafka").failed(), "confirmation required");
+    assert_contains(&cli("mirror resync kafka --dry-run").ok(), "orders 0 3 to 3");
+    assert_contains(&cli("mirror resync kafka").failed(), "confirmation required");
 
     assert_contains(
         &cli(&format!("mirror return kafka --source {old} --yes")).ok(),
@@ -94,9 +103,12 @@ fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
     run_cli_until(new, "mirror describe kafka", "already exists");
     run_cli_until(new, "mirror describe kafka", "mirroring");
 
-    assert_contains(&cli("mirror promote kafka --fence").failed(), "topic taken is not mirrored");
+    assert_contains(
+        &cli("mirror promote kafka --idle 0s --yes").failed(),
+        "topic taken: a topic with this name already exists",
+    );
     assert_contains(&cli("mirror describe kafka").ok(), "orders mirroring");
-    let _ = cli("mirror promote kafka --fence --exclude taken --no-wait").ok();
+    let _ = cli("mirror promote kafka --idle 0s --yes --exclude taken --no-wait").ok();
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub(super) fn migrate(source: &str) {
     let mirror = Mirror::new(MIRROR, &destination.address);
 
     let applications = start_applications(&old);
-    mirror.run("check");
+    mirror.run("create --dry-run");
     mirror.run("create");
     mirror.run("wait --max-lag 10000");
     let mut migration = Migration { applications, old, new, destination, mirror, http };
@@ -148,13 +148,13 @@ impl Migration {
     /// Restarts the producers while the promotion waits for them.
     fn promote_and_move_producers(&mut self, topics: &[&str], producers: &[&str]) {
         let mut command = Command::new(barnabas_binary());
-        command.args(["mirror", "promote", MIRROR, "--fence", "--when-idle"]);
+        command.args(["mirror", "promote", MIRROR, "--idle", "5s", "--yes"]);
         command.args(["--topics", &topics.join("|"), "-b", &self.new.bootstrap]);
         let mut promotion = Process::start("promote", &mut command);
         wait_until("the promotion begins", || {
             assert!(promotion.is_running(), "{}", promotion.output());
             let status: Value = serde_json::from_str(&self.mirror.run("describe --json")).unwrap();
-            (topic_status(&status, topics[0])["state"] == "draining").then_some(())
+            (topic_status(&status, topics[0])["state"] == "promoting").then_some(())
         });
         for &name in producers {
             self.stop(&[name]);
@@ -173,7 +173,10 @@ impl Migration {
         rehearsal.start(&self.new);
         rehearsal.wait_for_more_than(0);
         rehearsal.stop();
-        assert_contains(self.mirror.try_run("promote --fence --topics orders").failed(), REHEARSED);
+        assert_contains(
+            self.mirror.try_run("promote --idle 0s --yes --topics orders").failed(),
+            REHEARSED,
+        );
         self.destination.run(&format!("group delete {REHEARSED} --yes"));
         self.applications.get_mut(REHEARSED).unwrap().start(&self.old);
         self.applications[REHEARSED].wait_for_more_than(self.count(REHEARSED) + 10);
@@ -199,7 +202,7 @@ impl Migration {
         self.stop(&["accounting"]);
         let auditor = self.applications["auditor"].shared.clone();
         let rejections = auditor.rejections.load(Ordering::Relaxed);
-        self.mirror.run("promote --fence --topics ledger|audit");
+        self.mirror.run("promote --idle 0s --yes --topics ledger|audit");
         self.mirror.run("wait --group accounting");
         self.start_on_destination(&["accounting"]);
 
@@ -233,20 +236,21 @@ impl Migration {
             (self.groups_left_behind() == Some(1.0)).then_some(())
         });
         assert_contains(run_cli(&self.new.bootstrap, "doctor").stdout, FORGOTTEN);
-        let output = self.mirror.try_run("readiness --idle 2s --json");
-        assert!(!output.success, "{output:?}");
-        let readiness: Value = serde_json::from_str(&output.stdout).unwrap();
-        let groups = readiness["groups"].as_array().unwrap().iter();
-        let on_source = groups.filter(|it| it["location"] == "source" || it["location"] == "both");
-        let names: Vec<_> = on_source.map(|it| it["group"].as_str().unwrap()).collect();
-        assert_eq!(names, [FORGOTTEN], "{readiness}");
+        let on_source = || {
+            let reasons = self.mirror.try_run("wait --idle 2s").failed();
+            Vec::from_iter(reasons.lines().filter(|line| line.contains("group")).map(str::to_owned))
+        };
+        let expected = format!("group {FORGOTTEN}: consumers use the source; stop or move them");
+        wait_until("only that group uses the source", || {
+            (on_source() == [expected.clone()]).then_some(())
+        });
 
         self.move_consumers(&[FORGOTTEN]);
         wait_until("the metric counts no group", || {
             (self.groups_left_behind() == Some(0.0)).then_some(())
         });
-        wait_until("no client uses the source", || {
-            self.mirror.try_run("readiness --idle 2s").success.then_some(())
+        wait_until("no group uses the source", || {
+            (!self.mirror.try_run("wait --idle 2s").failed().contains("group")).then_some(())
         });
         let diagnosis = run_cli(&self.new.bootstrap, "doctor").ok();
         assert!(!diagnosis.contains(FORGOTTEN), "{diagnosis}");

@@ -11,7 +11,7 @@ fn an_unusable_source_is_rejected_and_a_dry_run_changes_nothing() {
     let pair = Pair::start();
     let Pair { source, destination, mirror, sources } = &pair;
     source.run("topic create orders");
-    assert_contains(mirror.run("check --json"), "orders");
+    assert_contains(mirror.run("create --dry-run --json"), "orders");
     assert_contains(mirror.try_run("create --topics (orders").failed(), "(orders");
 
     sources.set(MIRROR, &destination.address, &[]);
@@ -40,7 +40,7 @@ fn a_conflicting_deleted_or_recreated_topic_keeps_its_records_while_others_conti
         source.write(topic, 0..10);
         source.write(topic, 10..20);
     }
-    mirror.run("resume");
+    mirror.run("alter --paused=false");
     mirror.wait_for_state("recreated", "failed");
     mirror
         .wait_for("the conflict is reported", |it| it["sync"]["topic_errors"]["taken"].is_string());

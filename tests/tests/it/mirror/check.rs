@@ -16,7 +16,7 @@ fn a_stricter_broker_limit_blocks_until_it_is_raised() {
     let mut pair = Pair::of(source, Node::new());
     pair.source.run("topic create orders --set remote.storage.enable=false");
     pair.source.run("quota set --client reports --consume 10M");
-    let report = pair.mirror.try_run("check").failed();
+    let report = pair.mirror.try_run("create --dry-run").failed();
     assert_contains(
         &report,
         "problem: transaction.max.timeout.ms is 3600000 on the source but 900000",
@@ -30,7 +30,7 @@ fn a_stricter_broker_limit_blocks_until_it_is_raised() {
     pair.destination.node.set("group.min.session.timeout.ms", "500");
     pair.destination.restart();
     pair.destination.run("quota set --client reports --consume 10M");
-    let report = pair.mirror.run("check");
+    let report = pair.mirror.run("create --dry-run");
     assert!(!report.contains("timeout.ms") && !report.contains("quota"), "{report}");
     assert!(!report.contains("remote.storage.enable"), "{report}");
 
@@ -44,10 +44,13 @@ fn the_check_applies_the_limits_of_the_controller_and_changes_nothing() {
     let limit = "barnabas.metadata.max.partitions.per.broker";
     let pair = Pair::of(Node::new(), Node::new().with(limit, "5"));
     pair.source.run("topic create orders refunds --partitions 3");
-    let report = pair.mirror.try_run("check").failed();
+    let report = pair.mirror.try_run("create --dry-run").failed();
     assert_contains(&report, limit);
     assert_contains(&report, "exclude these topics: refunds");
-    assert_contains(pair.mirror.run("check --topics orders"), "Nothing blocks the migration.");
+    assert_contains(
+        pair.mirror.run("create --dry-run --topics orders"),
+        "Nothing blocks the migration.",
+    );
     assert_eq!(pair.destination.run("mirror list --json"), "[]\n");
     assert!(!pair.destination.run("topic list").contains("orders"));
     assert_contains(pair.mirror.try_run("create").stderr, limit);
@@ -62,8 +65,11 @@ fn a_compacted_topic_must_be_copied_before_its_tombstones_expire() {
     for topic in ["brief", "lasting", "plain"] {
         pair.source.write(topic, 0..10);
     }
-    assert_contains(pair.mirror.try_run("check").failed(), "these compacted topics: brief\n");
-    let report = pair.mirror.run("check --exclude brief");
+    assert_contains(
+        pair.mirror.try_run("create --dry-run").failed(),
+        "these compacted topics: brief\n",
+    );
+    let report = pair.mirror.run("create --dry-run --exclude brief");
     assert!(!report.contains("delete.retention.ms"), "{report}");
 }
 
@@ -78,7 +84,7 @@ fn every_broker_must_be_able_to_read_the_source() {
     cluster.start_all();
     cluster.wait_until_healthy();
     let mirror = Mirror::new(MIRROR, &cluster.bootstrap_of(1));
-    assert_contains(mirror.try_run("check").failed(), "could not read the source: 3");
+    assert_contains(mirror.try_run("create --dry-run").failed(), "could not read the source: 3");
     other.set(MIRROR, &source.address, &[]);
-    mirror.run("check");
+    mirror.run("create --dry-run");
 }

@@ -105,7 +105,7 @@ fn records_that_the_source_deleted_during_a_pause_are_reported() {
     pair.source.write("orders", 10..30);
     pair.source.write("orders", 30..40);
     pair.source.run("topic trim orders --before 30 --yes");
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     pair.mirror.wait_for("the missed offsets are counted", |status| {
         let partition = &topic_status(status, "orders")["partitions"][0];
         partition["missed_offsets"] == 20 && partition["high_watermark"] == 40
@@ -136,7 +136,7 @@ fn a_deleted_transaction_marker_does_not_block_consumers() {
     wait_for_end(&pair.source, 12);
     pair.source.write("orders", 12..20);
     pair.source.run("topic trim orders --before 12 --yes");
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     pair.mirror.wait_for("no transaction is open", |status| {
         topic_status(status, "orders")["partitions"][0]["last_stable_offset"] == 20
     });

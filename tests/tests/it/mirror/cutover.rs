@@ -7,7 +7,6 @@ use protocol_codec::messages::add_partitions_to_txn::{
     self, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use protocol_codec::records::BatchBuilder;
-use serde_json::json;
 use tests::cluster::wait_until;
 use tests::coordinator::retry_transient;
 use tests::mirror::{
@@ -60,7 +59,7 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
     let _ = run_cli(&destination.address, "topic trim orders --before end --yes").failed();
 
     source.commit("billing", 42);
-    mirror.run("promote --source-stopped");
+    mirror.run("promote --no-fence --idle 0s --yes");
     assert_eq!(committed_offset(&destination.address, "billing", ("orders", 0)), Some(42));
     (50..100).for_each(|offset| destination.write("orders", offset..offset + 1));
     assert_eq!(destination.log("orders").batches.len(), 100);
@@ -68,11 +67,11 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
 
     source.write("orders", 50..53);
     mirror.wait_for("the forgotten producer is reported", |status| {
-        status["sync"]["written_after_cutover"] == json!({"orders": 3})
+        topic_status(status, "orders")["late_offsets"] == 3
     });
 
     source.run("topic create later");
-    let repeated = mirror.try_run("promote --source-stopped");
+    let repeated = mirror.try_run("promote --no-fence --idle 0s --yes");
     assert!(repeated.success, "{repeated:?}");
     assert_contains(repeated.stderr, "Made 0 topics writable. 2 topics were already writable.");
     assert!(!destination.run("topic list").contains("later"));
@@ -86,23 +85,25 @@ fn a_promotion_delays_new_producers_until_the_source_is_drained() {
     let Pair { source, destination, mirror, .. } = &pair;
     let mut forgotten = PartitionClient::new(&source.address, "busy");
     forgotten.write(&[Record::new("late")]);
-    mirror.run("promote --source-stopped --no-wait");
+    mirror.run("promote --no-fence --idle 5s --yes --no-wait");
     assert!(rejected_write(destination).is_retriable());
-    mirror.run("promote --cancel");
+    mirror.run("cancel");
     mirror.wait_for_state("orders", "mirroring");
 
     forgotten.write(&[Record::new("late")]);
-    mirror.run("promote --source-stopped --no-wait");
+    mirror.run("promote --no-fence --idle 5s --yes --no-wait");
     // The open transaction prevents the promotion, however slowly this test writes.
     let mut producer = begin(source, ("orders", &[0]));
     wait_until("the error names the partition that still receives records", || {
         forgotten.write(&[Record::new("late")]);
-        let error = mirror.try_run("promote --source-stopped --for 2s").failed();
-        error.contains("busy-0 has not been idle").then_some(())
+        let error = mirror.try_run("promote --no-fence --idle 5s --yes --for 2s").failed();
+        error.contains("topic busy: the source has not been idle").then_some(())
     });
     let doctor = Doctor::at(&destination.address);
     let busy = std::thread::scope(|scope| {
-        let search = scope.spawn(|| doctor.find("busy-0 has not been idle on the source"));
+        let search = scope.spawn(|| {
+            doctor.find("topic busy: the promotion is waiting: the source has not been idle")
+        });
         wait_until("doctor reports the running producer", || {
             forgotten.write(&[Record::new("late")]);
             search.is_finished().then_some(())
@@ -114,7 +115,7 @@ fn a_promotion_delays_new_producers_until_the_source_is_drained() {
     let moved = std::thread::spawn(move || write(&address, "orders", 21..30));
     source.write("orders", 11..20);
     mirror.wait_for("the promotion names the partition with the transaction", |status| {
-        let reason = status["sync"]["waiting_for"]["orders"].as_str().unwrap_or_default();
+        let reason = topic_status(status, "orders")["waiting_for"].to_string();
         reason.contains("orders-0") && reason.contains("transaction")
     });
     let open = doctor.find("the promotion is waiting: partition orders-0 has an open transaction");
@@ -195,7 +196,7 @@ fn a_failback_discards_only_the_confirmed_records_of_a_running_producer() {
         }
     });
     let output = wait_until("the failback begins", || {
-        Some(back.try_run("failback --yes --json")).filter(|output| output.success)
+        Some(back.try_run("resync --yes --json")).filter(|output| output.success)
     });
     let plan: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
     let confirmed = plan[0]["truncations"][0]["end_offset"].as_i64().unwrap();
@@ -216,24 +217,21 @@ fn a_failback_replaces_the_records_and_offsets_after_the_cutover() {
     pair.sources.set("back", &standby.address, &[]);
     let back = Mirror::new("back", &original.address);
     back.run("create");
-    assert_contains(back.run("failback --dry-run --json"), "17");
-    let _ = back.try_run("failback").failed();
+    assert_contains(back.run("resync --dry-run --json"), "17");
+    let _ = back.try_run("resync").failed();
     assert_eq!(original.log("orders").high_watermark, 17);
     let mut producer = begin(original, ("orders", &[0]));
     wait_until("the open transaction prevents the failback", || {
-        back.try_run("failback --yes")
-            .failed()
-            .contains("app has an open transaction")
-            .then_some(())
+        back.try_run("resync --yes").failed().contains("app has an open transaction").then_some(())
     });
     assert_eq!(committed_offset(&original.address, "local", ("orders", 0)), Some(15));
     assert_eq!(producer.end(&mut original.client(), 3, false), 0);
-    wait_until("the failback begins", || back.try_run("failback --yes").success.then_some(()));
+    wait_until("the failback begins", || back.try_run("resync --yes").success.then_some(()));
     assert_eq!(committed_offset(&original.address, "local", ("orders", 0)), Some(10));
     back.wait_for_state("orders", "mirroring");
     wait_for_commit(&original.address, "billing", ("orders", 0), 12);
-    assert_contains(pair.mirror.try_run("start --yes").failed(), "still mirrors topic orders");
-    back.run("promote --fence");
+    assert_contains(pair.mirror.try_run("resync --yes").failed(), "still mirrors topic orders");
+    back.run("promote --idle 0s --yes");
     assert_eq!(original.log("orders"), standby.log("orders"));
     original.write("orders", 30..31);
 }

@@ -56,7 +56,7 @@ fn all_replicas_are_identical_after_leaders_are_killed_in_both_clusters() {
     }
     producer.finish();
     let _ = run_cli(&from, "group seek billing --topic orders --to 1234 --yes").ok();
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     wait_until_identical(&from, &destination.bootstrap(), ORDERS, 0);
     wait_for_commit(&destination.bootstrap(), "billing", ORDERS, 1_234);
     producer.check(&destination.bootstrap());
@@ -103,7 +103,7 @@ fn an_unclean_election_on_the_source_fails_the_topic() {
     wait_until_identical(&from, &destination.address, ORDERS, 0);
     let copied = destination.log("orders");
 
-    mirror.run("pause");
+    mirror.run("alter --paused");
     source.kill(1);
     source.launch(2);
     source.wait_until_serving(2);
@@ -114,7 +114,7 @@ fn an_unclean_election_on_the_source_fails_the_topic() {
     });
     write(&from, "orders", 13..20);
     write(&from, "orders", 20..30);
-    mirror.run("resume");
+    mirror.run("alter --paused=false");
     assert_contains(
         &mirror.wait_for_state("orders", "failed")["failure"],
         "diverged at or before offset",
@@ -150,7 +150,7 @@ fn a_failover_completes_without_the_source_the_controller_or_the_leader() {
             });
             cluster.kill(victim);
         });
-        assert_eq!(mirror.wait_for_state(topic, "stopped")["cutover"][0]["offset"], 10);
+        assert_eq!(mirror.wait_for_state(topic, "writable")["cutover"][0]["offset"], 10);
         write(&cluster.bootstrap(), topic, 10..20);
         cluster.start_all();
         cluster.wait_until_healthy();
@@ -166,14 +166,14 @@ fn thousands_of_partitions_resume_beside_a_local_producer() {
     pair.destination.run("topic create local");
     pair.mirror.run("create");
     pair.mirror.wait_for_state("orders", "mirroring");
-    pair.mirror.run("pause");
+    pair.mirror.run("alter --paused");
     let mut remote = NumberedProducer::new(&pair.source.address, "orders", 5_000);
     remote.produce_until_acked(10_000);
     remote.finish();
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     (0..100).for_each(|offset| pair.destination.write("local", offset..offset + 1));
     pair.mirror.run("wait --for 3m");
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     // `NumberedProducer::check` reads one partition at a time, which would take minutes.
     let copied = pair.destination.run("consume orders --format %p:%o:%s\\n");
     assert_eq!(copied.lines().count(), remote.acked());
@@ -193,7 +193,7 @@ fn each_scheduled_record_is_delivered_once_across_a_promotion() {
     let mut topics = Topics::new(&pair.source.address);
     topics.schedule.write(&[Record::new("before").delay(0), Record::new("after").delay(20_000)]);
     topics.target.read_until(|record| record.value() == "before");
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     pair.source.kill();
     run_cli_until(&pair.destination.address, "consume orders", "after");
     assert_eq!(Topics::new(&pair.destination.address).due_values(), ["before", "after"]);
@@ -223,7 +223,7 @@ fn a_share_group_moves_between_clusters_whose_coordinators_fail() {
     seek("orders:0 --to 4");
     destination.start_all();
     destination.wait_until_healthy();
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     for group in groups {
         let consume = format!("consume orders --share-group {group} -n 6");
         assert_eq!(run_cli(&destination.bootstrap(), &consume).ok(), lines(4..10));

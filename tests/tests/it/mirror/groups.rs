@@ -2,12 +2,13 @@
 
 use protocol_codec::messages::describe_producers::{self, TopicRequest};
 use protocol_codec::messages::streams_group_heartbeat::{self, Subtopology, Topology};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
 use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::member::Member;
 use tests::mirror::{Mirror, committed_offset, topic_status, wait_for_commit};
+use tests::schedule::{PartitionClient, Record};
 use tests::transactions::Producer;
 
 use super::{Pair, Site, assert_contains, lines};
@@ -57,21 +58,44 @@ fn a_promotion_waits_for_the_first_commit_of_a_group_in_another_topic() {
     pair.source.commit("billing", 4);
     let client = &mut pair.source.client();
     let mut abandoned = begin_commit(&pair.source, ("refunds", 6));
-    assert_contains(pair.mirror.try_run("promote --fence").failed(), "billing for refunds-0");
+    assert_contains(
+        pair.mirror.try_run("promote --idle 0s --yes").failed(),
+        "billing for refunds-0",
+    );
     assert_eq!(abandoned.end(client, 3, false), 0);
 
     // The write delays the promotion until the next transaction has begun.
     pair.source.write("orders", 10..11);
-    pair.mirror.run("promote --fence --when-idle --no-wait");
+    pair.mirror.run("promote --idle 5s --yes --no-wait");
     let mut producer = begin_commit(&pair.source, ("refunds", 7));
     pair.mirror.wait_for("the promotion names the pending commit", |status| {
-        assert_ne!(topic_status(status, "refunds")["state"], "stopped");
-        let reason = status["sync"]["waiting_for"]["refunds"].as_str().unwrap_or_default();
+        assert_ne!(topic_status(status, "refunds")["state"], "writable");
+        let reason = topic_status(status, "refunds")["waiting_for"].to_string();
         reason.contains("billing for refunds-0")
     });
     assert_eq!(producer.end(client, 3, true), 0);
-    pair.mirror.wait_for_state("refunds", "stopped");
+    pair.mirror.wait_for_state("refunds", "writable");
     assert_eq!(committed_offset(&pair.destination.address, "billing", ("refunds", 0)), Some(7));
+}
+
+#[test]
+fn an_offset_beyond_the_end_of_the_source_delays_nothing() {
+    let pair = Pair::mirroring(&["orders"]);
+    pair.source.commit("billing", 500);
+    pair.mirror.run("wait");
+    assert_eq!(committed_offset(&pair.destination.address, "billing", ORDERS), Some(10));
+    pair.mirror.run("promote --idle 0s --yes");
+    assert_eq!(pair.mirror.wait_for("the status", |_| true)["problems"], json!([]));
+}
+
+#[test]
+#[ignore = "needs several seconds; run ./test full"]
+fn a_promotion_is_refused_if_this_cluster_rejects_the_offsets() {
+    let destination = Node::new().with("offset.metadata.max.bytes", "1");
+    let pair = Pair::of(Node::new(), destination).with_mirrored(&["orders"]);
+    pair.source.commit_with("billing", 4, "a position in another system");
+    assert_contains(pair.mirror.try_run("promote --yes").failed(), "OFFSET_METADATA_TOO_LARGE");
+    pair.mirror.wait_for_state("orders", "mirroring");
 }
 
 #[test]
@@ -136,14 +160,14 @@ fn a_rehearsed_group_blocks_the_promotion_until_it_is_deleted() {
     assert_contains(mirror.try_run("wait --group billing").failed(), "already used this cluster");
 
     assert_eq!(source.run("consume orders --group billing -n 5"), lines(2..7));
-    for command in ["promote --source-stopped", "wait --group billing"] {
+    for command in ["promote --no-fence --idle 0s --yes", "wait --group billing"] {
         assert_contains(mirror.try_run(command).failed(), "barnabas group delete billing");
     }
     destination.run("group delete billing --yes");
     mirror.run("wait --group billing");
     assert_eq!(destination.run("consume orders --group billing -n 1"), lines(7..8));
     // A group that has really moved does not block the promotion.
-    mirror.run("promote --source-stopped --no-wait --moved billing");
+    mirror.run("promote --no-fence --idle 5s --yes --no-wait --moved billing");
 }
 
 #[test]
@@ -160,15 +184,15 @@ fn a_promotion_needs_evidence_that_a_group_has_moved() {
         Member::new(group, "member", "orders").heartbeat(&mut site.client());
     }
     // None of the groups has read this topic.
-    mirror.run("promote --fence --topics logs --no-wait");
+    mirror.run("promote --idle 0s --yes --topics logs --no-wait");
 
-    let refusal = mirror.try_run("promote --fence --moved waiting").failed();
+    let refusal = mirror.try_run("promote --idle 0s --yes --moved waiting").failed();
     assert_contains(&refusal, "members on the source: waiting;");
     assert_contains(&refusal, "that have moved: --moved batch --moved rehearsed");
     assert!(!refusal.contains("running"), "{refusal}");
 
     destination.run("group delete rehearsed waiting --yes");
-    let output = mirror.try_run("promote --fence --moved batch");
+    let output = mirror.try_run("promote --idle 0s --yes --moved batch");
     assert!(output.success, "{output:?}");
     assert_contains(output.stderr, "in this cluster: batch, running.");
     let offsets = groups.map(|group| committed_offset(&destination.address, group, ORDERS));
@@ -234,15 +258,21 @@ fn the_output_of_a_transaction_is_not_promoted_before_its_input_offsets() {
     let source = Node::new().with("producer.id.expiration.check.interval.ms", "10");
     let pair = Pair::of(source, Node::new()).with_mirrored(&["orders", "invoices", "logs"]);
     let Pair { source, destination, mirror, .. } = &pair;
-    // As with a lagging mirror, the offset is beyond the records of `orders` in this cluster.
-    let mut producer = begin_commit(source, ("orders", 30));
+    let mut producer = begin_commit(source, ("orders", 10));
     let client = &mut source.client();
     assert_eq!(retry_transient(|| producer.add_partition(client, 3, "invoices")), 0);
     assert_eq!(producer.append(client, 9, "invoices", &[(0, b"invoice".to_vec())]), 0);
     assert_eq!(producer.end(client, 3, true), 0);
-    wait_for_commit(&destination.address, "billing", ORDERS, 10);
+    pair.wait_for_copy("invoices");
+    // After the first large batch, the rate limit delays the others for longer than the timeout of a test.
+    mirror.run("alter --rate-limit 1KB");
+    let mut orders = PartitionClient::new(&source.address, "orders");
+    for _ in 10..30 {
+        orders.write(&[Record::new("x".repeat(500_000))]);
+    }
+    source.commit("billing", 30);
 
-    let refusal = mirror.try_run("promote --source-stopped --topics invoices").failed();
+    let refusal = mirror.try_run("promote --no-fence --idle 0s --yes --topics invoices").failed();
     assert_contains(refusal, "billing has read orders-0 up to offset 30");
 
     source.run("config set --all-brokers producer.id.expiration.ms=1");
@@ -251,12 +281,13 @@ fn the_output_of_a_transaction_is_not_promoted_before_its_input_offsets() {
     wait_until("the source has forgotten the producer", || {
         client.call(0, &request).topics[0].partitions[0].active_producers.is_empty().then_some(())
     });
-    let refusal = mirror.try_run("promote --source-stopped --topics invoices").failed();
+    let refusal = mirror.try_run("promote --no-fence --idle 0s --yes --topics invoices").failed();
     assert_contains(refusal, "billing has read orders-0 up to offset 30");
     // No transaction has written to this topic.
-    mirror.run("promote --source-stopped --topics logs");
-    source.write("orders", 10..30);
-    mirror.run("promote --source-stopped --topics invoices");
+    mirror.run("promote --no-fence --idle 0s --yes --topics logs");
+    mirror.run("alter --rate-limit 0");
+    mirror.run("wait");
+    mirror.run("promote --no-fence --idle 0s --yes --topics invoices");
     assert_eq!(committed_offset(&destination.address, "billing", ORDERS), Some(30));
 }
 
@@ -268,7 +299,7 @@ fn a_group_that_is_left_behind_is_reported_and_can_still_move() {
     for group in ["forgotten", "stopped"] {
         source.run(&format!("consume orders --group {group} --from start -n 2"));
     }
-    mirror.run("promote --source-stopped");
+    mirror.run("promote --no-fence --idle 0s --yes");
     destination.write("orders", 10..12);
     Member::new("stopped", "member", "orders").heartbeat(&mut destination.client());
     mirror.wait_for("a round has followed the promotion", |status| {
@@ -290,6 +321,7 @@ fn a_group_that_is_left_behind_is_reported_and_can_still_move() {
     left_behind.wait_until_gone();
 
     // Offset 11 identifies different records in the two clusters.
+    source.write("orders", 10..11);
     source.commit("late", 11);
     assert_contains(mirror.try_run("wait --group late").failed(), "the cutover was at 10");
     wait_for_commit(&destination.address, "late", ORDERS, 10);
@@ -344,7 +376,7 @@ pub(super) fn assert_unchanged_commits_are_reported(source: &str, site: &Site, m
         let _ = run_cli(source, &format!("group seek {group} --topic orders:0 --to 4 --yes")).ok();
     };
     ["forgotten", "stopped", "stray"].into_iter().for_each(commit);
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     site.commit("stray", 2);
     for (count, group) in [(1, "forgotten"), (2, "stray")] {
         let status = mirror.wait_for("the group is left behind", |status| {
@@ -376,12 +408,12 @@ fn a_share_group_follows_a_failover_and_a_failback() {
     pair.sources.set("back", &standby.address, &[]);
     let back = Mirror::new("back", &original.address);
     back.run("create");
-    assert_contains(back.try_run("failback --yes").failed(), "--topic orders:0 --to 10");
+    assert_contains(back.try_run("resync --yes").failed(), "--topic orders:0 --to 10");
     original.run("group seek workers --topic orders:0 --to 10 --yes");
-    back.run("failback --yes");
+    back.run("resync --yes");
     back.wait_for_state("orders", "mirroring");
     back.run("wait --group workers");
-    back.run("promote --fence");
+    back.run("promote --idle 0s --yes");
     assert_eq!(consume(original, 5), lines(15..20));
 }
 

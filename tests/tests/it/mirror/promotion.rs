@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use protocol_codec::messages::mirror;
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ApiKey, ErrorCode};
 use serde_json::json;
@@ -36,10 +37,10 @@ fn assert_unchanged(pair: &Pair, topic: &str) {
 fn a_slow_producer_cannot_write_to_the_source_after_a_promotion() {
     let pair = Pair::mirroring(&["orders"]);
     let Pair { source, destination, mirror, .. } = &pair;
-    assert_contains(mirror.try_run("promote").failed(), "--source-stopped");
+    assert_contains(mirror.try_run("promote").failed(), "confirmation required");
     assert_unchanged(&pair, "orders");
 
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     for acks in [1, -1] {
         assert_eq!(try_write(&source.address, "orders", acks), ErrorCode::NotEnoughReplicas);
     }
@@ -49,9 +50,9 @@ fn a_slow_producer_cannot_write_to_the_source_after_a_promotion() {
     let deletion = mirror.try_run("delete --dry-run");
     assert_contains(deletion.stderr, "topic alter orders --unset barnabas.read.only");
 
-    mirror.run("start --yes");
+    mirror.run("resync --yes");
     assert_unchanged(&pair, "orders");
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     mirror.run("unfence");
     source.write("orders", 12..13);
     assert!(!source.run("topic describe orders").contains("barnabas.read.only"));
@@ -61,11 +62,11 @@ fn a_slow_producer_cannot_write_to_the_source_after_a_promotion() {
 #[ignore = "needs several seconds; run ./test full"]
 fn a_fence_is_forgotten_once_a_failback_has_removed_it() {
     let pair = Pair::mirroring(&["orders", "refunds"]);
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     pair.sources.set("back", &pair.destination.address, &[]);
     let back = Mirror::new("back", &pair.source.address);
-    assert_contains(back.try_run("create").stderr, "run `barnabas mirror failback back`");
-    back.run("failback --topics orders --yes");
+    assert_contains(back.try_run("create").stderr, "run `barnabas mirror resync back`");
+    back.run("resync --topics orders --yes");
     let status = pair.mirror.wait_for("the fence is forgotten", |status| {
         topic_status(status, "orders")["fenced_configs"] == json!({})
     });
@@ -76,22 +77,24 @@ fn a_fence_is_forgotten_once_a_failback_has_removed_it() {
 #[test]
 fn a_repeated_promotion_fails_once_the_fence_has_been_reverted() {
     let pair = Pair::mirroring(&["orders"]);
-    pair.mirror.run("promote --fence");
-    pair.mirror.run("pause");
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
+    pair.mirror.run("alter --paused");
+    pair.mirror.run("promote --idle 0s --yes");
     pair.source.run("topic alter orders --unset barnabas.read.only --yes");
-    assert_contains(pair.mirror.try_run("promote --fence").failed(), "fenced");
+    assert_contains(pair.mirror.try_run("promote --idle 0s --yes").failed(), "fenced");
 }
 
 #[test]
 fn a_fence_is_lifted_after_both_clusters_have_crashed() {
     let mut pair = Pair::mirroring(&["orders"]);
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     pair.source.kill();
     let mirror = pair.mirror.clone();
     let request = thread::spawn(move || mirror.try_run("unfence --timeout 2000"));
-    pair.mirror.wait_for("the error", |status| status["sync"]["unfence_error"].is_string());
-    let finding = Doctor::at(&pair.destination.address).find("a source fence cannot be lifted");
+    pair.mirror.wait_for("the error", |status| {
+        status["problems"].to_string().contains("cannot be lifted")
+    });
+    let finding = Doctor::at(&pair.destination.address).find("the source fence cannot be lifted");
     pair.destination.kill();
     assert!(!request.join().unwrap().success);
     pair.source.restart();
@@ -108,31 +111,31 @@ fn a_promotion_waits_only_for_its_own_topics() {
     let pair = Pair::mirroring(&["orders", "busy", "partner"]);
     let Pair { source, destination, mirror, .. } = &pair;
     source.write("busy", 10..11);
-    mirror.run("promote --topics busy|partner --source-stopped --no-wait");
+    mirror.run("promote --topics busy|partner --no-fence --idle 5s --yes --no-wait");
     let mut producer = begin(source, ("busy", &[0]));
-    mirror.run("promote --topics orders --fence");
+    mirror.run("promote --topics orders --idle 0s --yes");
     destination.write("orders", 10..11);
 
     // A repeated command can add a fence, and does not separate the topics.
-    mirror.run("promote --topics partner --fence --no-wait");
+    mirror.run("promote --topics partner --idle 0s --yes --no-wait");
     wait_until("the fence", || {
         (try_write(&source.address, "partner", 1) == ErrorCode::NotEnoughReplicas).then_some(())
     });
-    assert_contains(mirror.try_run("unfence --topics partner").failed(), "--cancel");
+    assert_contains(mirror.try_run("unfence --topics partner").failed(), "mirror cancel");
     assert_contains(
         run_cli(&destination.address, "topic delete partner --yes").failed(),
         "unfence",
     );
-    mirror.wait_for_state("partner", "draining");
-    mirror.run("promote --cancel");
+    mirror.wait_for_state("partner", "promoting");
+    mirror.run("cancel");
     assert_unchanged(&pair, "partner");
     assert_eq!(producer.end(&mut source.client(), 3, false), 0);
 
     // The source has confirmed the removal of the fence, so the next one is not delayed.
-    mirror.run("promote --topics partner --fence --no-wait");
+    mirror.run("promote --topics partner --idle 0s --yes --no-wait");
     mirror.wait_for("the second promotion", |status| {
         assert!(!status.to_string().contains("unconfirmed"), "{status}");
-        topic_status(status, "partner")["state"] == "stopped"
+        topic_status(status, "partner")["state"] == "writable"
     });
 }
 
@@ -142,7 +145,7 @@ fn a_short_transaction_does_not_prevent_a_promotion() {
     let mut producer = begin(&pair.source, ("orders", &[0]));
     pair.wait_for_copy("orders");
     thread::scope(|scope| {
-        let promotion = scope.spawn(|| pair.mirror.run("promote --fence"));
+        let promotion = scope.spawn(|| pair.mirror.run("promote --idle 0s --yes"));
         // The command normally begins its checks during this write.
         pair.source.write("orders", 11..12);
         let _ = pair.mirror.run("describe");
@@ -158,7 +161,8 @@ fn a_cutover_during_the_checks_does_not_prevent_the_promotion_of_other_topics() 
     let _abandoned = begin(&pair.source, ("logs", &[0]));
     pair.wait_for_copy("logs");
     thread::scope(|scope| {
-        let promotion = scope.spawn(|| pair.mirror.run("promote --source-stopped --no-wait"));
+        let promotion =
+            scope.spawn(|| pair.mirror.run("promote --no-fence --idle 5s --yes --no-wait"));
         // This command gives the promotion time to start waiting for the transaction.
         let _ = pair.mirror.run("describe");
         pair.mirror.run("failover --topics logs --yes");
@@ -169,11 +173,11 @@ fn a_cutover_during_the_checks_does_not_prevent_the_promotion_of_other_topics() 
 #[test]
 fn a_promotion_is_refused_while_the_mirror_is_paused_or_the_source_is_down() {
     let mut pair = Pair::mirroring(&["orders"]);
-    pair.mirror.run("pause");
-    assert_contains(pair.mirror.try_run("promote --fence").failed(), "is paused");
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused");
+    assert_contains(pair.mirror.try_run("promote --idle 0s --yes").failed(), "is paused");
+    pair.mirror.run("alter --paused=false");
     pair.source.kill();
-    let error = pair.mirror.try_run("promote --source-stopped --no-wait").failed();
+    let error = pair.mirror.try_run("promote --no-fence --idle 5s --yes --no-wait").failed();
     assert_contains(error, "cannot connect to the source");
     pair.source.restart();
     pair.mirror.wait_for_state("orders", "mirroring");
@@ -190,7 +194,7 @@ fn an_abandoned_transaction_or_a_large_lag_is_refused_before_anything_changes() 
     for _ in 0..30 {
         large.write(&[Record::new("x".repeat(500_000))]);
     }
-    let error = pair.mirror.try_run("promote --fence --no-wait").failed();
+    let error = pair.mirror.try_run("promote --idle 0s --yes --no-wait").failed();
     assert_contains(&error, "orders-0 has a transaction at offset 10");
     assert_contains(&error, "large-0 is still");
     assert_unchanged(&pair, "orders");
@@ -201,12 +205,12 @@ fn an_abandoned_transaction_or_a_large_lag_is_refused_before_anything_changes() 
 fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
     let pair = Pair::mirroring(&["orders"]);
     pair.source.write("orders", 10..11);
-    pair.mirror.run("promote --fence --when-idle --no-wait");
+    pair.mirror.run("promote --idle 5s --yes --no-wait");
     pair.mirror.wait_for("the promotion waits", |status| {
         assert_eq!(try_write(&pair.source.address, "orders", 1), ErrorCode::None);
-        status["sync"]["waiting_for"]["orders"].as_str().is_some_and(|it| it.contains("idle"))
+        topic_status(status, "orders")["waiting_for"].to_string().contains("idle")
     });
-    pair.mirror.wait_for_state("orders", "stopped");
+    pair.mirror.wait_for_state("orders", "writable");
     assert_eq!(try_write(&pair.source.address, "orders", 1), ErrorCode::NotEnoughReplicas);
     assert_eq!(pair.destination.log("orders"), pair.source.log("orders"));
 }
@@ -232,13 +236,13 @@ fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
     let offset = |group| committed_offset(&destination.address, group, ("orders", 0));
     let mirror = Mirror::new(MIRROR, &destination.address);
     let reason = "__consumer_offsets-1 is offline";
-    assert_contains(mirror.try_run("check").failed(), reason);
+    assert_contains(mirror.try_run("create --dry-run").failed(), reason);
     mirror.run("create");
     let before = mirror
         .wait_for("the available group is synced, and the gap is reported", |status| {
             offset("shipping") == Some(4) && status["sync"]["offsets"]["error"].is_string()
         });
-    for command in ["wait --for 1s", "readiness --idle 1s", "promote --fence"] {
+    for command in ["wait --for 1s", "wait --idle 1s --for 1s", "promote --idle 0s --yes"] {
         assert_contains(mirror.try_run(command).failed(), reason);
     }
     mirror.run("wait --group shipping");
@@ -249,14 +253,14 @@ fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
     source.start_all();
     source.wait_until_healthy();
     mirror.run("wait");
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     assert_eq!(offset("billing"), Some(4));
 
     source.stop(source.leader("__consumer_offsets", 1, -1));
     mirror.wait_for("the group is named", |status| {
         status["sync"]["offsets"]["error"].as_str().is_some_and(|it| it.contains("billing"))
     });
-    assert_contains(mirror.try_run("readiness --idle 1s").failed(), "group billing");
+    assert_contains(mirror.try_run("wait --idle 1s --for 1s").failed(), "group billing");
 }
 
 #[test]
@@ -274,7 +278,7 @@ fn a_fence_covers_a_replica_that_was_offline() {
     let first = source.leader("orders", 0, -1);
     source.stop(first);
     mirror.run("wait");
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
 
     source.start_all();
     source.wait_until_healthy();
@@ -292,15 +296,18 @@ fn a_fence_is_neither_lost_with_its_topic_nor_reported_without_being_set() {
     let pair = Pair::mirroring(&["orders", "foreign"]);
     let Pair { source, destination, mirror, .. } = &pair;
     source.run("config set --topic foreign barnabas.read.only=true");
-    assert_contains(mirror.try_run("promote --fence").failed(), "foreign already has a fence");
+    assert_contains(
+        mirror.try_run("promote --idle 0s --yes").failed(),
+        "foreign already has a fence",
+    );
 
-    let promote = "promote --fence --topics orders";
+    let promote = "promote --idle 0s --yes --topics orders";
     mirror.run(promote);
     mirror.run(promote);
     let delete = "topic delete orders --yes";
     assert_contains(run_cli(&destination.address, delete).failed(), "mirror unfence");
     mirror.run("unfence");
-    assert_contains(mirror.try_run(promote).failed(), "its source is not fenced");
+    assert_contains(mirror.try_run(promote).failed(), "the source is not fenced");
     destination.run(delete);
 }
 
@@ -319,23 +326,59 @@ fn a_fence_that_a_late_request_sets_again_is_lifted_again() {
     let (pair, proxy) = pair_with_proxy(ApiKey::IncrementalAlterConfigs);
     let Pair { source, mirror, .. } = &pair;
     source.write("orders", 10..11);
-    mirror.run("promote --fence --when-idle --no-wait");
+    mirror.run("promote --idle 5s --yes --no-wait");
     proxy.withhold_next();
-    mirror.wait_for_state("orders", "stopped");
+    mirror.wait_for_state("orders", "writable");
     assert_late_fence_is_lifted(&pair, "unfence");
 }
 
 #[test]
 fn a_late_fence_of_a_killed_broker_is_lifted_after_a_cancellation() {
-    let mut pair = Pair::mirroring(&["orders"]);
-    let mut producer = block_fenced_promotion(&pair.source, &pair.mirror);
+    let (mut pair, proxy) = pair_with_proxy(ApiKey::IncrementalAlterConfigs);
+    pair.mirror.run("promote --idle 1h --yes --no-wait");
+    let mut producer = begin(&pair.source, ("orders", &[0]));
+    let (requests, mirror) = (proxy.hold_requests(), pair.mirror.clone());
+    let command = thread::spawn(move || mirror.run("promote --idle 0s --yes --no-wait"));
+    // The first request only validates the fence.
+    drop(requests.recv().unwrap());
+    let held = requests.recv().unwrap();
+    command.join().unwrap();
     pair.destination.kill();
+    drop((held, requests));
     pair.destination.restart();
-    assert_late_fence_is_lifted(&pair, "promote --cancel");
+    assert_late_fence_is_lifted(&pair, "cancel");
 
     assert_eq!(producer.end(&mut pair.source.client(), 3, false), 0);
-    pair.mirror.run("promote --source-stopped --no-wait");
+    pair.mirror.run("promote --no-fence --idle 0s --yes --no-wait");
     wait_for_delay(&pair.mirror);
+}
+
+#[test]
+fn a_confirmed_request_does_not_delay_a_promotion_after_a_restart() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    let mut producer = block_fenced_promotion(&pair.source, &pair.mirror);
+    pair.mirror.run("cancel");
+    pair.destination.restart();
+    assert_eq!(producer.end(&mut pair.source.client(), 3, false), 0);
+    pair.mirror.run("promote --idle 0s --yes --no-wait");
+    pair.mirror.wait_for("the promotion", |status| {
+        assert!(!status.to_string().contains("unconfirmed"), "{status}");
+        topic_status(status, "orders")["state"] == "writable"
+    });
+}
+
+#[test]
+fn a_delayed_pause_has_no_effect_after_a_promotion() {
+    let pair = Pair::mirroring(&["orders"]);
+    let address = &pair.destination.address;
+    let version = pair.mirror.wait_for("the status", |_| true)["version"].clone();
+    pair.mirror.run("promote --idle 0s --yes");
+    let pause =
+        json!({"alter": {"mirror": MIRROR, "version": version, "settings": {"is_paused": true}}});
+    let response =
+        Client::connect(address).call(0, &mirror::Request { body: pause.to_string().into() });
+    assert_eq!(response.error_code, ErrorCode::InvalidUpdateVersion.code());
+    assert_eq!(pair.mirror.wait_for("the status", |_| true)["settings"]["is_paused"], false);
 }
 
 fn assert_late_fence_is_lifted(Pair { source, mirror, .. }: &Pair, command: &str) {
@@ -355,9 +398,9 @@ fn wait_for_write_result(source: &Site, expected: ErrorCode) {
 /// Starts a promotion of `orders` that has set its fence, and waits for an open transaction.
 fn block_fenced_promotion(source: &Site, mirror: &Mirror) -> Producer {
     source.write("orders", 10..11);
-    mirror.run("promote --source-stopped --no-wait");
+    mirror.run("promote --no-fence --idle 5s --yes --no-wait");
     let producer = begin(source, ("orders", &[0]));
-    mirror.run("promote --fence --no-wait");
+    mirror.run("promote --idle 0s --yes --no-wait");
     wait_for_write_result(source, ErrorCode::NotEnoughReplicas);
     producer
 }
@@ -383,7 +426,9 @@ fn a_broker_without_a_controller_does_not_set_a_fence_again() {
     source.run("topic alter orders --unset barnabas.read.only --yes");
     mirror.wait_for("the broker waits for the controller", |status| {
         assert_eq!(try_write(&source.address, "orders", 1), ErrorCode::None);
-        status["sync"]["waiting_for"].to_string().contains("needs its active controller")
+        topic_status(status, "orders")["waiting_for"]
+            .to_string()
+            .contains("needs its active controller")
     });
 }
 
@@ -394,9 +439,9 @@ fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
     let mut producer = block_fenced_promotion(source, mirror);
 
     proxy.withhold_next();
-    mirror.run("promote --cancel");
+    mirror.run("cancel");
     assert_eq!(producer.end(&mut source.client(), 3, false), 0);
-    mirror.run("promote --fence --no-wait");
+    mirror.run("promote --idle 0s --yes --no-wait");
     wait_for_delay(mirror);
     pair.destination.restart();
     wait_for_delay(&pair.mirror);
@@ -404,7 +449,7 @@ fn a_lost_request_to_lift_a_fence_delays_the_next_one() {
 
 fn wait_for_delay(mirror: &Mirror) {
     mirror.wait_for("the delay", |status| {
-        assert_ne!(topic_status(status, "orders")["state"], "stopped");
-        status["sync"]["waiting_for"].to_string().contains("unconfirmed request")
+        assert_ne!(topic_status(status, "orders")["state"], "writable");
+        topic_status(status, "orders")["waiting_for"].to_string().contains("unconfirmed request")
     });
 }

@@ -30,8 +30,8 @@ fn the_commands_that_doctor_suggests_lead_through_a_migration() {
     empty.wait_until_gone();
     conflict.wait_until_gone();
     pair.wait_for_copy("orders");
-    mirror.run("pause");
-    doctor.fix("the mirror is paused", "mirror resume", "");
+    mirror.run("alter --paused");
+    doctor.fix("the mirror is paused", "mirror alter", "");
 
     source.run("consume orders --group billing --from start -n 2");
     let rehearse = || {
@@ -44,10 +44,8 @@ fn the_commands_that_doctor_suggests_lead_through_a_migration() {
     source.run("consume orders --group billing -n 5");
     doctor.fix("has been used in both clusters", "group delete", "--yes");
 
-    mirror.run("promote --fence");
-    let remaining = doctor.find("1 group(s) ran on the source");
-    let readiness = remaining.try_run_at(&destination.address, "mirror readiness", "").failed();
-    assert!(readiness.contains("billing"), "{readiness}");
+    mirror.run("promote --idle 0s --yes");
+    let _ = doctor.find("these groups have run on the source recently: billing");
     doctor.fix("these topics have a source fence", "mirror unfence", "");
     source.write("orders", 10..11);
     let late = doctor.find("offset(s) after the cutover").fill("HOST:PORT", &source.address);
@@ -55,7 +53,7 @@ fn the_commands_that_doctor_suggests_lead_through_a_migration() {
     late.wait_until_gone();
 
     mirror.run(&format!("return --source {} --yes", source.address));
-    doctor.fix("have returned to the source", "mirror start", "--yes");
+    doctor.fix("have returned to the source", "mirror resync", "--yes");
     mirror.run("wait");
     mirror.run("failover --yes");
     doctor.fix("all topics are writable", "mirror delete", "--yes");
@@ -92,7 +90,7 @@ fn a_higher_retention_or_rate_limit_ends_the_warning_about_the_sources_retention
 /// request to the source between these steps, which the proxy holds.
 fn interrupt_failback(pair: &mut Pair, proxy: &Proxy) {
     let mut command = Command::new(barnabas_binary());
-    command.args(["mirror", "failback", MIRROR, "--yes", "-b", &pair.destination.address]);
+    command.args(["mirror", "resync", MIRROR, "--yes", "-b", &pair.destination.address]);
     let requests = proxy.hold_requests();
     let mut failback = Process::start("failback", &mut command);
     let _held = wait_until("the failback has fenced the topic", || {
@@ -102,30 +100,29 @@ fn interrupt_failback(pair: &mut Pair, proxy: &Proxy) {
         }
         let request = requests.try_recv().ok()?;
         let status = pair.mirror.wait_for("the status is available", |_| true);
-        (topic_status(&status, "orders")["state"] == "fenced").then_some(request)
+        (topic_status(&status, "orders")["state"] == "resyncing").then_some(request)
     });
     failback.kill();
     pair.destination.restart();
 }
 
 #[test]
-fn a_failover_or_another_attempt_ends_an_incomplete_failback() {
-    const INCOMPLETE: &str = "an incomplete failback blocks the clients; repeat it, or fail over";
+fn a_cancellation_or_another_attempt_ends_an_incomplete_resync() {
+    const INCOMPLETE: &str =
+        "an incomplete resync blocks the clients; unless it is running, repeat or cancel it";
     let (mut pair, proxy) = pair_with_proxy(ApiKey::Mirror);
     let doctor = Doctor::at(&pair.destination.address);
     pair.mirror.run("failover --yes");
 
     interrupt_failback(&mut pair, &proxy);
     let finding = doctor.find(INCOMPLETE);
-    pair.mirror.run("failover --yes");
+    pair.mirror.run("cancel");
     finding.wait_until_gone();
     pair.destination.write("orders", 10..11);
 
     interrupt_failback(&mut pair, &proxy);
     let finding = doctor.find(INCOMPLETE);
-    wait_until("the failback begins", || {
-        pair.mirror.try_run("failback --yes").success.then_some(())
-    });
+    wait_until("the failback begins", || pair.mirror.try_run("resync --yes").success.then_some(()));
     finding.wait_until_gone();
     pair.wait_for_copy("orders");
 }

@@ -44,7 +44,7 @@ fn a_return_succeeds_only_if_the_old_registry_has_the_new_schemas() {
     old.register("orders-value", &avro_record("copied"));
     pair.source.run("topic create orders");
     pair.mirror.run("create --exclude _schemas");
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     let back = |args: &str| {
         pair.mirror.try_run(&format!("return --source {} {args}", pair.source.address))
     };
@@ -81,7 +81,7 @@ fn a_return_that_includes_the_schemas_topic_needs_no_confirmation() {
     old.register("orders-value", &avro_record("copied"));
     pair.source.run("topic create orders");
     pair.mirror.run("create");
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     let id = new.register("new-value", &avro_record("new"));
     let back = format!("return --yes --source {}", pair.source.address);
     let without = pair.mirror.try_run(&format!("{back} --exclude _schemas"));

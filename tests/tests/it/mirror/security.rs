@@ -53,11 +53,11 @@ fn a_read_only_user_suffices_and_its_password_rotates_without_leaking() {
 
     log_in(&pair, "hunter2-first");
     grant(&pair, "--operation Describe --topic * --group * --cluster");
-    let report = pair.mirror.try_run("check").failed();
+    let report = pair.mirror.try_run("create --dry-run").failed();
     assert_contains(&report, "Read");
     assert_contains(&report, "DescribeConfigs");
     grant(&pair, "--operation Read --operation DescribeConfigs --topic *");
-    let incomplete = pair.mirror.try_run("check").failed();
+    let incomplete = pair.mirror.try_run("create --dry-run").failed();
     assert_contains(
         &incomplete,
         "unknown: the check is incomplete; grant Describe and DescribeConfigs",
@@ -167,18 +167,18 @@ fn a_fence_without_its_permissions_is_refused_before_anything_changes() {
     grant("--operation Describe --group * --cluster");
     grant("--operation Read --operation DescribeConfigs --topic orders --group *");
     pair.sources.set(MIRROR, &pair.source.address, &secured.access("bob").java());
-    assert_contains(pair.mirror.try_run("check").failed(), "__consumer_offsets");
+    assert_contains(pair.mirror.try_run("create --dry-run").failed(), "__consumer_offsets");
     pair.mirror.run("create");
-    let error = pair.mirror.try_run("promote --fence").failed();
+    let error = pair.mirror.try_run("promote --idle 0s --yes").failed();
     assert_contains(error, "needs Describe on topic __consumer_offsets");
     run_as(&admin, &pair.source, "produce orders", "record\n");
     grant("--operation Describe --topic __consumer_offsets");
     for operation in ["AlterConfigs", "Write"] {
-        let error = pair.mirror.try_run("promote --fence").failed();
+        let error = pair.mirror.try_run("promote --idle 0s --yes").failed();
         assert_contains(error, &format!("needs {operation} on"));
         assert_eq!(pair.mirror.wait_for_state("orders", "mirroring")["fenced_configs"], json!({}));
         run_as(&admin, &pair.source, "produce orders", "record\n");
         grant(&format!("--operation {operation} --topic orders"));
     }
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
 }

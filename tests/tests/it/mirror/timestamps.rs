@@ -53,7 +53,7 @@ fn compact_during_a_pause(delete_retention_ms: i64, skew_ms: i64, is_deleted_twi
     let mut pair = compacted(delete_retention_ms, skew_ms, "");
     pair.pause();
     delete(&pair.source, skew_ms, is_deleted_twice);
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     pair
 }
 
@@ -119,7 +119,7 @@ fn a_retention_that_was_lowered_and_restored_during_a_pause_counts() {
         status["topics"][0]["partitions"][0]["is_near_retention"] == true
     });
     set_retention(&pair.source, HOUR_MS);
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     assert_fails(&pair, "delete.retention.ms=1,");
 }
 
@@ -202,7 +202,7 @@ fn a_failback_restores_a_value_that_an_aborted_transaction_has_replaced() {
     sources.set("back", &destination.address, &[]);
     let back = Mirror::new("back", &source.address);
     back.run("create");
-    wait_until("the failback begins", || back.try_run("failback --yes").success.then_some(()));
+    wait_until("the failback begins", || back.try_run("resync --yes").success.then_some(()));
     back.wait_for_state("events", "mirroring");
     back.run("wait");
     assert_eq!(source.run("consume events"), "erased\nother\n");

@@ -38,7 +38,7 @@ impl Pair {
         pair.source.run(&format!("topic create orders {configs}"));
         pair.source.write("orders", 0..10);
         pair.mirror.run("create");
-        pair.mirror.run("promote --fence");
+        pair.mirror.run("promote --idle 0s --yes");
         pair.mirror.run("unfence");
         pair
     }
@@ -49,7 +49,11 @@ impl Pair {
 
     fn late_offsets(&self, expected: &Value) {
         self.mirror.wait_for("the late offsets are reported", |status| {
-            status["sync"]["written_after_cutover"] == *expected
+            let topics =
+                status["topics"].as_array().unwrap().iter().filter(|it| it["late_offsets"] != 0);
+            let late = topics
+                .map(|it| (it["topic"].as_str().unwrap().to_owned(), it["late_offsets"].clone()));
+            Value::Object(late.collect()) == *expected
         });
     }
 }
@@ -175,7 +179,7 @@ fn a_return_lifts_the_fence_and_moves_the_committed_records_and_the_groups() {
     let Pair { source, destination, mirror, .. } = &pair;
     // This group never moves, and continues on the source.
     source.commit("audit", 3);
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     let wrong = format!("return --yes --source {}", destination.address);
     assert_contains(mirror.try_run(&wrong).failed(), "the source of the mirror is");
     source.commit("audit", 7);
@@ -187,10 +191,10 @@ fn a_return_lifts_the_fence_and_moves_the_committed_records_and_the_groups() {
     source.write("orders", 14..15);
     let status =
         mirror.wait_for("the topic is returned", |it| it["topics"][0]["state"] == "returned");
-    assert_eq!(status["summary"]["problems"], json!([]), "{status}");
+    assert_eq!(status["problems"], json!([]), "{status}");
     assert_contains(pair.transfer("repair --yes").stderr, "no committed records");
 
-    mirror.run("start --yes");
+    mirror.run("resync --yes");
     pair.wait_for_copy("orders");
 }
 
@@ -418,7 +422,7 @@ fn the_dry_run_of_a_return_names_missing_permissions() {
     pair.sources.set(MIRROR, &pair.source.address, &admin.java());
     run(&pair.source, "topic create orders");
     mirror.run("create");
-    mirror.run("promote --fence");
+    mirror.run("promote --idle 0s --yes");
     run(&pair.destination, "produce orders");
     run(&pair.destination, "group seek billing --topic orders --to end --yes");
 

@@ -57,6 +57,19 @@ fn local_copies_of_transactions_are_readable_after_an_election_without_the_bucke
     assert_eq!(run_cli(&cluster.bootstrap(), "consume orders").ok(), "kept\nkept\n");
 }
 
+#[test]
+fn the_dry_run_of_a_resync_fails_if_records_to_discard_are_uploaded() {
+    let (bucket, sources) = (TestBucket::directory(), Sources::default());
+    let (_source, cluster) = start(&bucket, &sources, "--config local.retention.ms=100");
+    let mirror = Mirror::new(MIRROR, &cluster.bootstrap());
+    mirror.run("failover --yes");
+    let mut leader = connect_to_leader(&cluster, ORDERS);
+    produce(&mut leader, ORDERS, 0..100);
+    wait_until_only_remote(&mut leader, ORDERS, 100);
+    let error = mirror.try_run("resync --dry-run").failed();
+    assert!(error.contains("it is in tiered storage up to offset"), "{error}");
+}
+
 mod ecosystem {
     use super::*;
 

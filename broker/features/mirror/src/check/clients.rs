@@ -25,7 +25,8 @@ use crate::{acls, offsets};
 /// Limits the size of a DescribeGroups response, which lists all members.
 const GROUPS_PER_REQUEST: usize = 200;
 
-/// The bit of the ClusterAction operation in `cluster_authorized_operations` (KIP-430).
+/// The bits of two operations in `cluster_authorized_operations` (KIP-430).
+const DESCRIBE_BIT: i32 = 1 << 8;
 const CLUSTER_ACTION_BIT: i32 = 1 << 9;
 
 /// Returns the number of groups whose offsets the mirror would copy. `topics` are the selected ones.
@@ -57,7 +58,9 @@ pub(super) async fn check_groups(
     let shared: Vec<_> =
         groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).collect();
     if !shared.is_empty()
-        && findings.or_incomplete("the share groups", hides_share_state(source).await)
+        && findings
+            .or_incomplete("the share groups", Visibility::read(source).await)
+            .hides_share_state
     {
         let advice = "the mirror's user cannot read the last acknowledgements of share groups, so their records \
                       would be repeated; grant ClusterAction on the cluster, or exclude these groups";
@@ -68,22 +71,38 @@ pub(super) async fn check_groups(
     groups.len()
 }
 
-/// Returns whether the sync of share groups needs ReadShareGroupState, and the source would deny it.
-async fn hides_share_state(source: &Cluster) -> Result<bool, ClusterError> {
-    let request = describe_cluster::Request {
-        include_cluster_authorized_operations: true,
-        ..Default::default()
-    };
-    let response = source.send(SendTo::Any, &request).await?;
-    check(response.error_code, response.error_message.as_deref())?;
-    if response.cluster_authorized_operations & CLUSTER_ACTION_BIT != 0 {
-        return Ok(false);
-    }
-    // Barnabas reports exact start offsets without it.
-    match source.broker(response.controller_id).await?.version(ApiKey::Mirror, i16::MAX).await {
-        Ok(_) => Ok(false),
-        Err(ClusterError::Unsupported { .. }) => Ok(true),
-        Err(error) => Err(error),
+/// The state of groups that the source hides from the mirror's user without an error.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Visibility {
+    /// Whether ListGroups omits the groups that the user may not describe.
+    pub(crate) hides_groups: bool,
+    /// Whether the sync of share groups needs ReadShareGroupState, and the source would deny it.
+    pub(crate) hides_share_state: bool,
+}
+
+impl Visibility {
+    pub(crate) async fn read(source: &Cluster) -> Result<Self, ClusterError> {
+        let request = describe_cluster::Request {
+            include_cluster_authorized_operations: true,
+            ..Default::default()
+        };
+        let response = source.send(SendTo::Any, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        let lacks = |bit| response.cluster_authorized_operations & bit == 0;
+        // Barnabas reports exact start offsets without that request.
+        let is_kafka = match source
+            .broker(response.controller_id)
+            .await?
+            .version(ApiKey::Mirror, i16::MAX)
+            .await
+        {
+            Err(ClusterError::Unsupported { .. }) => true,
+            result => result.map(|_| false)?,
+        };
+        Ok(Self {
+            hides_groups: lacks(DESCRIBE_BIT),
+            hides_share_state: is_kafka && lacks(CLUSTER_ACTION_BIT),
+        })
     }
 }
 

@@ -18,8 +18,7 @@ use protocol_codec::{ApiKey, ErrorCode};
 
 use super::{CONFIGS, OLD_FORMATS};
 use crate::configs::SourceConfig;
-use crate::context::LocalTopic;
-use crate::topics::SourceTopics;
+use crate::topics::{SourceId, SourceTopics};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -31,10 +30,14 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// A topic, and the values that its configs must get on the source.
-pub(super) type Change<'a> = (LocalTopic<'a>, FencedConfigs);
+pub(super) type Change<'a> = (&'a str, FencedConfigs);
 
-/// The configs of a topic according to each broker that has a replica.
-pub(super) type ReplicaConfigs = Result<Vec<(i32, Vec<SourceConfig>)>, String>;
+/// A change that the source has not confirmed.
+pub(super) struct Failure {
+    pub(super) reason: String,
+    /// Whether the source may have applied it, or may still do so.
+    pub(super) may_apply: bool,
+}
 
 /// Returns the value of a config if it is set on the topic.
 pub(super) fn explicit<'a>(configs: &'a [SourceConfig], name: &str) -> Option<&'a str> {
@@ -55,47 +58,51 @@ pub(super) async fn version(source: &Cluster, api: ApiKey) -> Result<Option<i16>
     result
 }
 
-/// Reads the configs that matter for a fence from every online replica of the topics.
+/// Reads the configs that matter for a fence from every online replica. The result has the order of `topics`.
 pub(super) async fn describe(
     source: &Cluster,
     listed: &SourceTopics,
-    topics: &[LocalTopic<'_>],
-) -> BTreeMap<String, ReplicaConfigs> {
+    topics: &[SourceId<'_>],
+) -> Vec<Result<Vec<Vec<SourceConfig>>, String>> {
     let online = source.brokers();
-    let mut described: BTreeMap<String, ReplicaConfigs> = BTreeMap::new();
+    let replicas = |topic: &SourceId<'_>| {
+        let replicas = find(listed, *topic)?.partitions.iter().flat_map(|it| &it.replica_nodes);
+        let replicas: BTreeSet<i32> = replicas.filter(|it| online.contains(it)).copied().collect();
+        if replicas.is_empty() {
+            Err(format!("topic {} has no online replica", topic.0))
+        } else {
+            Ok(replicas)
+        }
+    };
     let mut names: BTreeMap<i32, BTreeSet<&str>> = BTreeMap::new();
-    for local in topics {
-        match find(listed, *local) {
-            Ok(topic) => {
-                let replicas = topic.partitions.iter().flat_map(|it| &it.replica_nodes);
-                for broker in replicas.filter(|broker| online.contains(broker)) {
-                    names.entry(*broker).or_default().insert(local.name());
-                }
-            }
-            Err(reason) => drop(described.insert(local.name().to_owned(), Err(reason))),
+    for topic in topics {
+        for broker in replicas(topic).unwrap_or_default() {
+            names.entry(broker).or_default().insert(topic.0);
         }
     }
     let requests = names.iter().map(|(broker, names)| (*broker, describe_request(names))).collect();
+    let (mut results, mut errors) = (BTreeMap::new(), BTreeMap::new());
     for (broker, response) in source.send_to_each_within(requests, TIMEOUT).await {
-        let results: Result<BTreeMap<&str, _>, _> = response
-            .as_ref()
-            .map(|it| it.results.iter().map(|result| (&*result.resource_name, result)).collect());
-        for name in names.get(&broker).into_iter().flatten() {
-            let configs = match &results {
-                Ok(results) => results.get(name).map_or(Err("no result".into()), |it| read(it)),
-                Err(error) => Err(error.to_string()),
-            };
-            let entry = described.entry((*name).to_owned()).or_insert(Ok(Vec::new()));
-            match (configs, entry) {
-                (Ok(configs), Ok(replicas)) => replicas.push((broker, configs)),
-                (Ok(_), Err(_)) => {}
-                (Err(reason), entry) => {
-                    *entry = Err(format!("broker {broker} cannot describe topic {name}: {reason}"));
-                }
-            }
+        match response {
+            Ok(it) => results.extend(
+                it.results.iter().map(|it| ((broker, it.resource_name.to_string()), read(it))),
+            ),
+            Err(error) => _ = errors.insert(broker, error.to_string()),
         }
     }
-    described
+    let of_topic = |topic: &SourceId<'_>| {
+        let of_replica = |broker: i32| {
+            let missing =
+                || Err(errors.get(&broker).cloned().unwrap_or_else(|| "no result".to_owned()));
+            let result =
+                results.get(&(broker, topic.0.to_owned())).cloned().unwrap_or_else(missing);
+            result.map_err(|reason| {
+                format!("broker {broker} cannot describe topic {}: {reason}", topic.0)
+            })
+        };
+        replicas(topic)?.into_iter().map(of_replica).collect()
+    };
+    topics.iter().map(of_topic).collect()
 }
 
 fn describe_request(topics: &BTreeSet<&str>) -> describe_configs::Request {
@@ -118,30 +125,39 @@ fn read(result: &describe_configs::DescribeConfigsResult) -> Result<Vec<SourceCo
     Ok(configs.collect())
 }
 
-/// Changes the configs of each topic atomically, and returns the first error after it has tried all topics.
+/// Changes the configs of each topic atomically, and returns the failures by topic name.
 pub(super) async fn alter(
     source: &Cluster,
     changes: &[Change<'_>],
     validate_only: bool,
-) -> Result<(), String> {
-    let mut outcome = Ok(());
+) -> BTreeMap<String, Failure> {
+    let mut failures = BTreeMap::new();
     for chunk in changes.chunks(TOPICS_PER_ALTER) {
         let resources = chunk.iter().map(altered).collect();
         let request = incremental_alter_configs::Request { resources, validate_only };
-        let response = send_once(source, &request).await;
-        let response =
-            response.map_err(|it| format!("cannot change the source's configs: {it}"))?;
-        for result in response.responses {
-            let checked = check(result.error_code, result.error_message.as_deref());
-            outcome = outcome.and(checked.map_err(|error| {
-                format!(
-                    "cannot change the configs of topic {} on the source, which needs AlterConfigs on it: {error}",
-                    result.resource_name
-                )
-            }));
+        let responses = match send_once(source, &request).await {
+            Ok(response) => response.responses,
+            Err(Failure { reason, may_apply }) => {
+                let reason = format!("cannot change the source's configs: {reason}");
+                let failure = || Failure { reason: reason.clone(), may_apply };
+                failures.extend(chunk.iter().map(|(name, _)| ((*name).to_owned(), failure())));
+                continue;
+            }
+        };
+        for result in responses {
+            let Err(error) = check(result.error_code, result.error_message.as_deref()) else {
+                continue;
+            };
+            let name = result.resource_name.to_string();
+            let reason = format!(
+                "cannot change the configs of topic {name} on the source, which needs AlterConfigs on it: {error}"
+            );
+            let may_apply =
+                error.is_retriable() || error.code() == Some(ErrorCode::UnknownServerError);
+            failures.insert(name, Failure { reason, may_apply });
         }
     }
-    outcome
+    failures
 }
 
 /// Sends a request to the first reachable broker. [`Cluster::send`] would repeat it after a lost connection, and hide that
@@ -149,7 +165,7 @@ pub(super) async fn alter(
 async fn send_once(
     source: &Cluster,
     request: &incremental_alter_configs::Request,
-) -> Result<incremental_alter_configs::Response, String> {
+) -> Result<incremental_alter_configs::Response, Failure> {
     let mut reason = "the source lists no broker".to_owned();
     for id in source.brokers() {
         let send = async {
@@ -160,13 +176,16 @@ async fn send_once(
         match send.await {
             Err(error) => reason = format!("broker {id}: {error}"),
             Ok(Err(error @ ClientError::Unreachable { .. })) => reason = error.to_string(),
-            Ok(result) => return result.map_err(|error| error.to_string()),
+            Ok(result) => {
+                return result
+                    .map_err(|error| Failure { reason: error.to_string(), may_apply: true });
+            }
         }
     }
-    Err(reason)
+    Err(Failure { reason, may_apply: false })
 }
 
-fn altered((local, values): &Change<'_>) -> AlterConfigsResource {
+fn altered((topic, values): &Change<'_>) -> AlterConfigsResource {
     let configs = values.iter().map(|(name, value)| AlterableConfig {
         name: name.as_str().into(),
         config_operation: if value.is_some() { SET } else { DELETE },
@@ -174,7 +193,7 @@ fn altered((local, values): &Change<'_>) -> AlterConfigsResource {
     });
     AlterConfigsResource {
         resource_type: ConfigResourceType::Topic.code(),
-        resource_name: local.name().into(),
+        resource_name: (*topic).into(),
         configs: configs.collect(),
     }
 }
@@ -183,11 +202,11 @@ fn altered((local, values): &Change<'_>) -> AlterConfigsResource {
 pub(super) async fn check_write_permission(
     source: &Cluster,
     listed: &SourceTopics,
-    topics: &[LocalTopic<'_>],
+    topics: &[SourceId<'_>],
 ) -> Result<(), String> {
     let mut targets = Vec::new();
-    for local in topics {
-        targets.push((find(listed, *local)?, vec![i32::MAX]));
+    for topic in topics {
+        targets.push((find(listed, *topic)?, vec![i32::MAX]));
     }
     let response = source.send(SendTo::Any, &corrupt_write(&targets)?).await;
     let response = response.map_err(|error| format!("a test write has failed: {error}"))?;
@@ -203,10 +222,15 @@ pub(super) async fn check_write_permission(
 pub(super) async fn probe(
     source: &Cluster,
     listed: &SourceTopics,
-    topics: &[LocalTopic<'_>],
+    topics: &[SourceId<'_>],
     expected: ErrorCode,
 ) -> Result<(), String> {
-    let leaders = by_leader(listed, topics)?;
+    let mut leaders: BTreeMap<i32, Targets<'_>> = BTreeMap::new();
+    for &(name, id) in topics {
+        for (leader, indexes) in listed.leaders(name, id)? {
+            leaders.entry(leader).or_default().push((find(listed, (name, id))?, indexes));
+        }
+    }
     let mut requests = Vec::new();
     for (leader, led) in &leaders {
         requests.push((*leader, corrupt_write(led)?));
@@ -232,32 +256,9 @@ type Targets<'a> = Vec<(&'a MetadataResponseTopic, Vec<i32>)>;
 
 fn find<'a>(
     listed: &'a SourceTopics,
-    local: LocalTopic<'_>,
+    (name, id): SourceId<'_>,
 ) -> Result<&'a MetadataResponseTopic, String> {
-    let topic = listed.get(local.name(), local.mirrored.source_topic_id);
-    topic.map_err(|reason| format!("topic {}: {reason}", local.name()))
-}
-
-fn by_leader<'a>(
-    listed: &'a SourceTopics,
-    topics: &[LocalTopic<'_>],
-) -> Result<BTreeMap<i32, Targets<'a>>, String> {
-    let mut leaders: BTreeMap<i32, Targets<'a>> = BTreeMap::new();
-    for local in topics {
-        let topic = find(listed, *local)?;
-        let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for partition in &topic.partitions {
-            let index = partition.partition_index;
-            if partition.leader_id < 0 {
-                return Err(format!("{}-{index} has no leader on the source", local.name()));
-            }
-            led.entry(partition.leader_id).or_default().push(index);
-        }
-        for (leader, indexes) in led {
-            leaders.entry(leader).or_default().push((topic, indexes));
-        }
-    }
-    Ok(leaders)
+    listed.get(name, id).map_err(|reason| format!("topic {name}: {reason}"))
 }
 
 fn corrupt_write(targets: &Targets<'_>) -> Result<produce::Request, String> {

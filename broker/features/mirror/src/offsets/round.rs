@@ -18,6 +18,7 @@ use super::read::{self, Known, SourceGroup};
 use super::target::Target;
 use super::{OFFSETS_PER_COMMIT, write};
 use crate::context::{Context, message};
+use crate::ends;
 use crate::producers::may_have_transactions;
 use crate::selection::Matcher;
 use crate::topics::SourceTopics;
@@ -30,12 +31,12 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The purpose of a round.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Scope<'a> {
+pub(crate) enum Scope<'a> {
     /// The periodic sync of all groups.
     All,
     /// The last sync before these topics are promoted.
     Promotion(&'a [Uuid]),
-    /// The check before a promotion begins, at which these topics may still lag.
+    /// The same sync before a promotion begins, at which these topics may still lag.
     Preflight(&'a [Uuid]),
     /// The check before one group moves.
     Group(&'a str),
@@ -50,14 +51,7 @@ impl<'a> Scope<'a> {
     }
 
     fn is_read_only(self) -> bool {
-        matches!(self, Self::Preflight(_) | Self::Group(_))
-    }
-
-    /// Returns whether an offset beyond the high watermark of a partition is harmless.
-    fn accepts_capped(self, topic_id: Uuid, local: Option<&PartitionProgress>) -> bool {
-        // The high watermark of a new leader can be lower than the one that the promotion has checked.
-        self.promoted().contains(&topic_id)
-            && (self.is_read_only() || local.is_some_and(|it| it.lag() == Some(0)))
+        matches!(self, Self::Group(_))
     }
 }
 
@@ -160,13 +154,6 @@ impl<'a> Round<'a> {
         self.error.clone().or_else(|| unknown?.reason.clone())
     }
 
-    /// Returns all reasons why a group would not resume here where it is on the source.
-    pub(super) fn blockers(&self) -> Vec<String> {
-        let reasons = self.reports.values().filter_map(|report| report.status.reason.clone());
-        let gap = self.gap.map(|gap| gap.to_string());
-        self.error.clone().into_iter().chain(gap).chain(reasons).collect()
-    }
-
     async fn try_run(
         &mut self,
         context: &Context,
@@ -179,8 +166,7 @@ impl<'a> Round<'a> {
         if self.targets.is_empty() && !matches!(scope, Scope::Group(_)) {
             return Ok(());
         }
-        let matcher =
-            Matcher::new(&mirror.groups.include, &mirror.groups.exclude).map_err(message)?;
+        let matcher = Matcher::of(&mirror.groups).map_err(message)?;
         let is_selected = |name: &str| match scope {
             Scope::Group(group) => name == group,
             _ => matcher.matches(name),
@@ -198,7 +184,7 @@ impl<'a> Round<'a> {
             let used: BTreeSet<&String> = groups.values().flat_map(|it| it.topics.keys()).collect();
             self.targets.retain(|name, _| used.contains(name));
         }
-        self.remove_replaced_topics(source).await?;
+        self.read_topics(source).await?;
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         let commits = loop {
             let commits = self.plan(&groups, context.progress(&mirror.name).await);
@@ -212,8 +198,7 @@ impl<'a> Round<'a> {
             if let Some(report) = self.reports.get_mut(&group) {
                 report.keeps_local_offsets |= outcome.is_ok_and(|it| it.is_in_use)
                     && self.targets.get(&topic).is_some_and(|it| scope.promoted().contains(&it.id));
-                // A preflight writes nothing, but the final round will.
-                report.add_outcome(outcome, !matches!(scope, Scope::Group(_)));
+                report.add_outcome(outcome, !scope.is_read_only());
             }
         }
         Ok(())
@@ -231,19 +216,26 @@ impl<'a> Round<'a> {
         if selected.clone().any(|(_, target)| target.has_transactions) {
             return;
         }
-        let names: Vec<&str> = selected.map(|(name, _)| name.as_str()).collect();
-        if names.len() < self.targets.len() && !may_have_transactions(source, &names).await {
+        let ids: Vec<_> =
+            selected.map(|(name, target)| (name.as_str(), target.source_id)).collect();
+        if ids.len() < self.targets.len() && !may_have_transactions(source, &ids).await {
             self.targets.retain(|_, target| promoted.contains(&target.id));
         }
     }
 
     /// OffsetFetch identifies topics by name. The offsets belong to the mirrored topic if its ID is unchanged afterwards.
-    async fn remove_replaced_topics(&mut self, source: &Cluster) -> Result<(), String> {
+    /// The end offsets are also read afterwards, so that only an offset that the source lacks too is beyond them.
+    async fn read_topics(&mut self, source: &Cluster) -> Result<(), String> {
         if self.targets.is_empty() {
             return Ok(());
         }
-        let names: Vec<&str> = self.targets.keys().map(String::as_str).collect();
-        let listed = SourceTopics::read(source, Some(&names)).await.map_err(message)?;
+        let ids: Vec<_> =
+            self.targets.iter().map(|(name, it)| (name.as_str(), it.source_id)).collect();
+        let listed = SourceTopics::of(source, &ids).await?;
+        let ends = ends::read(source, &listed, &ids).await;
+        for (target, ends) in self.targets.values_mut().zip(ends) {
+            target.source_ends = ends.unwrap_or_default();
+        }
         self.targets.retain(|name, target| match listed.get(name, target.source_id) {
             Ok(topic) => !target.is_mirrored_by(topic),
             Err(_) if target.is_promoted() => false,
@@ -309,7 +301,8 @@ impl<'a> Round<'a> {
         }
         let mut partitions = Vec::new();
         for entry in offsets {
-            let (index, wanted) = (entry.partition, entry.offset);
+            let index = entry.partition;
+            let wanted = target.source_end(index).map_or(entry.offset, |end| end.min(entry.offset));
             let commit = match target.translate(entry) {
                 Ok(commit) => commit,
                 Err(cause) => {
@@ -328,7 +321,8 @@ impl<'a> Round<'a> {
                      records again, and then delete it on the source"
                 );
                 report.raise(GroupState::Diverged, Some(reason));
-            } else if end < wanted && !self.scope.accepts_capped(target.id, target.partition(index))
+            } else if end < wanted
+                && !matches!(self.scope, Scope::Preflight(ids) if ids.contains(&target.id))
             {
                 let reason = format!(
                     "group {name} has read {topic}-{index} up to offset {wanted} on the source, but would resume at \
@@ -359,7 +353,7 @@ impl<'a> Round<'a> {
     /// Reads the group of [`Scope::Group`] again, for the ways to lose or repeat records that its synced offsets hide.
     pub(super) async fn check_group(&mut self, mirror: &Mirror, source: &Cluster) {
         let Scope::Group(name) = self.scope else { return };
-        let Ok(topics) = Matcher::new(&mirror.topics.include, &mirror.topics.exclude) else {
+        let Ok(topics) = Matcher::of(&mirror.topics) else {
             return;
         };
         let is_selected = |group: &str| group == name;
@@ -413,22 +407,4 @@ fn new_report(name: &str, group: &SourceGroup) -> Report {
         ..GroupStatus::default()
     };
     Report { status, has_configs: group.has_configs, ..Report::default() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_complete_promoted_partition_may_cap_an_offset() {
-        let ids = [Uuid::from_bytes([1; 16])];
-        let accepts = |scope: Scope<'_>, id, end| {
-            let local = PartitionProgress { source_end_offset: Some(end), ..Default::default() };
-            scope.accepts_capped(id, Some(&local))
-        };
-        assert!(accepts(Scope::Promotion(&ids), ids[0], 0));
-        assert!(!accepts(Scope::Promotion(&ids), ids[0], 1));
-        assert!(!accepts(Scope::Promotion(&ids), Uuid::ZERO, 0));
-        assert!(accepts(Scope::Preflight(&ids), ids[0], 1));
-    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::json_api::mirror::groups::PartitionCommit;
+use broker_client::json_api::mirror::snapshot::End;
 use controller::MetadataImage;
 use controller::features::mirror::image::{MirrorState, MirrorTopic};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
@@ -32,6 +33,8 @@ pub(super) struct Target {
     /// Ordered by index. It lacks the partitions whose leader did not respond. After a promotion, it has the cutover
     /// offsets in place of the high watermarks.
     pub(super) partitions: Vec<PartitionProgress>,
+    /// In index order. It is empty if the source has not reported them.
+    pub(super) source_ends: Vec<End>,
 }
 
 impl Target {
@@ -67,6 +70,7 @@ impl Target {
                 has_transactions: local.mirrored.has_transactions,
                 first_local_epoch,
                 partitions,
+                source_ends: Vec::new(),
             };
             targets.insert(local.name().to_owned(), target);
         }
@@ -85,6 +89,10 @@ impl Target {
 
     pub(super) fn partition(&self, index: i32) -> Option<&PartitionProgress> {
         self.partitions.get(self.partitions.binary_search_by_key(&index, |it| it.partition).ok()?)
+    }
+
+    pub(super) fn source_end(&self, index: i32) -> Option<i64> {
+        Some(self.source_ends.get(usize::try_from(index).ok()?)?.offset)
     }
 
     /// Returns the local commit for an offset of the source, or the reason why there is none.

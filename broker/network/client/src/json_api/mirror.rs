@@ -2,22 +2,24 @@
 
 pub mod check;
 pub mod groups;
+pub mod snapshot;
+pub mod status;
 pub mod transfer;
-pub mod writes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
+pub use controller::features::mirror::image::{Selection, TopicState};
 use protocol_codec::messages::mirror;
 use serde::{Deserialize, Serialize};
 
-use self::groups::{AclsStatus, FailbackTopic, GroupCommit, OffsetsStatus};
+use self::groups::{FailbackTopic, GroupCommit};
+pub use self::status::{MirrorStatus, TopicStatus};
 use self::transfer::{Direction, SourceOffsets, TopicStep};
-use self::writes::WritesStatus;
 use super::JsonRequest;
 
-/// The body of a Mirror request. `Describe`, `CompareGroup` and `Cutovers` need Describe on the cluster, `Peer` needs
-/// ClusterAction, and the others need Alter.
+/// The body of a Mirror request. `Describe`, `Assess`, `CompareGroup` and `Cutovers` need Describe on the cluster, `Peer`
+/// needs ClusterAction, and the others need Alter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorRequest {
@@ -26,38 +28,33 @@ pub enum MirrorRequest {
     /// Creates a mirror and returns `null`, or a message if some topics cannot be created at once. They are retried in
     /// the background.
     Create { mirror: String, settings: Settings },
-    /// Replaces the settings of a mirror and returns `null`. Existing mirror topics continue to be mirrored.
-    Alter { mirror: String, settings: Settings },
-    /// Pauses or resumes a mirror and returns `null`.
-    SetPaused { mirror: String, is_paused: bool },
-    /// Deletes a mirror whose topics are all stopped, returned or deleted, and returns `null`.
-    Delete { mirror: String },
+    /// Replaces the settings of a mirror, and returns the same as `Create`. Existing mirror topics continue to be
+    /// mirrored. It fails with `INVALID_UPDATE_VERSION` unless `version` is the current [`MirrorStatus::version`].
+    Alter { mirror: String, version: u64, settings: Settings },
+    /// Deletes a mirror whose topics are all writable, returned or deleted, and returns `null`.
+    Delete { mirror: String, dry_run: bool },
     /// Returns a [`MirrorStatus`] for each mirror, or only for `mirror`.
     Describe { mirror: Option<String> },
+    /// Reads the source again, and returns the [`Obstacles`] to a goal.
+    Assess { mirror: String, goal: Goal },
     /// Reads a group in both clusters and returns its [`groups::GroupStatus`], or `null` if the source has no offsets of it
-    /// for the mirror's topics. Unlike `Describe`, it finds pending transactional commits, but reports no past activity.
+    /// for the mirror's topics. Unlike `Describe`, it also works during a pause.
     CompareGroup { mirror: String, group: String },
-    /// Begins a promotion and returns a [`StartedCutover`]. Its topics complete together, and are writable once
+    /// Begins a promotion and returns its [`CutoverPlan`]. Its topics complete together, and can be written once
     /// `Describe` reports [`TopicState::Writable`]. It fails without a change if the promotion could not complete now.
-    Promote {
-        mirror: String,
-        topics: Selection,
-        safeguard: Safeguard,
-        /// The groups whose progress in this cluster is not that of a rehearsal. Only those without members need this.
-        #[serde(default)]
-        moved: Vec<String>,
-    },
-    /// Begins a failover and returns a [`StartedCutover`].
-    Failover { mirror: String, topics: Selection },
-    /// Cancels the promotion of the topics that are still draining, lifts their source fences, and returns their names.
-    CancelPromotion { mirror: String, topics: Selection },
+    Promote { mirror: String, topics: Selection, options: PromotionOptions, dry_run: bool },
+    /// Begins a failover and returns its [`CutoverPlan`].
+    Failover { mirror: String, topics: Selection, dry_run: bool },
+    /// Cancels the incomplete promotions, resyncs, repairs and returns of the topics, and returns their names. It lifts
+    /// the source fences of those promotions.
+    Cancel { mirror: String, topics: Selection },
     /// Lifts the source fences of the topics, and returns the names of those that had one. If the source is
     /// unavailable, the request fails and the brokers keep trying.
     Unfence { mirror: String, topics: Selection },
-    /// Mirrors existing topics again: stopped ones, and those that the source has taken over from this cluster
-    /// (failback). Unless `dry_run` is set, it discards their records after the cutover point. Returns a
-    /// [`StartedTopic`] for each. It fails if `confirmed` is set and differs from their [`StartedTopic::totals`].
-    Start { mirror: String, topics: Selection, dry_run: bool, confirmed: Option<(usize, i64)> },
+    /// Mirrors existing topics again: writable ones, and those that the source has taken over from this cluster. Unless
+    /// `dry_run` is set, it discards their records after the cutover point. Returns a [`ResyncedTopic`] for each. It
+    /// fails if `confirmed` is set and differs from their [`ResyncedTopic::totals`].
+    Resync { mirror: String, topics: Selection, dry_run: bool, confirmed: Option<(usize, i64)> },
     /// Returns a [`transfer::TransferTopic`] for each selected topic that a transfer concerns, and changes nothing. For a
     /// return, it fails if the topics have a running group or an open transaction.
     DescribeTransfer { mirror: String, topics: Selection, direction: Direction },
@@ -72,16 +69,62 @@ pub enum MirrorRequest {
     Peer(PeerRequest),
 }
 
-/// The evidence that the source receives no record after a promotion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A condition for which an operator waits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Safeguard {
-    /// The mirror changes the configs of the source topics, so that they reject all producers.
-    Fence,
-    /// Like `Fence`, but only after the topics have been idle for some seconds.
-    FenceWhenIdle,
-    /// The operator confirms that all producers have stopped. The topics must also be idle for some seconds.
-    SourceStopped,
+pub enum Goal {
+    /// All selected topics exist, at most `max_lag` offsets remain to be copied in total, and the groups are synced.
+    CaughtUp { max_lag: i64 },
+    /// The group has stopped on the source, and would resume here at the same position.
+    GroupSynced(String),
+    /// The topics are copied, and have had neither a producer nor a group on the source for `idle_ms`.
+    SourceUnused { topics: Selection, idle_ms: u64 },
+}
+
+/// The reasons why a [`Goal`] is not met. Each message names its fix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Obstacles {
+    /// The reasons that only an operator can remove.
+    pub lasting: Vec<String>,
+    /// The reasons that can end by themselves, or when an application stops.
+    pub passing: Vec<String>,
+}
+
+/// The choices of the operator for a promotion.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PromotionOptions {
+    /// Whether the source keeps accepting writes, which are then not copied.
+    pub no_fence: bool,
+    /// For how long the source must receive no write. `None` derives it from the pauses of the producers.
+    pub idle_ms: Option<u64>,
+    /// The groups whose progress in this cluster is not that of a rehearsal. Only those without members need this.
+    pub moved: Vec<String>,
+}
+
+/// The effects of a promotion or a failover.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CutoverPlan {
+    /// The selected topics before the request, with their producers on the source.
+    pub topics: Vec<TopicStatus>,
+    /// For how long the source must receive no write. It is 0 for a failover.
+    pub idle_ms: u64,
+    /// The risks that the operator accepts.
+    pub warnings: Vec<String>,
+}
+
+/// The parts of the source that the syncing broker reads for a request, in addition to the offsets and the producers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Query {
+    /// The topics, the ACLs and the groups.
+    Everything,
+    /// Like `Everything`, but creates the new topics even if all others have had their cutover.
+    NewTopics,
+    /// One group, with its pending transactional commits.
+    Group(String),
+    /// Like `Everything`, with the groups of these topics as in the final sync, and what a fence would need.
+    Promotion { topics: Selection, no_fence: bool },
 }
 
 /// A request between the brokers of the destination cluster.
@@ -90,14 +133,11 @@ pub enum Safeguard {
 pub enum PeerRequest {
     /// Returns a [`TopicProgress`] for each topic of which the broker leads partitions.
     Progress { mirror: String },
-    /// Returns the [`SyncStatus`], or `null` if the broker does not sync the mirror.
-    SyncStatus { mirror: String },
+    /// Returns the [`snapshot::Snapshot`], or `null` if the broker does not sync the mirror. With a `query`, the snapshot
+    /// is read after the request has arrived.
+    Snapshot { mirror: String, query: Option<Query> },
     /// Fails unless the broker reaches all brokers of the source. Returns its configs that clients can observe, by name.
     CheckSource { mirror: String, cluster_id: String },
-    /// Returns a [`writes::PartitionSample`] for each partition of a writable topic that the broker leads.
-    Writes { mirror: String },
-    /// Returns the producer ID and the transactional ID of each of these producers that the broker coordinates.
-    TransactionalIds(Vec<i64>),
     /// Returns the topic name and the [`Truncation`] for each partition of these topics that the broker leads, given their
     /// cutover points. The range of a truncation can be empty.
     PlanTruncations { topics: BTreeMap<String, Vec<PartitionCutover>> },
@@ -117,15 +157,6 @@ impl JsonRequest for MirrorRequest {
     }
 }
 
-/// A set of names, given by regular expressions that must match a whole name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Selection {
-    /// An empty list selects all names.
-    pub include: Vec<String>,
-    pub exclude: Vec<String>,
-}
-
 /// The settings of a mirror. The default mirrors all topics and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -139,93 +170,7 @@ pub struct Settings {
     pub configs: BTreeMap<String, String>,
     /// `None` selects the source's replication factor, limited to the number of brokers.
     pub replication_factor: Option<i16>,
-}
-
-/// A mirror with the progress of all brokers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MirrorStatus {
-    pub mirror: String,
-    pub source_cluster_id: String,
-    pub settings: Settings,
     pub is_paused: bool,
-    /// `None` if the broker that syncs the mirror did not respond.
-    pub sync: Option<SyncStatus>,
-    /// Ordered by name.
-    pub topics: Vec<TopicStatus>,
-}
-
-/// The status of the tasks that sync a mirror's metadata.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SyncStatus {
-    /// The broker that runs the tasks.
-    pub broker: i32,
-    /// The time since the last successful sync of the topics began, or `None` before the first sync.
-    pub topics_age_ms: Option<u64>,
-    /// The reason why the last sync of the topics failed.
-    pub error: Option<String>,
-    /// The reason for each selected topic that cannot be created or updated.
-    pub topic_errors: BTreeMap<String, String>,
-    /// The reason for each topic config of the source that is not copied, by config name.
-    pub skipped_configs: BTreeMap<String, String>,
-    /// The unmet condition of the promotion, for each draining topic.
-    pub waiting_for: BTreeMap<String, String>,
-    /// The reason why a source fence cannot be lifted.
-    pub unfence_error: Option<String>,
-    /// The topics whose source fence is lifted, but still watched because a late request may set it again.
-    #[serde(default)]
-    pub unfenced: BTreeSet<String>,
-    /// The number of offsets that the source has beyond the cutover point, for each stopped topic that has any.
-    pub written_after_cutover: BTreeMap<String, i64>,
-    pub offsets: OffsetsStatus,
-    /// `None` if ACLs are not being synced.
-    pub acls: Option<AclsStatus>,
-    pub writes: WritesStatus,
-}
-
-/// The state of a mirror topic. Only a stopped topic is writable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum TopicState {
-    /// The topic is being copied.
-    #[default]
-    Mirroring,
-    /// A promotion waits for the last records, and can still be cancelled.
-    Draining,
-    /// The leaders are recording their cutover points.
-    CuttingOver,
-    /// The topic was promoted or has failed over.
-    Writable,
-    /// The copy cannot continue safely.
-    Failed,
-    /// A failback blocks this cluster's clients during its checks. This state is unrelated to a source fence.
-    Blocked,
-    /// A failback is discarding the records that the source lacks.
-    Truncating,
-    /// A repair is appending the records that reached the source after the cutover.
-    Repairing,
-    /// A return is copying the records after the cutover to the source.
-    Returning,
-    /// The source has all records, and the clients can use it again.
-    Returned,
-}
-
-/// A mirror topic with the partitions of all brokers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopicStatus {
-    pub topic: String,
-    pub state: TopicState,
-    /// The reason for [`TopicState::Failed`].
-    pub failure: Option<String>,
-    /// Whether a failover, as opposed to a promotion, has stopped the topic.
-    pub is_forced: bool,
-    pub partition_count: i32,
-    /// Ordered by index. It lacks partitions whose leader is unavailable, and is empty after the cutover.
-    pub partitions: Vec<PartitionProgress>,
-    /// The partitions that have stopped, ordered by index.
-    pub cutover: Vec<PartitionCutover>,
-    /// The configs that a source fence replaces, with their original values. `None` stands for the source's default. It
-    /// is empty unless the source topic may be fenced.
-    pub fenced_configs: BTreeMap<String, Option<String>>,
 }
 
 /// The partitions of a mirror topic that one broker leads.
@@ -274,35 +219,26 @@ pub struct PartitionCutover {
     pub aborted_producer_ids: Vec<i64>,
     /// No transaction that began below this offset was open at the cutover. It equals `offset` after a promotion.
     pub last_stable_offset: i64,
+    /// The source's offset up to which repairs have copied the later records, or `None` if there was no repair.
+    pub repaired_to: Option<i64>,
 }
 
-/// The cutover points of a topic, from which its former source can fail back.
+/// The cutover points of a topic, to which its former source can resync.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicCutover {
     pub topic: String,
     pub topic_id: String,
     pub source_topic_id: String,
     /// Whether the topic is writable. Otherwise `partitions` is incomplete.
-    pub is_stopped: bool,
+    pub is_writable: bool,
     /// The records after the cutover points were written after this time, in milliseconds since the Unix epoch.
     pub cutover_ms: i64,
     pub partitions: Vec<PartitionCutover>,
 }
 
-/// A promotion or a failover that has begun.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StartedCutover {
-    pub topics: BTreeSet<String>,
-    /// The number of `topics` that were writable before the request.
-    pub already_writable: usize,
-    /// The groups that count as moved, so that the promotion leaves their offsets alone. It is empty for a failover, and if
-    /// the promotion had already begun.
-    pub moved_groups: Vec<String>,
-}
-
 /// An existing topic that is mirrored again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StartedTopic {
+pub struct ResyncedTopic {
     pub topic: String,
     /// The partitions that lose records.
     pub truncations: Vec<Truncation>,
@@ -320,7 +256,7 @@ pub struct Truncation {
     pub is_compacted_locally: bool,
 }
 
-impl StartedTopic {
+impl ResyncedTopic {
     /// Returns the number of topics, and the number of offsets that they discard.
     pub fn totals(topics: &[Self]) -> (usize, i64) {
         let truncations = topics.iter().flat_map(|topic| &topic.truncations);
@@ -329,39 +265,9 @@ impl StartedTopic {
     }
 }
 
-impl MirrorStatus {
-    /// Returns whether the mirror has topics, and all are writable. Its source may then have been shut down.
-    pub fn is_finished(&self) -> bool {
-        !self.topics.is_empty() && self.topics.iter().all(|it| it.state == TopicState::Writable)
-    }
-}
-
 impl PartitionProgress {
     /// Returns the number of offsets that remain to be copied, or `None` if the source's end offset is unknown.
     pub fn lag(&self) -> Option<i64> {
         Some(self.source_end_offset?.saturating_sub(self.high_watermark).max(0))
-    }
-}
-
-impl TopicState {
-    /// Returns the name that JSON and metrics use.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Mirroring => "mirroring",
-            Self::Draining => "draining",
-            Self::CuttingOver => "stopping",
-            Self::Writable => "stopped",
-            Self::Failed => "failed",
-            Self::Blocked => "fenced",
-            Self::Truncating => "truncating",
-            Self::Repairing => "repairing",
-            Self::Returning => "returning",
-            Self::Returned => "returned",
-        }
-    }
-
-    /// Returns whether the topic was promoted or has failed over, and has not been mirrored since.
-    pub fn is_cut_over(self) -> bool {
-        matches!(self, Self::Writable | Self::Repairing | Self::Returning | Self::Returned)
     }
 }

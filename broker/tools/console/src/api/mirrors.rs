@@ -1,7 +1,8 @@
 //! `GET /api/mirrors`: the lag, the remaining time, the problems and the clients of each mirror.
 
 use axum::Json;
-use broker_admin::mirror::{self, IDLE_DEFAULT_MS, Readiness, Summary};
+use broker_admin::mirror;
+use broker_client::json_api::mirror::MirrorStatus;
 use broker_security::Operation;
 use serde::Serialize;
 
@@ -11,22 +12,16 @@ use crate::user::ConsoleUser;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Mirrors {
-    mirrors: Vec<Mirror>,
-}
-
-#[derive(Debug, Serialize)]
-struct Mirror {
-    #[serde(flatten)]
-    summary: Summary,
-    readiness: Readiness,
+    mirrors: Vec<MirrorStatus>,
 }
 
 pub(super) async fn list(user: ConsoleUser) -> Result<Json<Mirrors>, ApiError> {
     let mirrors = mirror::list(&user.cluster).await;
-    let mirrors = mirrors.map_err(on_cluster(&user, Operation::Describe))?;
-    let mirrors = mirrors.iter().map(|status| Mirror {
-        summary: Summary::of(status),
-        readiness: Readiness::of(status, IDLE_DEFAULT_MS, &|_| true),
-    });
-    Ok(Json(Mirrors { mirrors: mirrors.collect() }))
+    let mut mirrors = mirrors.map_err(on_cluster(&user, Operation::Describe))?;
+    // The page is refreshed often, and shows no partitions.
+    for topic in mirrors.iter_mut().flat_map(|mirror| &mut mirror.topics) {
+        topic.partitions.clear();
+        topic.cutover.clear();
+    }
+    Ok(Json(Mirrors { mirrors }))
 }

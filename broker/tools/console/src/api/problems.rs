@@ -1,7 +1,7 @@
 //! Finds rejected writes, near limits, blocked delayed deliveries, and mirror and group problems for the overview.
 
 use broker_admin::doctor::{Level, check_limits, delivery_problems};
-use broker_admin::mirror::{self, Summary};
+use broker_admin::mirror;
 use broker_admin::{groups, schedule};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_data_plane::broker::Broker;
@@ -98,8 +98,11 @@ impl Problems {
     /// Adds the problems of all mirrors, which requires Describe on the cluster.
     pub(super) async fn check_mirrors(&mut self, cluster: &Cluster) {
         self.mirror_problems = messages(within(mirror::list(cluster)).await, |status| {
-            let Summary { mirror, problems, .. } = Summary::of(status);
-            problems.iter().map(|problem| format!("mirror {mirror}: {problem}")).collect()
+            status
+                .problems
+                .iter()
+                .map(|problem| format!("mirror {}: {problem}", status.mirror))
+                .collect()
         });
     }
 }

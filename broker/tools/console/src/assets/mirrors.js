@@ -15,24 +15,21 @@ const PRODUCERS_MAX = 3;
 /** @type {Record<Api.MirrorTopic["state"], [Tone, string]>} */
 const STATES = {
   mirroring: ["info", "The topic is a read-only copy."],
-  draining: ["warning", "The promotion waits for the last records of the source."],
-  stopping: ["warning", "The topic is about to become writable."],
-  stopped: ["ok", "The topic is writable and no longer mirrored."],
+  promoting: ["warning", "The topic is about to become writable, and its producers wait."],
+  writable: ["ok", "The topic is no longer mirrored."],
   failed: ["critical", "The topic is read-only and no longer mirrored."],
-  fenced: ["warning", "A failback blocks the clients while it checks the topic."],
-  truncating: ["warning", "The topic discards the records that the source lacks."],
+  resyncing: ["warning", "The topic discards the records that the source lacks."],
   repairing: ["warning", "Producers wait while the late records of the source are appended."],
   returning: ["warning", "The topic is read-only while its new records are copied to the source."],
   returned: ["info", "The topic is read-only, because its clients have returned to the source."],
 };
 
-/** @type {Record<Api.MirrorLocation, [Tone, string]>} */
-const LOCATIONS = {
-  both: ["critical", "Clients use both clusters."],
-  source: ["warning", "Clients use the source."],
+/** @type {Record<Api.MirrorTopic["source"], [Tone, string]>} */
+const SOURCE_USES = {
+  active: ["warning", "Producers use the source."],
   unknown: ["neutral", "The source has not been observed for long enough."],
-  destination: ["ok", "Clients use only this cluster."],
-  idle: ["neutral", "No client has used either cluster recently."],
+  fenced: ["info", "The source rejects all writes, so its producers cannot be seen."],
+  idle: ["ok", "No producer has used the source recently."],
 };
 
 /** @type {Record<Api.MirrorGroup["state"], Tone>} */
@@ -41,23 +38,13 @@ const GROUP_TONES = { synced: "info", moved: "ok", behind: "warning", unknown: "
 /** @param {number} ms */
 const formatAgo = (ms) => (ms < 1000 ? "now" : `${formatDuration(Math.round(ms / 1000))} ago`);
 
-/** @param {Api.MirrorWrites} writes */
-function formatWrites({ last_write_ms: ms, producers }) {
-  const names = producers.slice(0, PRODUCERS_MAX).join(", ") + (producers.length > PRODUCERS_MAX ? ", …" : "");
-  return [ms !== null && formatAgo(ms), names].filter(Boolean).join(": ") || NO_VALUE;
-}
+/** @param {Api.MirrorTopic} topic */
+const formatProducers = ({ producers }) =>
+  producers.slice(0, PRODUCERS_MAX).join(", ") + (producers.length > PRODUCERS_MAX ? ", …" : "") || NO_VALUE;
 
 /** @param {Api.MirrorGroupActivity} activity */
 const formatActivity = ({ has_members, commit_age_ms: ms }) =>
   [has_members && "members", ms !== null && `commit ${formatAgo(ms)}`].filter(Boolean).join(", ") || NO_VALUE;
-
-/** @type {Column<{location: Api.MirrorLocation}>} */
-const LOCATION_COLUMN = {
-  key: "location",
-  label: "Active in",
-  value: ({ location }) => Object.keys(LOCATIONS).indexOf(location),
-  cell: ({ location }) => badge(location, ...LOCATIONS[location]),
-};
 
 /** @param {Api.MirrorProgress} progress */
 const formatLag = ({ lag }) => (lag === null ? "unknown" : formatNumber(lag));
@@ -65,7 +52,7 @@ const formatLag = ({ lag }) => (lag === null ? "unknown" : formatNumber(lag));
 /** @param {Api.MirrorProgress} progress */
 const formatTimeLeft = ({ remaining_ms: ms }) => formatDuration(ms === null ? null : Math.ceil(ms / 1000));
 
-/** @type {Column<Api.MirrorTopic & Api.MirrorTopicUse & {mirror: string}>[]} */
+/** @type {Column<Api.MirrorTopic & {mirror: string}>[]} */
 const COLUMNS = [
   { key: "topic", label: "Topic", wrap: true, cell: ({ topic }) => h("a", { href: topicUrl(topic) }, topic) },
   { key: "mirror", label: "Mirror", optional: true },
@@ -73,9 +60,13 @@ const COLUMNS = [
   { key: "partition_count", label: "Partitions", number: true, optional: true },
   { key: "lag", label: "Lag", number: true, cell: formatLag },
   { key: "remaining_ms", label: "Time left", number: true, optional: true, cell: formatTimeLeft },
-  LOCATION_COLUMN,
-  { label: "Source writes", wrap: true, optional: true, cell: ({ source }) => formatWrites(source) },
-  { label: "Writes here", wrap: true, optional: true, cell: ({ destination }) => formatWrites(destination) },
+  {
+    key: "source",
+    label: "Source",
+    value: ({ source }) => Object.keys(SOURCE_USES).indexOf(source),
+    cell: ({ source }) => badge(source, ...SOURCE_USES[source]),
+  },
+  { label: "Producers on the source", wrap: true, optional: true, cell: formatProducers },
 ];
 
 /** @type {Column<Api.MirrorGroup & {mirror: string}>[]} */
@@ -88,35 +79,28 @@ const GROUP_COLUMNS = [
     cell: ({ state, reason, is_left_behind }) =>
       is_left_behind ? badge("left behind", "critical") : badge(state, GROUP_TONES[state], reason),
   },
-  LOCATION_COLUMN,
   { label: "On the source", optional: true, cell: ({ source }) => formatActivity(source) },
   { label: "Here", optional: true, cell: ({ destination }) => formatActivity(destination) },
 ];
 
-/** @param {Api.MirrorReadiness} readiness */
-function readinessTile({ is_ready, topics, groups }) {
-  /** @param {{location: Api.MirrorLocation}[]} rows */
-  const onSource = (rows) => rows.filter(({ location }) => location === "source" || location === "both").length;
-  const detail = `${formatCount(onSource(topics), "topic")}, ${formatCount(onSource(groups), "group")}`;
-  if (onSource(topics) + onSource(groups) > 0) return statTile("Source", "In use", { detail });
-  return is_ready
-    ? statTile("Source", "Unused", { tone: "ok" })
-    : statTile("Source", "Not verified", { detail: "Run barnabas mirror readiness" });
-}
+/** @param {Api.Mirror} mirror */
+const groupsOf = ({ mirror, sync }) => (sync?.offsets.listed ?? []).map((group) => ({ mirror, ...group }));
 
 /** @param {Api.Mirror} mirror */
-function topicRows({ mirror, topics, readiness }) {
-  const byName = new Map(topics.map((topic) => [topic.topic, topic]));
-  return readiness.topics.flatMap((use) => {
-    const topic = byName.get(use.topic);
-    return topic ? [{ mirror, ...topic, ...use }] : [];
-  });
+function sourceTile(mirror) {
+  const topics = mirror.topics.filter(({ source }) => source === "active").length;
+  const groups = groupsOf(mirror).filter(({ source, is_left_behind }) => source.has_members || is_left_behind).length;
+  const detail = `${formatCount(topics, "topic")}, ${formatCount(groups, "group")}`;
+  if (topics + groups > 0) return statTile("Source", "In use", { detail });
+  return mirror.is_source_unused
+    ? statTile("Source", "Unused", { tone: "ok" })
+    : statTile("Source", "Not verified", { detail: "Run barnabas mirror wait --idle 5m" });
 }
 
 /** @param {Api.Mirror} mirror */
 function summary(mirror) {
   const { topics, problems, notes } = mirror;
-  const writable = topics.filter(({ state }) => state === "stopped").length;
+  const writable = topics.filter(({ state }) => state === "writable").length;
   const notices = [
     ...problems.map((message) => notice("critical", message)),
     ...notes.map((message) => notice("warning", message)),
@@ -129,8 +113,8 @@ function summary(mirror) {
       statTile("Lag", formatLag(mirror), { detail: mirror.lag !== null && `${formatSize(mirror.lag_bytes)} to copy` }),
       statTile("Time left", formatTimeLeft(mirror), { detail: formatByteRate(mirror.bytes_per_second) }),
       statTile("Topics", formatNumber(topics.length), { detail: `${formatNumber(writable)} writable` }),
-      statTile("Synced groups", formatNumber(mirror.groups)),
-      readinessTile(mirror.readiness),
+      statTile("Synced groups", formatNumber(mirror.sync?.offsets.synced_at_ms ? mirror.sync.offsets.groups : null)),
+      sourceTile(mirror),
     ),
     notices.slice(0, NOTICES_MAX),
     omitted > 0 && notice("warning", `Run barnabas doctor to see ${formatCount(omitted, "more message")}.`),
@@ -140,18 +124,16 @@ function summary(mirror) {
 /** @param {TabContext} context */
 export async function mirrorsTab({ body, setHeader, signal, onError }) {
   const top = h("div", {});
-  const sort = "location";
   const table = dataTable({
     id: "topics",
     columns: COLUMNS,
-    sort,
+    sort: "source",
     search: "Search topics",
     empty: "No topic is mirrored.",
   });
   const groups = dataTable({
     id: "groups",
     columns: GROUP_COLUMNS,
-    sort,
     search: "Search groups",
     empty: "No group is synced.",
   });
@@ -171,7 +153,7 @@ export async function mirrorsTab({ body, setHeader, signal, onError }) {
         ? mirrors.map(summary)
         : emptyState("There are no mirrors. Run barnabas mirror create to copy the topics of another cluster."),
     );
-    table.setRows(mirrors.flatMap(topicRows));
-    groups.setRows(mirrors.flatMap(({ mirror, readiness }) => readiness.groups.map((it) => ({ mirror, ...it }))));
+    table.setRows(mirrors.flatMap(({ mirror, topics }) => topics.map((topic) => ({ mirror, ...topic }))));
+    groups.setRows(mirrors.flatMap(groupsOf));
   });
 }

@@ -32,7 +32,9 @@ enum Copier {
 impl Copier {
     fn set_running(&self, is_running: bool) {
         match self {
-            Self::Mirror(mirror) => drop(mirror.run(if is_running { "resume" } else { "pause" })),
+            Self::Mirror(mirror) => {
+                drop(mirror.run(if is_running { "alter --paused=false" } else { "alter --paused" }))
+            }
             Self::MirrorMaker(jvm) => {
                 jvm.signal(if is_running { Signal::CONT } else { Signal::STOP })
             }

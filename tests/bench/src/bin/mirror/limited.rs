@@ -62,13 +62,13 @@ fn measure(
     let write = || of_paced_writes(address, LOCAL, WRITES_PER_SECOND, DURATION);
     let mut figures = Figures::default();
     for round in 1..=ROUNDS {
-        mirror.run("pause");
+        mirror.run("alter --paused");
         wait_for_last_fetch();
         let backlog = fill(&source.address, PARTITIONS, &batch, batch_count);
         // The writeback of the backlog would raise the baseline.
         rustix::fs::sync();
         let before = quantile(&write(), 0.99);
-        mirror.run("resume");
+        mirror.run("alter --paused=false");
         let started = Instant::now();
         let latencies = write();
         mirror.wait_for("the backlog is copied", |status| {

@@ -35,13 +35,13 @@ pub(crate) fn promote() -> Figures {
     cluster.wait_until_healthy();
     let (mirror, mut figures) = (Mirror::new(MIRROR, &cluster.bootstrap_of(1)), Figures::default());
     for round in 0..ROUNDS {
-        mirror.run(if round == 0 { "create --replicas 3" } else { "start --yes" });
+        mirror.run(if round == 0 { "create --replicas 3" } else { "resync --yes" });
         mirror.wait_for_state(TOPIC, "mirroring");
         mirror.run("wait --for 3m");
         fill(&source.address, PROMOTED, &batches::plain(1, 100), PROMOTED);
         std::thread::sleep(QUIET_TIME);
         let (written, started) = (disk_writes(cluster.directory_of(1)), Instant::now());
-        mirror.run("promote --source-stopped");
+        mirror.run("promote --no-fence --idle 0s --yes");
         figures.add(
             "promoting 1,000 partitions with 3 replicas",
             "s",
@@ -87,14 +87,14 @@ pub(crate) fn resume() -> Figures {
             mirror.run(&format!("alter --rate-limit {limit}"));
         }
         for _ in 0..ROUNDS {
-            mirror.run("pause");
+            mirror.run("alter --paused");
             wait_for_last_fetch();
             let megabytes = fill(&source.address, MANY, &batches::plain(16, 1_000), 2 * MANY);
             let records = wait_for_records(&source.address, MANY, 0);
             // The writeback of the backlog would raise the baseline.
             rustix::fs::sync();
             let before = quantile(&write_for(1_000), 0.99);
-            mirror.run("resume");
+            mirror.run("alter --paused=false");
             let (started, mut latencies) = (Instant::now(), write_for(100));
             while wait_for_records(&destination.address, MANY, 0) < records {
                 assert!(started.elapsed() < TEST_TIMEOUT, "the mirror did not catch up");

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_client::json_api::mirror::{MirrorStatus, PartitionCutover, Safeguard};
+use broker_client::json_api::mirror::{MirrorStatus, PartitionCutover};
 use tokio::time::sleep;
 
 use super::Scenario;
 use super::clients::{Commit, Writers};
-use super::mirror::Mirror;
+use super::mirror::{Mirror, Safeguard};
 use super::stragglers::Stragglers;
 use crate::kernel;
 use crate::run::ledger::{Entry, Ledger, Outcome, RecordId};
@@ -118,8 +118,9 @@ async fn promote(
     if kind == Kind::FencedPromotion {
         stragglers.start_slow_producer().await;
     }
-    // A request with an unknown outcome can take effect after the promotion.
-    let may_pause_late = one_in(3) && mirror.set_paused(true).await.is_err();
+    if one_in(3) {
+        _ = mirror.set_paused(true).await;
+    }
     sleep(millis(0..=2_500)).await;
     if kind == Kind::Promotion || safeguard == Safeguard::FenceWhenIdle {
         writers.finish().await;
@@ -134,17 +135,13 @@ async fn promote(
         }
     }
     let status = if kind == Kind::FencedPromotion {
-        let status = mirror.promote(safeguard, &scenario.injector).await;
+        let status = mirror.promote(safeguard).await;
         sleep(millis(0..=10_000)).await;
         status
     } else {
-        tokio::join!(mirror.promote(safeguard, &scenario.injector), writers.finish()).0
+        tokio::join!(mirror.promote(safeguard), writers.finish()).0
     };
-    tokio::select! {
-        biased;
-        () = stragglers.finish() => {}
-        () = mirror.keep_resuming(), if may_pause_late => {}
-    }
+    stragglers.finish().await;
     if kind == Kind::FencedPromotion {
         required.end_offsets = end_offsets(source);
     }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, Route, Seed};
 use broker_client::json_api::mirror::{
-    MirrorRequest, MirrorStatus, Safeguard, Selection, Settings, TopicState,
+    MirrorRequest, MirrorStatus, PromotionOptions, Selection, Settings, TopicState,
 };
 use broker_client::json_api::{JsonResponse as _, decode_response, encode_request};
 use broker_client::{ClientConfig, Security};
 
 use super::clients::Commit;
-use super::injector::Injector;
 use crate::kernel;
 use crate::run::client::Client;
 use crate::run::node::MIRROR;
@@ -25,6 +24,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The `--timeout` of the CLI.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The evidence that the source receives no record after a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Safeguard {
+    Fence,
+    FenceWhenIdle,
+    /// The operator confirms that all producers have stopped.
+    SourceStopped,
+}
 
 pub(super) struct Mirror {
     /// The only topic that has a reason to fail.
@@ -78,17 +86,13 @@ impl Mirror {
     }
 
     pub(super) async fn set_paused(&mut self, is_paused: bool) -> Result<(), String> {
-        self.send(MirrorRequest::SetPaused { mirror: MIRROR.into(), is_paused }).await
-    }
-
-    /// Resumes the mirror whenever it is paused, and never returns.
-    pub(super) async fn keep_resuming(&mut self) {
-        loop {
-            if self.describe().await.is_ok_and(|status| status.is_paused) {
-                _ = self.set_paused(false).await;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        let MirrorStatus { mirror, version, settings, .. } = self.describe().await?;
+        self.send(MirrorRequest::Alter {
+            mirror,
+            version,
+            settings: Settings { is_paused, ..settings },
+        })
+        .await
     }
 
     pub(super) async fn begin_promotion(&mut self, safeguard: Safeguard) -> Result<(), String> {
@@ -103,9 +107,12 @@ impl Mirror {
         let mirror = MIRROR.to_owned();
         let request = match safeguard {
             Some(safeguard) => {
-                MirrorRequest::Promote { mirror, topics, safeguard, moved: Vec::new() }
+                let idle_ms = Some(if safeguard == Safeguard::Fence { 0 } else { 5_000 });
+                let no_fence = safeguard == Safeguard::SourceStopped;
+                let options = PromotionOptions { no_fence, idle_ms, moved: Vec::new() };
+                MirrorRequest::Promote { mirror, topics, options, dry_run: false }
             }
-            None => MirrorRequest::Failover { mirror, topics },
+            None => MirrorRequest::Failover { mirror, topics, dry_run: false },
         };
         let result = self.send(request).await;
         if let Err(error) = &result
@@ -118,7 +125,7 @@ impl Mirror {
 
     pub(super) async fn cancel_promotion(&mut self) -> Result<(), String> {
         let topics = Selection::default();
-        self.send(MirrorRequest::CancelPromotion { mirror: MIRROR.into(), topics }).await
+        self.send(MirrorRequest::Cancel { mirror: MIRROR.into(), topics }).await
     }
 
     /// Returns once all topics are mirrored.
@@ -149,29 +156,25 @@ impl Mirror {
             self.send(MirrorRequest::Create { mirror, settings: self.settings() }).await?;
             return Err("the new mirror is not listed".to_owned());
         };
-        if status.is_paused {
+        if status.settings.is_paused {
             self.set_paused(false).await?;
         }
-        let topics = self.topics_outside(&status, &[TopicState::Truncating, TopicState::Mirroring]);
+        let is_blocked = status.problems.iter().any(|it| it.contains("incomplete resync"));
+        let begun = [
+            TopicState::Mirroring,
+            if is_blocked { TopicState::Mirroring } else { TopicState::Resyncing },
+        ];
+        let topics = self.topics_outside(&status, &begun);
         if is_failback && !topics.include.is_empty() {
-            self.send(MirrorRequest::Start { mirror, topics, dry_run: false, confirmed: None })
+            self.send(MirrorRequest::Resync { mirror, topics, dry_run: false, confirmed: None })
                 .await?;
         }
         self.check_state(&status, TopicState::Mirroring)
     }
 
     /// Promotes all topics, and returns the status once they are writable.
-    pub(super) async fn promote(
-        &mut self,
-        safeguard: Safeguard,
-        injector: &Injector,
-    ) -> MirrorStatus {
-        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || {
-            // Lost heartbeats move the sync task, and each new one waits a minute for the requests of its predecessor.
-            injector.limit_network_faults();
-            self.try_stop(Some(safeguard)).await
-        })
-        .await
+    pub(super) async fn promote(&mut self, safeguard: Safeguard) -> MirrorStatus {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(Some(safeguard)).await).await
     }
 
     /// Fails over all topics, and returns the status once they are writable.
@@ -182,11 +185,11 @@ impl Mirror {
     async fn try_stop(&mut self, safeguard: Option<Safeguard>) -> Result<MirrorStatus, String> {
         let force = safeguard.is_none();
         let status = self.describe().await?;
-        if status.is_paused && !force {
+        if status.settings.is_paused && !force {
             self.set_paused(false).await?;
         }
-        let mut begun = vec![TopicState::CuttingOver, TopicState::Writable];
-        begun.extend((!force).then_some(TopicState::Draining));
+        let mut begun = vec![TopicState::Writable];
+        begun.extend((!force).then_some(TopicState::Promoting));
         let topics = self.topics_outside(&status, &begun);
         if !topics.include.is_empty() {
             self.begin_stop(topics, safeguard).await?;
@@ -247,7 +250,8 @@ pub(super) async fn connect(world: &World) -> Result<Cluster, String> {
 fn summary(status: &MirrorStatus) -> String {
     let mut text = String::new();
     for topic in &status.topics {
-        text += &format!("{} is {:?}", topic.topic, topic.state);
+        text +=
+            &format!("{} is {:?}, waiting for {:?}", topic.topic, topic.state, topic.waiting_for);
         for it in &topic.partitions {
             text += &format!(
                 " [{}: epoch {}, LSO {}, HW {}, source end {:?}, error {:?}]",
@@ -261,5 +265,5 @@ fn summary(status: &MirrorStatus) -> String {
         }
         text += "; ";
     }
-    format!("{text}paused: {}; {:?}", status.is_paused, status.sync)
+    format!("{text}paused: {}; {:?}", status.settings.is_paused, status.sync)
 }

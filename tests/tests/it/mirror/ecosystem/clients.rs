@@ -51,7 +51,7 @@ fn assert_survives_switch(client: (&str, &str)) {
     send(&mut relay, 0..10);
     wait_until_received(&relay, &pair.source.address, 10);
 
-    pair.mirror.run("promote --fence --for 3m");
+    pair.mirror.run("promote --idle 0s --yes --for 3m");
     proxy.switch_to(new);
     pair.source.kill();
     send(&mut relay, 10..20);

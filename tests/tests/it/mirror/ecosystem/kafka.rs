@@ -108,15 +108,18 @@ fn the_check_requires_cluster_action_for_the_share_groups_of_kafka() {
     };
     produce(&lines(0..3));
     wait_until("the check passes without a share group", || {
-        mirror.try_run("check").success.then_some(())
+        mirror.try_run("create --dry-run").success.then_some(())
     });
     assert_eq!(as_admin("consume orders --share-group workers -n 3").ok(), lines(0..3));
     produce(&lines(3..5));
-    assert_contains(mirror.try_run("check").failed(), "grant ClusterAction on the cluster");
-    mirror.run("check --exclude-groups workers");
+    assert_contains(
+        mirror.try_run("create --dry-run").failed(),
+        "grant ClusterAction on the cluster",
+    );
+    mirror.run("create --dry-run --exclude-groups workers");
 
     let _ = as_admin("acl add --user bob --operation ClusterAction --cluster").ok();
-    wait_until("the check passes", || mirror.try_run("check").success.then_some(()));
+    wait_until("the check passes", || mirror.try_run("create --dry-run").success.then_some(()));
     mirror.run("create");
     mirror.run("wait --for 3m");
     mirror.run("wait --group workers --for 3m");
@@ -144,7 +147,7 @@ fn migrate(source: &str) {
     assert_contains(run_cli(source, "group describe billing").ok(), "orders");
     let _ = run_cli(source, "doctor").ok();
 
-    let report: Value = serde_json::from_str(&mirror.run("check --json")).unwrap();
+    let report: Value = serde_json::from_str(&mirror.run("create --dry-run --json")).unwrap();
     let topics = report["topics"].as_array().unwrap().iter();
     let topics: Value = topics.map(|topic| json!([topic["name"], topic["records"]])).collect();
     assert_eq!(topics, json!([["orders", 11], ["trimmed", 0]]), "{report}");
@@ -163,7 +166,7 @@ fn migrate(source: &str) {
     let described = run_cli_until(&destination.address, "topic describe orders", "compact,delete");
     assert_contains(described, "retention.ms");
 
-    mirror.run("promote --fence --for 3m");
+    mirror.run("promote --idle 0s --yes --for 3m");
     destination.write("orders", 11..12);
     destination.write("trimmed", 5..6);
     assert_eq!(destination.run("consume orders -p 0"), lines(0..10) + "11\n");
@@ -195,7 +198,7 @@ fn fence(source: &str, expected: ErrorCode) {
     let before = [source, &destination.address].map(configs);
     assert_contains(&before[1], "5000");
 
-    mirror.run("promote --fence --for 3m");
+    mirror.run("promote --idle 0s --yes --for 3m");
     assert_eq!(try_write(source, "plain", 1), ErrorCode::MessageTooLarge);
     assert_eq!(try_write(source, "plain", -1), expected);
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
@@ -205,15 +208,14 @@ fn fence(source: &str, expected: ErrorCode) {
     assert_eq!(configs(&destination.address), before[1]);
     destination.write("plain", 1..2);
 
-    let is_broken = |status: &Value| status["sync"]["topic_errors"]["plain"].is_string();
+    let is_broken =
+        |status: &Value| status["problems"].to_string().contains("accepts writes again");
     let revert = "topic alter plain --unset max.message.bytes --yes";
     let _ = run_cli(source, revert).ok();
     mirror.wait_for("the reverted fence is reported", is_broken);
     let description = mirror.try_run("describe").stdout;
     assert_contains(&description, "topic alter plain --set max.message.bytes=78");
     assert!(!description.contains("have a source fence"), "{description}");
-    let readiness = mirror.try_run("readiness");
-    assert_contains(readiness.stdout + &readiness.stderr, "accept writes on the source again");
     let reverted = Doctor::at(&destination.address).find("accepts writes again");
     let _ = reverted.try_run_at(source, "topic alter", "--yes").ok();
     reverted.wait_until_gone();
@@ -251,10 +253,10 @@ fn migrate_old_formats(source: &str) {
             let _ = kcat(source, &format!("-P -t {topic} -K: -Z -z {codec}"), &records);
         }
     }
-    assert_contains(mirror.run("check --topics format-."), "formats 0 and 1");
+    assert_contains(mirror.run("create --dry-run --topics format-."), "formats 0 and 1");
     mirror.run("create --topics format-.");
     mirror.run("wait --for 3m");
-    assert_contains(mirror.try_run("promote --fence").failed(), "message.format.version");
+    assert_contains(mirror.try_run("promote --idle 0s --yes").failed(), "message.format.version");
 
     for (topic, _) in TOPICS {
         let raise = format!("topic alter {topic} --set message.format.version=2.8 --yes");
@@ -263,7 +265,7 @@ fn migrate_old_formats(source: &str) {
         let produce = format!("-P -t {topic} -X enable.idempotence=true");
         wait_until("format 2", || run_kcat(source, &produce, "new\n").success.then_some(()));
     }
-    mirror.run("promote --fence --for 3m");
+    mirror.run("promote --idle 0s --yes --for 3m");
     for (topic, _) in TOPICS {
         // librdkafka reports the missing timestamp of format 0 as 0, and that of format 2 as -1.
         let timestamp = if topic == "format-0" { "" } else { "%T" };

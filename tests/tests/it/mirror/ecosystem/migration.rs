@@ -157,7 +157,7 @@ fn a_kafka_cluster_moves_under_load_without_losing_repeating_or_reordering_a_rec
     old.wait_for_counts(30);
 
     sources.set("kafka", &old.bootstrap, &secured.access(COPIER).with_mechanism(SCRAM).java());
-    assert_contains(mirror.run("check --acls"), APPLICATION);
+    assert_contains(mirror.run("create --dry-run --acls"), APPLICATION);
     mirror.run("create --acls --rate-limit 100MB");
     new.add_user(APPLICATION);
 
@@ -172,9 +172,9 @@ fn a_kafka_cluster_moves_under_load_without_losing_repeating_or_reordering_a_rec
 
     // Step 4. The second producer prevents the promotion while the first already buffers its records.
     let mut promotion =
-        Process::start("promote", &mut new.command("mirror promote kafka --fence --when-idle"));
+        Process::start("promote", &mut new.command("mirror promote kafka --idle 5s --yes"));
     for node in &mirrors {
-        node.wait_for_state("lines", "draining");
+        node.wait_for_state("lines", "promoting");
     }
     producers.write_line(&new.bootstrap);
     let _ = producers.wait_for_line(&format!("a retries on {}", new.bootstrap));

@@ -65,7 +65,7 @@ fn a_resumed_return_refuses_only_a_group_that_was_used_in_both_clusters() {
         wait_for_commit(&destination.address, group, ORDERS, 2);
     }
     wait_for_commit(&destination.address, "moved", ("audit", 0), 2);
-    mirror.run("promote --fence --topics orders");
+    mirror.run("promote --idle 0s --yes --topics orders");
     // The marker shifts the offsets of the copies.
     end(destination, begin(destination, "committed"), true);
     destination.commit("moved", 12);

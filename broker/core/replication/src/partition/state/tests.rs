@@ -1,6 +1,6 @@
 //! Tests of a replica's roles, and of the state that requests read.
 
-use super::ClientAccess::{Fenced, ReadOnly, ReadWrite};
+use super::ClientAccess::{Blocked, ReadOnly, ReadWrite};
 use super::Role::{Follower, Leader, Resetting, SuspendedFollower, SuspendedLeader};
 use super::*;
 
@@ -34,7 +34,7 @@ fn each_change_keeps_the_other_fields() {
         shared.set_role(role);
         for depends in [true, false] {
             shared.set_depends_on_full_disks(depends);
-            for access in [Fenced, ReadOnly, ReadWrite] {
+            for access in [Blocked, ReadOnly, ReadWrite] {
                 shared.set_metadata(replicas, access);
                 let state = shared.load();
                 assert_eq!((state.role(), state.depends_on_full_disks()), (role, depends));

@@ -13,6 +13,8 @@ pub const LISTED_TOPICS_MAX: usize = 10;
 pub struct OffsetsStatus {
     /// When the last sync that listed all groups and had no error began, in milliseconds since the Unix epoch.
     pub synced_at_ms: Option<i64>,
+    /// Whether the latest sync was such a sync.
+    pub is_complete: bool,
     /// For how long the syncing broker has watched the groups, in milliseconds. It knows no earlier commit on the source.
     pub observed_ms: u64,
     /// The number of selected groups that have offsets for mirrored or promoted topics on the source.
@@ -69,6 +71,8 @@ pub struct GroupStatus {
     pub topics: Vec<String>,
     /// The sum of its offsets on the source, which changes when it makes progress there.
     pub source_position: i64,
+    /// For how long the syncing broker has seen no commit of the group on the source. Only `CompareGroup` sets it.
+    pub source_idle_ms: i64,
     pub source: GroupActivity,
     pub destination: GroupActivity,
 }
