@@ -105,7 +105,6 @@ impl Change<'_> {
             let value =
                 json!({ "subject": subject, "version": versions.last().map(|v| v.version) });
             self.records.push(Record::unversioned(KeyType::DeleteSubject, subject, Some(&value)));
-            self.clear_settings(subject);
             versions.retain(|v| !v.deleted);
         }
         Ok(versions.iter().map(|v| v.version).collect())
@@ -140,12 +139,6 @@ impl Change<'_> {
             self.purge(subject, &[version]);
         } else {
             self.records.push(version.to_record(true));
-            // An import recreates soft-deleted versions one by one, and must stay in its mode meanwhile.
-            if !self.is_importing(subject)
-                && self.store.versions(subject).all(|v| v.deleted || v.version == number)
-            {
-                self.clear_settings(subject);
-            }
         }
         Ok(json!(number))
     }
@@ -157,6 +150,7 @@ impl Change<'_> {
             .extend(versions.iter().rev().map(|v| Record::schema(subject, v.version, None)));
         if self.store.versions(subject).count() == versions.len() {
             self.records.push(Record::unversioned(KeyType::DeleteSubject, subject, None));
+            self.clear_settings(subject);
         }
     }
 

@@ -72,6 +72,27 @@ fn the_level_of_a_subject_applies_until_it_is_deleted() {
 }
 
 #[test]
+fn a_subject_keeps_its_settings_until_its_last_version_is_deleted_permanently() {
+    let (_node, _broker, registry) = start();
+    let statuses = || ["/config/a", "/mode/a"].map(|path| registry.get(path).status);
+    for path in ["/subjects/a", "/subjects/a/versions/1"] {
+        registry.put("/config/a", &json!({"compatibility": "FULL"})).ok();
+        registry.put("/mode/a", &json!({"mode": "READWRITE"})).ok();
+        registry.register("a", &schema("AVRO", r#""int""#));
+        registry.delete(path).ok();
+        assert_eq!(statuses(), [200, 200], "{path}");
+        registry.register("a", &schema("AVRO", r#""float""#));
+        assert_eq!(registry.try_register("a", &schema("AVRO", r#""double""#)).status, 409);
+
+        registry.delete("/subjects/a/versions/2").ok();
+        registry.delete("/subjects/a/versions/2?permanent=true").ok();
+        assert_eq!(statuses(), [200, 200], "{path}");
+        registry.delete(&format!("{path}?permanent=true")).ok();
+        assert_eq!(statuses(), [404, 404], "{path}");
+    }
+}
+
+#[test]
 fn an_event_type_can_be_added_to_a_top_level_one_of() {
     let (_node, _broker, registry) = start();
     for name in ["order", "refund"] {
