@@ -1,14 +1,20 @@
-//! A JSON tree that is limited in memory and remembers the order of keys, unlike [`serde_json::Value`].
+//! A JSON tree that is limited in memory, and keeps the order of keys and the digits of numbers, unlike
+//! [`serde_json::Value`].
+//!
+//! `serde_json` checks the syntax, but cannot build the tree. It rounds numbers unless it has the feature
+//! `arbitrary_precision`, which would affect all other crates.
+
+mod number;
 
 use std::borrow::Cow;
 
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::IgnoredAny;
+use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
 
-use crate::{Budget, ValueError};
-
-/// The deepest nesting of arrays and objects, which is just within the limit of `serde_json`.
-const NESTING_MAX: usize = 126;
+pub(crate) use self::number::Number;
+use crate::{Budget, NESTING_MAX, ValueError};
 
 /// The estimated memory of a value or key without its text, including the spare capacity of its parent.
 const VALUE_BYTES: usize = 80;
@@ -18,7 +24,7 @@ const VALUE_BYTES: usize = 80;
 pub(crate) enum Json<'a> {
     Null,
     Bool(bool),
-    Number(Number),
+    Number(Number<'a>),
     String(Cow<'a, str>),
     Array(Vec<Json<'a>>),
     /// The members are sorted by key. Of several members with one key, only the last is kept.
@@ -32,63 +38,18 @@ pub(crate) struct Member<'a> {
     position: usize,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Number {
-    Integer(i128),
-    Float(f64),
-}
-
-impl Number {
-    pub(crate) fn float(self) -> f64 {
-        match self {
-            Self::Integer(number) => number as f64,
-            Self::Float(number) => number,
-        }
-    }
-
-    /// Returns the integer part, saturated.
-    fn whole(self) -> i128 {
-        match self {
-            Self::Integer(number) => number,
-            Self::Float(number) => number as i128,
-        }
-    }
-
-    /// Divides in decimal notation, in which 0.3 is a multiple of 0.1.
-    pub(crate) fn is_multiple_of(self, divisor: Self) -> bool {
-        let (Some((digits, exponent)), Some((unit @ 1.., unit_exponent))) =
-            (self.decimal(), divisor.decimal())
-        else {
-            return false;
-        };
-        if exponent < unit_exponent {
-            let unit = 10_u128
-                .checked_pow(exponent.abs_diff(unit_exponent))
-                .and_then(|power| power.checked_mul(unit));
-            return digits.is_multiple_of(unit.unwrap_or(0));
-        }
-        // The divisor has at most 64 factors of 2 or 5, so further powers of ten change nothing.
-        (unit_exponent..exponent).take(64).fold(digits % unit, |rest, _| rest * 10 % unit) == 0
-    }
-
-    /// Returns the digits of the absolute value and their power of ten.
-    fn decimal(self) -> Option<(u128, i32)> {
-        let Self::Float(number) = self else { return Some((self.whole().unsigned_abs(), 0)) };
-        let text = format!("{:e}", number.abs()).replace('.', "");
-        let (digits, exponent) = text.split_once('e')?;
-        Some((digits.parse().ok()?, exponent.parse::<i32>().ok()? + 1 - digits.len() as i32))
-    }
-}
-
-/// Implements the comparison traits by comparing a key, which must not contain NaN.
+/// Implements the comparison traits by comparing a key. Without a key, it derives them from [`Ord`].
 macro_rules! order_by {
     ($type:ty, |$this:ident| $key:expr) => {
         impl Ord for $type {
             fn cmp(&self, other: &Self) -> std::cmp::Ordering {
                 let [left, right] = [self, other].map(|$this| $key);
-                left.partial_cmp(&right).unwrap_or(std::cmp::Ordering::Equal)
+                left.cmp(&right)
             }
         }
+        order_by!($type);
+    };
+    ($type:ty) => {
         impl PartialOrd for $type {
             fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
                 Some(self.cmp(other))
@@ -105,15 +66,14 @@ macro_rules! order_by {
 
 pub(crate) use order_by;
 
-order_by!(Number, |number| (number.whole(), number.float()));
 order_by!(Member<'_>, |member| (&member.key, &member.value));
 
 impl<'a> Json<'a> {
     pub(crate) fn parse(text: &'a str, budget: &mut Budget) -> Result<Self, ValueError> {
         budget.charge(text.len())?;
-        let mut input = serde_json::Deserializer::from_str(text);
-        let json = Parser { budget, depth: 0 }.deserialize(&mut input);
-        json.and_then(|json| input.end().map(|()| json)).map_err(ValueError::InvalidJson)
+        serde_json::from_str::<IgnoredAny>(text).map_err(ValueError::InvalidJson)?;
+        let mut parser = Parser { rest: text, budget };
+        Ok(parser.value(0)?.unwrap_or(Self::Null))
     }
 
     /// Returns the members of an object, sorted by key. Other values have none.
@@ -153,16 +113,20 @@ impl<'a> Json<'a> {
         self.as_array()?.iter().map(Self::as_str).collect()
     }
 
+    pub(crate) fn as_number(&self) -> Option<&Number<'a>> {
+        if let Self::Number(number) = self { Some(number) } else { None }
+    }
+
+    /// Returns an integer that is not negative, saturated.
     pub(crate) fn as_count(&self) -> Option<usize> {
-        match self {
-            Self::Number(number) if number.float().fract() == 0.0 => number.whole().try_into().ok(),
-            _ => None,
-        }
+        let count = self.as_number().filter(|number| number.is_integer())?.float();
+        (count >= 0.0).then_some(count as usize)
     }
 
     /// Returns the steps that a comparison with this value takes at most.
     pub(crate) fn weight(&self) -> usize {
         1 + match self {
+            Self::Number(number) => number.weight(),
             Self::String(text) => text.len() / 64,
             Self::Array(items) => items.iter().map(Self::weight).sum(),
             _ => self
@@ -182,7 +146,7 @@ impl<'a> Json<'a> {
         match self {
             Self::Null => Json::Null,
             Self::Bool(value) => Json::Bool(*value),
-            Self::Number(number) => Json::Number(*number),
+            Self::Number(number) => Json::Number(number.to_static()),
             Self::String(text) => Json::String(text.to_string().into()),
             Self::Array(items) => Json::Array(items.iter().map(Self::to_static).collect()),
             Self::Object(members) => Json::Object(members.iter().map(member).collect()),
@@ -204,8 +168,9 @@ impl Serialize for Printer<'_> {
         match json {
             Json::Null => out.serialize_unit(),
             Json::Bool(value) => out.serialize_bool(*value),
-            Json::Number(Number::Integer(number)) => out.serialize_i128(*number),
-            Json::Number(Number::Float(number)) => out.serialize_f64(*number),
+            Json::Number(number) => serde_json::from_str::<&RawValue>(number.text())
+                .map_err(S::Error::custom)?
+                .serialize(out),
             Json::String(text) => out.serialize_str(text),
             Json::Array(items) => out.collect_seq(items.iter().map(|item| Self(item, is_sorted))),
             Json::Object(_) => {
@@ -218,82 +183,73 @@ impl Serialize for Printer<'_> {
     }
 }
 
-struct Parser<'a> {
-    budget: &'a mut Budget,
-    depth: usize,
+/// Builds the tree of a text whose syntax is valid.
+struct Parser<'a, 'b> {
+    rest: &'a str,
+    budget: &'b mut Budget,
 }
 
-impl Parser<'_> {
-    fn child<E: Error>(&mut self) -> Result<Parser<'_>, E> {
-        if self.depth == NESTING_MAX {
-            return Err(E::custom(format!(
-                "the text is nested more than {NESTING_MAX} levels deep"
-            )));
+impl<'a> Parser<'a, '_> {
+    /// Returns the next value or key, or `None` at the end of its array or object.
+    fn value(&mut self, depth: usize) -> Result<Option<Json<'a>>, ValueError> {
+        let token = self.token();
+        if matches!(token, "" | "]" | "}") {
+            return Ok(None);
         }
-        self.budget.charge(VALUE_BYTES).map_err(E::custom)?;
-        Ok(Parser { budget: self.budget, depth: self.depth + 1 })
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Parser<'_> {
-    type Value = Json<'de>;
-
-    fn deserialize<D: Deserializer<'de>>(self, input: D) -> Result<Json<'de>, D::Error> {
-        input.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Parser<'_> {
-    type Value = Json<'de>;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Json<'de>, E> {
-        Ok(Json::Null)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Json<'de>, E> {
-        Ok(Json::Bool(value))
-    }
-
-    fn visit_i64<E>(self, number: i64) -> Result<Json<'de>, E> {
-        Ok(Json::Number(Number::Integer(number.into())))
-    }
-
-    fn visit_u64<E>(self, number: u64) -> Result<Json<'de>, E> {
-        Ok(Json::Number(Number::Integer(number.into())))
-    }
-
-    fn visit_f64<E>(self, number: f64) -> Result<Json<'de>, E> {
-        Ok(Json::Number(Number::Float(number)))
-    }
-
-    fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Json<'de>, E> {
-        Ok(Json::String(text.into()))
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<Json<'de>, E> {
-        Ok(Json::String(text.to_owned().into()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut input: A) -> Result<Json<'de>, A::Error> {
-        let mut items = Vec::new();
-        while let Some(item) = input.next_element_seed(self.child::<A::Error>()?)? {
-            items.push(item);
+        if depth > NESTING_MAX {
+            return Err(ValueError::JsonTooDeep);
         }
-        Ok(Json::Array(items))
+        self.budget.charge(VALUE_BYTES)?;
+        Ok(Some(match token {
+            "null" => Json::Null,
+            "true" | "false" => Json::Bool(token == "true"),
+            "[" => Json::Array(
+                std::iter::from_fn(|| self.value(depth + 1).transpose())
+                    .collect::<Result<_, _>>()?,
+            ),
+            "{" => Json::Object(self.members(depth + 1)?),
+            _ if !token.starts_with('"') => {
+                Json::Number(Number::new(token.into()).ok_or(ValueError::NumberTooLarge)?)
+            }
+            _ if token.contains('\\') => {
+                Json::String(serde_json::from_str(token).map_err(ValueError::InvalidJson)?)
+            }
+            _ => Json::String(token.trim_matches('"').into()),
+        }))
     }
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut input: A) -> Result<Json<'de>, A::Error> {
+    fn members(&mut self, depth: usize) -> Result<Vec<Member<'a>>, ValueError> {
         let mut members = Vec::new();
-        while let Some(Json::String(key)) = input.next_key_seed(self.child::<A::Error>()?)? {
-            let value = input.next_value_seed(self.child::<A::Error>()?)?;
+        while let Some(Json::String(key)) = self.value(depth)?
+            && let Some(value) = self.value(depth)?
+        {
             members.push(Member { key, value, position: members.len() });
         }
         members.sort_unstable_by(|a, b| a.key.cmp(&b.key).then(b.position.cmp(&a.position)));
         members.dedup_by(|a, b| a.key == b.key);
-        Ok(Json::Object(members))
+        Ok(members)
     }
+
+    /// Returns the next bracket, string, number or literal.
+    fn token(&mut self) -> &'a str {
+        let is_separator = |byte: &u8| matches!(byte, 0..=b' ' | b',' | b':');
+        let text = &self.rest[self.rest.bytes().take_while(is_separator).count()..];
+        let is_inside = |byte: &u8| !is_separator(byte) && !matches!(byte, b']' | b'}');
+        let length = match text.bytes().next() {
+            Some(b'"') => string_length(text),
+            Some(b'[' | b']' | b'{' | b'}') => 1,
+            _ => text.bytes().take_while(is_inside).count(),
+        };
+        self.rest = &text[length..];
+        &text[..length]
+    }
+}
+
+/// Returns the length of the string at the start of `text`, including its quotes.
+fn string_length(text: &str) -> usize {
+    let is_end = |index: &usize| {
+        text[..*index].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0
+    };
+    let mut quotes = text.match_indices('"').skip(1).map(|(index, _)| index);
+    quotes.find(is_end).map_or(text.len(), |index| index + 1)
 }

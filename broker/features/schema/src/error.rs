@@ -8,7 +8,9 @@ use broker_security::tls::TlsSetupError;
 use prost_reflect::DescriptorError;
 use prost_reflect::prost::DecodeError;
 
-use super::{DEPTH_MAX, NAME_BYTES_MAX, REFERENCES_MAX, SCHEMA_TEXT_BYTES_MAX};
+use super::{
+    DEPTH_MAX, NAME_BYTES_MAX, NESTING_MAX, NUMBER_BYTES_MAX, REFERENCES_MAX, SCHEMA_TEXT_BYTES_MAX,
+};
 
 /// A failure to download from the registry.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +87,12 @@ pub enum ValueError {
     Utf8(#[from] FromUtf8Error),
     #[error("invalid JSON: {0}")]
     InvalidJson(serde_json::Error),
+    #[error("the JSON text is nested more than {NESTING_MAX} levels deep")]
+    JsonTooDeep,
+    #[error(
+        "a number has more than {NUMBER_BYTES_MAX} characters, or its exponent exceeds 32 bits"
+    )]
+    NumberTooLarge,
     #[error("the value does not satisfy the schema's \"{0}\"")]
     Keyword(&'static str),
     #[error("{0}")]

@@ -12,6 +12,8 @@ mod resolve;
 mod tests;
 mod validate;
 
+use std::cmp::Ordering;
+
 use self::pattern::Pattern;
 use crate::document::{Json, Number};
 use crate::work::{Undecided, Work};
@@ -24,6 +26,9 @@ const ABSENT: NodeId = 0;
 
 /// The node of the whole schema.
 const ROOT: NodeId = 1;
+
+/// The steps of a division, for each unit of the weight of its numbers.
+const DIVISION_STEPS: usize = 32;
 
 /// A set of JSON types, with one bit for each.
 type Types = u8;
@@ -92,7 +97,7 @@ enum Rule {
     /// The values are sorted.
     Enum(Vec<Json<'static>>),
     Bound(Bound),
-    MultipleOf(Number),
+    MultipleOf(Number<'static>),
     Pattern(Pattern),
     Unique,
     /// The names are sorted.
@@ -126,14 +131,21 @@ enum Rule {
 /// A limit for a number, or for the length of a string, array or object.
 #[derive(Debug)]
 struct Bound {
-    limit: Number,
+    limit: Number<'static>,
+    /// The limit as a float, which is exact enough for lengths.
+    rounded: f64,
     is_max: bool,
     is_exclusive: bool,
 }
 
 impl Bound {
-    fn allows(&self, number: Number) -> bool {
-        if number == self.limit { !self.is_exclusive } else { (number < self.limit) == self.is_max }
+    /// Returns whether a value is valid, given its comparison with the limit.
+    fn allows(&self, order: Ordering) -> bool {
+        if order.is_eq() { !self.is_exclusive } else { order.is_lt() == self.is_max }
+    }
+
+    fn allows_length(&self, length: usize) -> bool {
+        (length as f64).partial_cmp(&self.rounded).is_some_and(|order| self.allows(order))
     }
 }
 
@@ -176,7 +188,7 @@ fn type_of(value: &Json<'_>) -> Types {
     match value {
         Json::Null => NULL,
         Json::Bool(_) => BOOLEAN,
-        Json::Number(Number::Float(number)) if number.fract() != 0.0 => FRACTION,
+        Json::Number(number) if !number.is_integer() => FRACTION,
         Json::Number(_) => INTEGER,
         Json::String(_) => STRING,
         Json::Array(_) => ARRAY,

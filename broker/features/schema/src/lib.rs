@@ -73,6 +73,12 @@ const REFERENCES_MAX: usize = 200;
 /// The deepest nesting of records or messages in a value.
 const DEPTH_MAX: usize = 64;
 
+/// The deepest nesting of arrays and objects in JSON, which is just within the limit of `serde_json`.
+const NESTING_MAX: usize = 126;
+
+/// The longest text of a JSON number. Jackson, which Java's clients use, has the same limit.
+const NUMBER_BYTES_MAX: usize = 1000;
+
 /// The longest name in a schema, in bytes. Parsers repeat a namespace in each name that it contains.
 const NAME_BYTES_MAX: usize = 512;
 

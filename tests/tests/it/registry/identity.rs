@@ -186,6 +186,30 @@ fn a_schema_is_found_as_another_registry_has_printed_it() {
 }
 
 #[test]
+fn numbers_keep_all_their_digits() {
+    let (_node, _broker, registry) = start();
+    let json = |number: &str| schema("JSON", &format!(r#"{{"maximum":{number}}}"#));
+    let avro = |number: &str| schema("AVRO", &format!(r#"{{"type":"bytes","max":{number}}}"#));
+    let huge = "99999999999999999999";
+    for (subject, [stored, same, other]) in [
+        ("a", ["9999999999999999.99", "9.99999999999999999E+15", "1e16"].map(json)),
+        ("b", [huge, &format!("{huge}.0"), "1e20"].map(json)),
+        ("c", ["1.79769313486232E+308", "179769313486232e294", "1e309"].map(json)),
+        // Java's Avro library rounds fractions, but not integers.
+        ("d", ["9999999999999999.99", "1.0E16", "1.1E16"].map(avro)),
+        ("e", [huge, huge, "100000000000000000000"].map(avro)),
+    ] {
+        let id = registry.register(subject, &stored);
+        assert_eq!(registry.get(&format!("/schemas/ids/{id}/schema")).body, stored["schema"]);
+        assert_found(&registry, subject, &same, id);
+        assert_ne!(registry.register(subject, &other), id);
+    }
+    // The compatibility check rounds the limits, as Confluent's does.
+    registry.register("a", &json("9999999999999999.98"));
+    assert_eq!(registry.try_register("a", &json("9999999999999990")).status, 409);
+}
+
+#[test]
 fn metadata_is_found_without_its_defaults_and_its_version() {
     let (_node, _broker, registry) = start();
     let with = |metadata: Value| json!({"schema": "\"int\"", "metadata": metadata});

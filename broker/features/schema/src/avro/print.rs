@@ -68,7 +68,9 @@ impl Printer<'_> {
         let field_type = json.get("type").map(|child| self.schema(child));
         let default = match (field_type.as_deref(), json.get("default")) {
             // JavaScript prints 1.0 as 1.
-            (Some("\"float\"" | "\"double\""), Some(Json::Number(number))) => {
+            (Some("\"float\"" | "\"double\""), Some(Json::Number(number)))
+                if number.float().is_finite() =>
+            {
                 ("default", Some(serde_json::Value::from(number.float()).to_string()))
             }
             _ => self.copy(json, "default"),

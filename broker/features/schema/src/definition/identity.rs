@@ -5,13 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{Definition, ParsedSchema, Texts};
+use super::{Definition, Format, ParsedSchema, Texts};
 use crate::document::{Json, Number};
 use crate::proto_file::ProtoFile;
 use crate::{Budget, SCHEMA_BYTES_MAX, avro};
-
-/// The magnitude from which a float no longer represents every integer.
-const EXACT_FLOAT_MAX: f64 = (1_u64 << 53) as f64;
 
 impl ParsedSchema {
     /// Returns a text that is equal for two schemas of one format if they have the same structure.
@@ -21,21 +18,17 @@ impl ParsedSchema {
     pub fn identity(&self) -> String {
         match &*self.definition {
             Definition::Avro(_, texts) => match inlined(texts) {
-                Some(root) => Self::spelling(&avro::print(&root, true)),
-                None => with_references(texts),
+                Some(root) => spelling(&avro::print(&root, true), Format::Avro),
+                None => with_references(texts, Format::Avro),
             },
-            Definition::Json(_, texts) => with_references(texts),
+            Definition::Json(_, texts) => with_references(texts, Format::Json),
             Definition::Protobuf(file) => file.identity(),
         }
     }
 
     /// Returns any text without its layout, and JSON with sorted keys. It identifies a schema that cannot be parsed.
     pub fn spelling(text: &str) -> String {
-        let Ok(mut json) = Json::parse(text, &mut Budget::new(SCHEMA_BYTES_MAX)) else {
-            return ProtoFile::spelling(text);
-        };
-        unify_numbers(&mut json);
-        json.print(true)
+        spelling(text, Format::Json)
     }
 
     /// Returns an Avro schema with the definitions from its references.
@@ -88,29 +81,42 @@ fn inlined(texts: &Texts) -> Option<Json<'_>> {
     avro::inline(all.map(|text| Json::parse(text, &mut budget).ok()).collect::<Option<_>>()?)
 }
 
-fn with_references(texts: &Texts) -> String {
+fn with_references(texts: &Texts, format: Format) -> String {
     let mut references = BTreeSet::new();
     for (name, text) in &texts.references {
-        references.insert(format!("\0{name}\0{}", ParsedSchema::spelling(text)));
+        references.insert(format!("\0{name}\0{}", spelling(text, format)));
     }
-    let mut out = ParsedSchema::spelling(&texts.canonical);
+    let mut out = spelling(&texts.canonical, format);
     out.extend(references);
     out
 }
 
-/// Replaces 1.0 with 1, as JavaScript does.
-fn unify_numbers(json: &mut Json<'_>) {
+fn spelling(text: &str, format: Format) -> String {
+    let Ok(mut json) = Json::parse(text, &mut Budget::new(SCHEMA_BYTES_MAX)) else {
+        return ProtoFile::spelling(text);
+    };
+    unify_numbers(&mut json, format);
+    json.print(true)
+}
+
+/// Gives equal numbers one notation, because JavaScript prints 1.0 as 1.
+fn unify_numbers(json: &mut Json<'_>, format: Format) {
     match json {
         Json::Number(number) => {
-            if let Number::Float(float) = *number
-                && float.fract() == 0.0
-                && float.abs() < EXACT_FLOAT_MAX
+            // Java's Avro library rounds these numbers, so its serializers never send the other digits.
+            if format == Format::Avro
+                && number.text().contains(['.', 'e', 'E'])
+                && number.float().is_finite()
+                && let Some(rounded) = Number::new(format!("{:e}", number.float()).into())
             {
-                *number = Number::Integer(float as i128);
+                *number = rounded;
             }
+            *number = number.unified();
         }
-        Json::Array(items) => items.iter_mut().for_each(unify_numbers),
-        Json::Object(members) => members.iter_mut().for_each(|it| unify_numbers(&mut it.value)),
+        Json::Array(items) => items.iter_mut().for_each(|item| unify_numbers(item, format)),
+        Json::Object(members) => {
+            members.iter_mut().for_each(|member| unify_numbers(&mut member.value, format))
+        }
         _ => {}
     }
 }
@@ -118,7 +124,6 @@ fn unify_numbers(json: &mut Json<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::definition::Format;
 
     /// Parses the last text, which references all others.
     fn avro_schema(texts: &[String]) -> ParsedSchema {

@@ -41,6 +41,12 @@ fn spellings_of_a_schema_have_one_canonical_text() {
 }
 
 #[test]
+fn strings_end_at_the_first_quote_that_is_not_escaped() {
+    let text = r#"{"":"","a\\":"\"","b":["\\\"]","é,:",[],{},null,true,false,-1]}"#;
+    assert_eq!(parse(Format::Json, text).canonical(), text);
+}
+
+#[test]
 fn invalid_schemas_are_rejected() {
     let table = r#"
         AVRO "Other" Other
@@ -48,9 +54,11 @@ fn invalid_schemas_are_rejected() {
         AVRO [["int"]] union
         AVRO {"type":"enum","name":"E","symbols":["A"],"default":"B"} "default"
         JSON 7 boolean
+        JSON {"maximum":1e9999999999} exponent
+        JSON {"maximum":01} JSON
         JSON {"type":"record"} "type"
         JSON {"$ref":"file:///etc/passwd"} defined"#;
-    let deep = "[".repeat(100_000);
+    let deep = "[".repeat(100_000) + &"]".repeat(100_000);
     for [format, text, expected] in rows(table).into_iter().chain([["JSON", &deep, "nested"]]) {
         let error = ParsedSchema::parse(Format::from_name(format).unwrap(), text, &[]).unwrap_err();
         assert!(error.0.contains(expected), "{error}");

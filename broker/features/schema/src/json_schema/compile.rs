@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::resolve::{Address, Resolver, ScopeId};
 use super::{
-    ABSENT, ANY, ARRAY, Bound, JsonSchema, Keyword, NUMBER, Node, NodeId, OBJECT, Pattern, Rule,
-    STRING, TYPES, Types,
+    ABSENT, ANY, ARRAY, Bound, DIVISION_STEPS, JsonSchema, Keyword, NUMBER, Node, NodeId, OBJECT,
+    Pattern, Rule, STRING, TYPES, Types,
 };
 use crate::document::{Json, Member};
 use crate::work::abbreviate;
@@ -158,12 +158,13 @@ impl<'a> Compiler<'a> {
                     None => continue,
                     // In draft 4, these keywords are flags for `minimum` and `maximum`.
                     Some(Json::Bool(_)) if names == EXCLUSIVE => continue,
-                    Some(Json::Number(limit)) => *limit,
+                    Some(Json::Number(limit)) => limit.to_static(),
                     Some(_) => return Err(self.invalid(name)),
                 };
                 let has_flag =
                     types == NUMBER && self.get(EXCLUSIVE[side]) == Some(&Json::Bool(true));
                 let bound = Bound {
+                    rounded: limit.float(),
                     limit,
                     is_max: side == 1,
                     is_exclusive: has_flag || names == EXCLUSIVE,
@@ -174,7 +175,7 @@ impl<'a> Compiler<'a> {
         match self.get("multipleOf") {
             None => {}
             Some(Json::Number(unit)) => {
-                self.add("multipleOf", NUMBER, Rule::MultipleOf(*unit), Vec::new())
+                self.add("multipleOf", NUMBER, Rule::MultipleOf(unit.to_static()), Vec::new())
             }
             Some(_) => return Err(self.invalid("multipleOf")),
         }
@@ -372,6 +373,7 @@ fn keyword(name: &'static str, types: Types, rule: Rule, children: Vec<NodeId>) 
             let sources = patterns.iter().map(|pattern| &*pattern.source);
             names.iter().map(String::as_str).chain(sources).map(text).sum()
         }
+        Rule::MultipleOf(unit) => DIVISION_STEPS * unit.weight(),
         Rule::Pattern(pattern) => text(&pattern.source),
         Rule::Dependent(name) => text(name),
         _ => children.len(),

@@ -84,6 +84,13 @@ fn each_keyword_accepts_and_rejects() {
         "type":"integer" 1.0 1.5
         "const":{"a":1,"b":2} {"b":2.0,"a":1} {"a":1}
         "maximum":9007199254740992 9007199254740992 9007199254740993
+        "maximum":9999999999999999.99 9999999999999999.990 1e16
+        "exclusiveMinimum":-0.05 -0.0499999999999999999999 -5E-2
+        "maximum":1.79769313486232E+308 1e308 1e400
+        "type":"integer" 12.5e1 1.0000000000000000001
+        "enum":[0,18446744073709551617] -0.0e7 18446744073709551616
+        "multipleOf":0.03 9999999999999999.99 9999999999999999.98
+        "multipleOf":10.24 1e2000000000 1e-2000000000
         "$schema":"draft-04","minimum":1,"exclusiveMinimum":true 2 1
         "multipleOf":0.01 19.99 0.001
         "maxLength":1 "é" "ab"
@@ -103,6 +110,26 @@ fn each_keyword_accepts_and_rejects() {
         let schema = compile(&format!(r#"{{"$schema":"{DRAFT_2020}",{keywords}}}"#), &[]).unwrap();
         assert!(schema.validate(valid.as_bytes()).is_ok(), "{keywords}");
         assert!(schema.validate(invalid.as_bytes()).is_err(), "{keywords}");
+    }
+}
+
+#[test]
+fn generated_numbers_are_compared_and_divided_as_in_a_decimal_library() {
+    let rng = &mut SeededRng::new(1);
+    let mut generate = || {
+        let parts = ["|-", "0|1|2|10|25|300", "|.0|.5|.05|.50|.125", "|e0|e1|E+2|e-1|e-03"];
+        let choices = parts.map(|part| Vec::from_iter(part.split('|')));
+        let text: String = choices.iter().map(|all| all[rng.index(all.len())]).collect();
+        let decimal: bigdecimal::BigDecimal = text.parse().unwrap();
+        (Number::new(text.into()).unwrap(), decimal)
+    };
+    let zero = bigdecimal::BigDecimal::from(0);
+    for _ in 0..20_000 {
+        let [(left, x), (right, y)] = [(); 2].map(|()| generate());
+        assert_eq!(left.cmp(&right), x.cmp(&y), "{x} {y}");
+        assert_eq!(left.unified().text() == right.unified().text(), x == y, "{x} {y}");
+        assert_eq!(left.is_integer(), x.is_integer(), "{x}");
+        assert_eq!(left.is_multiple_of(&right), y != zero && &x % &y == zero, "{x} {y}");
     }
 }
 

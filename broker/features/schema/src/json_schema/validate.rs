@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ABSENT, JsonSchema, Keyword, NodeId, ROOT, Rule, type_of};
+use super::{ABSENT, DIVISION_STEPS, JsonSchema, Keyword, NodeId, ROOT, Rule, type_of};
 use crate::document::{Json, Number};
 use crate::work::{Undecided, Work, abbreviate};
 use crate::{Budget, ValueError};
@@ -22,9 +22,8 @@ impl JsonSchema {
             .map_err(|_| ValueError::Malformed("the value is not valid UTF-8"))?;
         let mut budget = Budget::new(DOCUMENT_BYTES_MAX);
         let value = Json::parse(text, &mut budget).map_err(|error| match error {
-            // The limits of the parser are errors in the data, and all others are errors in the syntax.
-            ValueError::InvalidJson(error) if !error.is_data() => ValueError::InvalidJson(error),
-            _ => ValueError::Undecided("the document has too many values or levels"),
+            ValueError::InvalidJson(_) => error,
+            _ => ValueError::Undecided("the document has too many values, levels or digits"),
         })?;
         let mut validator = Validator {
             schema: self,
@@ -77,6 +76,7 @@ impl<'a> Validator<'a> {
     /// Returns whether a subschema accepts a value.
     fn node(&mut self, id: NodeId, value: &Json<'_>) -> Result<bool, Undecided> {
         self.work.enter()?;
+        self.work.spend(value.as_number().map_or(0, Number::weight))?;
         let (start, value_type) = (self.evaluated.len(), type_of(value));
         let is_valid = all(&self.schema.nodes[id].keywords, |keyword| {
             self.work.spend(1)?;
@@ -193,15 +193,15 @@ impl<'a> Validator<'a> {
                 self.work.spend(search_steps(values.len()))?;
                 values.as_slice().binary_search(value).is_ok()
             }
-            (Rule::Bound(bound), Json::Number(number)) => bound.allows(*number),
+            (Rule::Bound(bound), Json::Number(number)) => bound.allows(number.cmp(&bound.limit)),
             (Rule::Bound(bound), Json::String(text)) => {
                 self.work.spend(value.weight())?;
-                bound.allows(Number::Integer(text.chars().count() as i128))
+                bound.allows_length(text.chars().count())
             }
-            (Rule::Bound(bound), _) => bound.allows(Number::Integer(part_count(value) as i128)),
+            (Rule::Bound(bound), _) => bound.allows_length(part_count(value)),
             (Rule::MultipleOf(unit), Json::Number(number)) => {
-                self.work.spend(32)?;
-                number.is_multiple_of(*unit)
+                self.work.spend(keyword.weight + DIVISION_STEPS * value.weight())?;
+                number.is_multiple_of(unit)
             }
             (Rule::Pattern(pattern), Json::String(text)) => {
                 pattern.matches(text, &mut self.work)?

@@ -3,7 +3,7 @@
 use super::Comparison;
 use super::shape::{Form, Shape};
 use crate::json_schema::{
-    ABSENT, ARRAY, INTEGER, Keyword, NUMBER, NodeId, OBJECT, Pattern, Rule, Types,
+    ABSENT, ARRAY, DIVISION_STEPS, INTEGER, Keyword, NUMBER, NodeId, OBJECT, Pattern, Rule, Types,
 };
 use crate::rejection::Policy;
 use crate::work::Undecided;
@@ -165,11 +165,17 @@ impl<'a> Comparison<'a> {
             },
             (None, _, Some([added, _])) => Some(added),
             (Some(old), new, Some([_, stricter])) => match (old, new) {
+                // Confluent's registry rounds the limits for this comparison.
                 (Rule::Bound(old), Rule::Bound(new)) => {
-                    old.limit != new.limit && !new.allows(old.limit)
+                    if new.is_max {
+                        new.rounded < old.rounded
+                    } else {
+                        new.rounded > old.rounded
+                    }
                 }
                 (Rule::MultipleOf(old), Rule::MultipleOf(new)) => {
-                    old != new && !old.is_multiple_of(*new)
+                    self.report.work.spend(DIVISION_STEPS * old.weight())?;
+                    old != new && !old.is_multiple_of(new)
                 }
                 (Rule::Pattern(old), Rule::Pattern(new)) => old.source != new.source,
                 _ => false,
