@@ -249,11 +249,7 @@ impl Codec {
         let budget = || Budget::new(self.value_bytes_max);
         let entry = self.entry(source, *id);
         let body = match entry.schema.as_ref().map_err(Clone::clone)? {
-            Schema::Avro(schema) => {
-                budget().charge_json(json, VALUE_BYTES)?;
-                let value = node_common::json::from_slice(json.as_bytes());
-                schema.to_bytes(&value.map_err(ValueError::InvalidJson)?, budget())?
-            }
+            Schema::Avro(schema) => schema.to_bytes(json, budget())?,
             Schema::Protobuf(schema) => schema.to_bytes(json, message.as_deref(), budget())?,
             // Like Confluent's serializers by default, this does not validate against the schema.
             Schema::Json => {

@@ -52,7 +52,7 @@ fn avro_encoding_applies_defaults_and_selects_union_branches() {
         {"name": "c", "type": "bytes", "default": "\u{ff}"},
     ]);
     let schema = avro(&record("R", fields)).unwrap();
-    let encode = |json| schema.to_bytes(&json, Budget::new(LIMIT));
+    let encode = |json: Value| schema.to_bytes(&json.to_string(), Budget::new(LIMIT));
     let defaults = [2, 14, 0, 2, 0xff];
     assert_eq!(encode(json!({})).unwrap(), [&[0][..], &defaults].concat());
     assert_eq!(encode(json!({"a": 3})).unwrap(), [&[6, 6][..], &defaults].concat());
@@ -67,7 +67,9 @@ fn avro_encoding_applies_defaults_and_selects_union_branches() {
 
 #[test]
 fn avro_decimals_are_encoded_without_rounding() {
-    let encode = |schema: Value, json| avro(&schema).unwrap().to_bytes(&json, Budget::new(LIMIT));
+    let encode = |schema: Value, json: Value| {
+        avro(&schema).unwrap().to_bytes(&json.to_string(), Budget::new(LIMIT))
+    };
     let bytes = || json!({"type": "bytes", "logicalType": "decimal", "scale": 2});
     let fixed =
         || json!({"type": "fixed", "name": "F", "size": 2, "logicalType": "decimal", "scale": 2});
@@ -101,12 +103,17 @@ fn avro_times_and_floats_round_trip_as_readable_text() {
         (json!("float"), json!(0.1), json!(0.1)),
     ] {
         let schema = avro(&schema).unwrap();
-        let bytes = schema.to_bytes(&stored, Budget::new(LIMIT)).unwrap();
+        let bytes = schema.to_bytes(&stored.to_string(), Budget::new(LIMIT)).unwrap();
         assert_eq!(schema.to_json(&bytes, LIMIT).unwrap(), shown.to_string());
-        assert_eq!(schema.to_bytes(&shown, Budget::new(LIMIT)).unwrap(), bytes, "{shown}");
+        assert_eq!(
+            schema.to_bytes(&shown.to_string(), Budget::new(LIMIT)).unwrap(),
+            bytes,
+            "{shown}"
+        );
     }
     for wrong in ["2026-12-17T10:00:00", "2026-12-17T10:00:00.0001Z", "soon"] {
-        let encoded = avro(&millis()).unwrap().to_bytes(&json!(wrong), Budget::new(LIMIT));
+        let encoded =
+            avro(&millis()).unwrap().to_bytes(&json!(wrong).to_string(), Budget::new(LIMIT));
         assert_fails(encoded, "expected a timestamp such as");
     }
 }
@@ -123,7 +130,7 @@ fn avro_values_are_limited_in_size_and_depth() {
     assert_fails(list.to_json(&vec![2; 100_000], LIMIT), "recursion");
     let infinite = avro(&record("I", json!([{"name": "i", "type": "I", "default": {}}]))).unwrap();
     assert_fails(infinite.to_json(&[], LIMIT), "recursion");
-    assert_fails(infinite.to_bytes(&json!({}), Budget::new(LIMIT)), "nested too deeply");
+    assert_fails(infinite.to_bytes("{}", Budget::new(LIMIT)), "nested too deeply");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use tests::browser::Browser;
 use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
 use tests::ports::free_port;
-use tests::registry::{Registry, avro_record};
+use tests::registry::{Registry, avro_record, schema};
 use tests::tool::{ToolOutput, output_of};
 
 use super::{proto3, referring, start};
@@ -65,6 +65,15 @@ fn the_cli_manages_a_subject() {
     assert!(cli("schema list --deleted").ok().contains("a/b"));
     let _ = cli("schema delete a/b --permanent --yes").ok();
     assert_eq!(cli("schema list --deleted --json").ok(), "[]\n");
+}
+
+#[test]
+fn the_cli_encodes_a_decimal_number_without_rounding() {
+    let (_node, broker, registry) = start();
+    let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":18,"scale":2}"#;
+    registry.register("t-value", &schema("AVRO", decimal));
+    let _ = run(&broker, "produce t --schema", "9999999999999999.99\n1.500\n").ok();
+    assert_eq!(run(&broker, "consume t", "").ok(), "\"9999999999999999.99\"\n\"1.50\"\n");
 }
 
 #[test]

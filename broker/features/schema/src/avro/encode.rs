@@ -6,19 +6,20 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bigdecimal::BigDecimal;
-use serde_json::Value;
 
 use super::{AvroSchema, DECIMAL_MAX, Field, TimeType, Type, TypeId};
+use crate::document::{Json, Member};
 use crate::{Budget, DEPTH_MAX, ValueError};
 
 /// The charge for each attempt to encode a value, in addition to its bytes.
 const ATTEMPT_BYTES: usize = 64;
 
 impl AvroSchema {
-    /// Encodes `json`. Encoded values and failed attempts to match a union are charged to `budget`.
-    pub(crate) fn to_bytes(&self, json: &Value, budget: Budget) -> Result<Vec<u8>, ValueError> {
+    /// Encodes JSON text. Its tree, the encoded values and failed attempts to match a union are charged to `budget`.
+    pub(crate) fn to_bytes(&self, text: &str, mut budget: Budget) -> Result<Vec<u8>, ValueError> {
+        let json = Json::parse(text, &mut budget)?;
         let mut writer = Writer { types: &self.types, out: Vec::new(), budget, is_default: false };
-        writer.value(self.root, json, 0)?;
+        writer.value(self.root, &json, 0)?;
         if matches!(self.types[self.root], Type::Bytes { .. }) {
             // Only the last byte of the length is below 0x80.
             let length_bytes = 1 + writer.out.iter().take_while(|byte| **byte >= 0x80).count();
@@ -37,14 +38,14 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn value(&mut self, id: TypeId, json: &Value, depth: usize) -> Result<(), ValueError> {
-        self.budget.charge(ATTEMPT_BYTES)?;
+    fn value(&mut self, id: TypeId, json: &Json<'_>, depth: usize) -> Result<(), ValueError> {
+        self.budget.charge(ATTEMPT_BYTES + json.as_number().map_or(0, |it| it.text().len()))?;
         if depth > 2 * DEPTH_MAX {
             return Err(ValueError::Malformed("the value is nested too deeply"));
         }
         match (&self.types[id], json) {
             (Type::Union(branches), _) => self.union(branches, json, depth)?,
-            (Type::Array(id), Value::Array(items)) => {
+            (Type::Array(id), Json::Array(items)) => {
                 self.long(items.len() as i64);
                 for (index, item) in items.iter().enumerate() {
                     self.value(*id, item, depth + 1)
@@ -52,29 +53,30 @@ impl Writer<'_> {
                 }
                 self.out.extend((!items.is_empty()).then_some(0));
             }
-            (Type::Map(id), Value::Object(entries)) => {
+            (Type::Map(id), Json::Object(entries)) => {
                 self.long(entries.len() as i64);
-                for (key, value) in entries {
+                for Member { key, value, .. } in entries {
                     self.budget.charge(key.len())?;
                     self.sized(key.as_bytes());
-                    self.value(*id, value, depth + 1).map_err(|error| error.within(key))?;
+                    self.value(*id, value, depth + 1).map_err(|error| error.within(&**key))?;
                 }
                 self.out.extend((!entries.is_empty()).then_some(0));
             }
-            (Type::Record { fields, index, .. }, Value::Object(object)) => {
+            (Type::Record { fields, index, .. }, Json::Object(members)) => {
+                let mut keys = members.iter().map(|member| &*member.key);
                 self.budget
-                    .charge(object.keys().map(|key| size_of::<String>() + key.len()).sum())?;
-                if let Some(unknown) = object.keys().find(|key| !index.contains_key(*key)) {
-                    return Err(ValueError::UnknownField(unknown.clone()));
+                    .charge(keys.clone().map(|key| size_of::<String>() + key.len()).sum())?;
+                if let Some(unknown) = keys.find(|key| !index.contains_key(*key)) {
+                    return Err(ValueError::UnknownField(unknown.to_owned()));
                 }
                 for field in fields {
-                    self.field(field, object.get(&field.name), depth)?;
+                    self.field(field, json.get(&field.name), depth)?;
                 }
             }
             (other, _) => {
                 let before = self.out.len();
                 if self.scalar(other, json).is_none() {
-                    let found = json.to_string();
+                    let found = json.print(false);
                     self.budget.charge(found.len())?;
                     let expected = match other {
                         Type::Int(Some(time)) | Type::Long(Some(time)) => time.example(),
@@ -89,10 +91,13 @@ impl Writer<'_> {
     }
 
     /// Returns `None` if the value does not have the expected type.
-    fn scalar(&mut self, expected: &Type, json: &Value) -> Option<()> {
+    fn scalar(&mut self, expected: &Type, json: &Json<'_>) -> Option<()> {
         match expected {
-            Type::Null => json.as_null()?,
-            Type::Boolean => self.out.push(json.as_bool()?.into()),
+            Type::Null => (*json == Json::Null).then_some(())?,
+            Type::Boolean => match json {
+                Json::Bool(value) => self.out.push((*value).into()),
+                _ => return None,
+            },
             Type::Int(time) => self.long(i32::try_from(integer(json, *time)?).ok()?.into()),
             Type::Long(time) => self.long(integer(json, *time)?),
             Type::Float => self.out.extend((float(json)? as f32).to_le_bytes()),
@@ -115,15 +120,13 @@ impl Writer<'_> {
     fn field(
         &mut self,
         field: &Field,
-        json: Option<&Value>,
+        json: Option<&Json<'_>>,
         depth: usize,
     ) -> Result<(), ValueError> {
         let result = match (json, &field.default) {
             (Some(json), _) => self.value(field.type_id, json, depth + 1),
             (None, Some(default)) => {
-                // A parsed value is much larger than its text.
-                self.budget.charge(default.len() * ATTEMPT_BYTES)?;
-                let default: Value = node_common::json::from_slice(default.as_bytes())?;
+                let default = Json::parse(default, &mut self.budget)?;
                 let was_default = std::mem::replace(&mut self.is_default, true);
                 let result = self.value(field.type_id, &default, depth + 1);
                 self.is_default = was_default;
@@ -134,19 +137,24 @@ impl Writer<'_> {
         result.map_err(|error| error.within(&field.name))
     }
 
-    fn union(&mut self, branches: &[TypeId], json: &Value, depth: usize) -> Result<(), ValueError> {
+    fn union(
+        &mut self,
+        branches: &[TypeId],
+        json: &Json<'_>,
+        depth: usize,
+    ) -> Result<(), ValueError> {
         let types = self.types;
         self.budget.charge(size_of_val(branches))?;
         let mut attempts: Vec<_> =
             (0_i64..).zip(branches).map(|(index, id)| (index, *id, json)).collect();
         // An integer prefers a branch that does not round it.
-        attempts.sort_by_key(|(_, id, _)| {
-            json.is_i64() && matches!(types[*id], Type::Float | Type::Double)
-        });
-        if let Some(object) = json.as_object().filter(|object| object.len() == 1) {
+        if integer(json, None).is_some() {
+            attempts.sort_by_key(|(_, id, _)| matches!(types[*id], Type::Float | Type::Double));
+        }
+        if json.members().len() == 1 {
             let named = attempts
                 .iter()
-                .find_map(|&(index, id, _)| Some((index, id, object.get(types[id].name())?)));
+                .find_map(|&(index, id, _)| Some((index, id, json.get(types[id].name())?)));
             attempts.extend(named);
         }
         let mut last_error = ValueError::Malformed("the value fits no branch of the union");
@@ -174,46 +182,52 @@ impl Writer<'_> {
         self.out.extend_from_slice(bytes);
     }
 
-    fn decimal_or_bytes(&self, json: &Value, scale: Option<usize>) -> Option<Vec<u8>> {
+    fn decimal_or_bytes(&self, json: &Json<'_>, scale: Option<usize>) -> Option<Vec<u8>> {
         match scale {
-            Some(scale) if !self.is_default && !json.is_object() => unscaled(json, scale),
+            Some(scale) if !self.is_default && json.members().is_empty() => unscaled(json, scale),
             _ => self.bytes(json),
         }
     }
 
-    fn bytes(&self, json: &Value) -> Option<Vec<u8>> {
+    fn bytes(&self, json: &Json<'_>) -> Option<Vec<u8>> {
         match json {
-            Value::String(text) if self.is_default => {
+            Json::String(text) if self.is_default => {
                 text.chars().map(|c| u8::try_from(c).ok()).collect()
             }
-            Value::String(text) => Some(text.clone().into_bytes()),
-            Value::Object(object) if object.len() == 1 => {
-                BASE64_STANDARD.decode(object.get("base64")?.as_str()?).ok()
+            Json::String(text) => Some(text.as_bytes().to_vec()),
+            Json::Object(members) if members.len() == 1 => {
+                BASE64_STANDARD.decode(json.text("base64")?).ok()
             }
             _ => None,
         }
     }
 }
 
-fn integer(json: &Value, time: Option<TimeType>) -> Option<i64> {
-    json.as_i64().or_else(|| time?.parse(json.as_str()?))
+fn integer(json: &Json<'_>, time: Option<TimeType>) -> Option<i64> {
+    match json {
+        Json::Number(number) => number.text().parse().ok(),
+        _ => time?.parse(json.as_str()?),
+    }
 }
 
-fn float(json: &Value) -> Option<f64> {
+fn float(json: &Json<'_>) -> Option<f64> {
     match json.as_str() {
         Some(name @ ("Infinity" | "-Infinity" | "NaN")) => name.parse().ok(),
-        _ => json.as_f64(),
+        _ => Some(json.as_number()?.float()).filter(|float| float.is_finite()),
     }
 }
 
 /// Returns a decimal times 10^`scale` in big-endian two's complement, or `None` if that is not an integer.
-fn unscaled(json: &Value, scale: usize) -> Option<Vec<u8>> {
-    let text = json.as_str().map_or_else(|| json.to_string(), str::to_owned);
+fn unscaled(json: &Json<'_>, scale: usize) -> Option<Vec<u8>> {
+    let text = json.as_str().or_else(|| Some(json.as_number()?.text()))?;
     // Parsing takes quadratic time. A byte has fewer than three digits, and the scale can add zeros.
     if text.len() > 4 * DECIMAL_MAX {
         return None;
     }
     let number: BigDecimal = text.parse().ok()?;
+    // Zeros at the end of the fraction do not count.
+    let number =
+        if number.fractional_digit_count() > scale as i64 { number.normalized() } else { number };
     let fits = (-(DECIMAL_MAX as i64)..=scale as i64).contains(&number.fractional_digit_count());
     fits.then(|| number.with_scale(scale as i64).into_bigint_and_exponent().0.to_signed_bytes_be())
 }
