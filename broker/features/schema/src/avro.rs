@@ -25,7 +25,7 @@ use std::sync::Arc;
 pub(crate) use self::inline::inline;
 pub(crate) use self::print::print;
 use self::time::TimeType;
-use crate::document::Json;
+use crate::document::{Json, without_comments};
 use crate::{Budget, SchemaError, check_name};
 
 /// The largest size and scale of a decimal that is shown as a number. Converting one takes quadratic time.
@@ -118,6 +118,7 @@ impl Type {
 impl AvroSchema {
     /// Parses `texts`, in which each schema follows the schemas that it references. The last one describes the values.
     pub(crate) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, SchemaError> {
+        let texts: Vec<_> = texts.iter().map(|text| without_comments(text)).collect();
         let documents = texts.iter().map(|text| Json::parse(text, budget));
         Self::new(&documents.collect::<Result<Vec<_>, _>>()?, budget)
     }

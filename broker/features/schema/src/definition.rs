@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::avro::{self, AvroSchema};
-use crate::document::Json;
+use crate::document::{Json, without_comments};
 use crate::json_schema::JsonSchema;
 use crate::proto_file::ProtoFile;
 pub use crate::rejection::{Incompatibility, InvalidPayload, InvalidSchema, Policy};
@@ -264,6 +264,9 @@ fn parse_documents(
             return Err(FetchError::TooManyReferences.into());
         }
     }
+    // The specification of Avro has no comments, but Java's parser skips them.
+    let stripped = (format == Format::Avro).then(|| without_comments(text));
+    let text = stripped.as_deref().unwrap_or(text);
     let all = references.iter().map(|(_, text)| &**text).chain([text]);
     if all.clone().map(str::len).sum::<usize>() > SCHEMA_TEXT_BYTES_MAX {
         return Err(FetchError::SchemaTooLarge.into());

@@ -253,3 +253,27 @@ fn string_length(text: &str) -> usize {
     let mut quotes = text.match_indices('"').skip(1).map(|(index, _)| index);
     quotes.find(is_end).map_or(text.len(), |index| index + 1)
 }
+
+/// Replaces the comments `/* */` and `//` with spaces, so that errors keep their line and column.
+pub(crate) fn without_comments(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(start) = rest.find(['"', '/']) {
+        let tail = &rest[start..];
+        let length = match tail.as_bytes() {
+            [b'"', ..] => Some(string_length(tail)),
+            [_, b'/', ..] => tail.find(['\n', '\r']).or(Some(tail.len())),
+            [_, b'*', ..] => tail[2..].find("*/").map(|length| length + "/**/".len()),
+            _ => None,
+        };
+        let Some((token, after)) = length.map(|length| tail.split_at(length)) else { break };
+        out.push_str(&rest[..start]);
+        if token.starts_with('"') {
+            out.push_str(token);
+        } else {
+            out.extend(token.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }));
+        }
+        rest = after;
+    }
+    out + rest
+}

@@ -185,6 +185,26 @@ fn a_schema_is_found_as_another_registry_has_printed_it() {
     assert_found(&registry, "user", &user, id);
 }
 
+/// Asserts that an Avro schema is stored as Java prints it, and that the CLI can use an imported copy of its text.
+#[track_caller]
+fn assert_printed_as(text: &str, printed: &str, value: &str) {
+    let (_node, broker, registry) = start();
+    let id = registry.register("a", &schema("AVRO", text));
+    assert_eq!(registry.get(&format!("/schemas/ids/{id}/schema")).body, printed);
+    import(&registry, "t-value", 100, schema("AVRO", text));
+    assert_found(&registry, "t-value", &schema("AVRO", printed), 100);
+    let _ = run(&broker, "produce t --schema", value).ok();
+    assert_eq!(run(&broker, "consume t", "").ok().trim(), value);
+}
+
+#[test]
+fn an_avro_schema_may_have_comments() {
+    let text = r#"/*/ A "licence. é */ {"type": "enum", // It's /* a " line.
+        "name": /**/ "E", "doc": "\"http://a/*b*/\\", "symbols": ["A" /* , "B" */]}"#;
+    let printed = r#"{"type":"enum","name":"E","doc":"\"http://a/*b*/\\","symbols":["A"]}"#;
+    assert_printed_as(text, printed, r#""A""#);
+}
+
 #[test]
 fn numbers_keep_all_their_digits() {
     let (_node, _broker, registry) = start();

@@ -53,6 +53,9 @@ fn invalid_schemas_are_rejected() {
         AVRO ["int","int"] twice
         AVRO [["int"]] union
         AVRO {"type":"enum","name":"E","symbols":["A"],"default":"B"} "default"
+        AVRO "int"/* JSON
+        AVRO {"type":"int","a":1/**/2} JSON
+        JSON {/**/} JSON
         JSON 7 boolean
         JSON {"maximum":1e9999999999} exponent
         JSON {"maximum":01} JSON
