@@ -22,7 +22,7 @@ mod time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(crate) use self::inline::inline;
+pub(crate) use self::inline::{inline, reorder};
 pub(crate) use self::print::print;
 use self::time::TimeType;
 use crate::document::{Json, without_comments};
@@ -41,6 +41,8 @@ type TypeId = usize;
 pub(crate) struct AvroSchema {
     types: Arc<[Type]>,
     root: TypeId,
+    /// Whether each document defines its types once and before their use, as the specification requires.
+    pub(crate) is_ordered: bool,
 }
 
 /// An Avro type. Only decimals have a `scale`. `index` maps the name of a field or symbol to its position.
@@ -125,14 +127,23 @@ impl AvroSchema {
 
     /// Like [`Self::parse`], for texts that are already parsed as JSON.
     pub(crate) fn new(documents: &[Json<'_>], budget: &mut Budget) -> Result<Self, SchemaError> {
-        let mut parser =
-            Parser { types: vec![Type::Null], names: BTreeMap::new(), first: 0, budget };
+        let mut parser = Parser {
+            types: vec![Type::Null],
+            names: BTreeMap::new(),
+            undefined: BTreeMap::new(),
+            first: 0,
+            is_ordered: true,
+            budget,
+        };
         let mut root = 0;
         for document in documents {
             parser.first = parser.types.len();
             root = parser.parse(document, "")?;
+            if let Some((name, _)) = parser.undefined.pop_first() {
+                return Err(SchemaError::Undefined(name));
+            }
         }
-        Ok(Self { types: parser.types.into(), root })
+        Ok(Self { types: parser.types.into(), root, is_ordered: parser.is_ordered })
     }
 
     /// Returns the full name of the top-level type.
@@ -161,8 +172,11 @@ impl AvroSchema {
 struct Parser<'a> {
     types: Vec<Type>,
     names: BTreeMap<String, TypeId>,
+    /// The types that have been used, and whose definition must follow.
+    undefined: BTreeMap<String, TypeId>,
     /// The first type of the current document. A document may repeat a definition from its references.
     first: TypeId,
+    is_ordered: bool,
     budget: &'a mut Budget,
 }
 
@@ -178,15 +192,33 @@ impl Parser<'_> {
             (_, Some("map")) => Type::Map(self.parse(required(json, "values", Some)?, namespace)?),
             (_, Some(name)) => match Type::primitive(name, json) {
                 Some(primitive) => primitive,
-                None => {
-                    let found = self.names.get(&qualify(name, namespace)).or(self.names.get(name));
-                    return found.copied().ok_or_else(|| SchemaError::Undefined(name.to_owned()));
-                }
+                None => return self.find(name, namespace),
             },
             (None, None) => return Err(SchemaError::attribute("type", json.print(false))),
         };
         self.types.push(parsed);
         Ok(self.types.len() - 1)
+    }
+
+    /// Returns the type that a name refers to. Like Java's parser since Avro 1.12, this allows a later definition.
+    fn find(&mut self, name: &str, namespace: &str) -> Result<TypeId, SchemaError> {
+        let full = qualify(name, namespace);
+        let found = self.names.get(&full).or(self.names.get(name));
+        if let Some(id) = found.or(self.undefined.get(&full)) {
+            return Ok(*id);
+        }
+        self.is_ordered = false;
+        let full = self.name(name, namespace)?;
+        let id = self.declare(&full);
+        self.undefined.insert(full, id);
+        Ok(id)
+    }
+
+    /// Adds a type that has only a name until its definition is complete.
+    fn declare(&mut self, full: &str) -> TypeId {
+        let name = Name { full: full.to_owned(), aliases: BTreeSet::new() };
+        self.types.push(Type::Fixed { name, size: 0, scale: None });
+        self.types.len() - 1
     }
 
     fn union(&mut self, branches: &[Json<'_>], namespace: &str) -> Result<Type, SchemaError> {
@@ -221,16 +253,14 @@ impl Parser<'_> {
             json.text("namespace").unwrap_or(namespace),
         )?;
         let (namespace, _) = split(&full);
-        let id = self.types.len();
-        let is_repeated =
-            self.names.insert(full.clone(), id).is_some_and(|earlier| earlier >= self.first);
-        if is_repeated || Type::primitive(&full, json).is_some() {
-            return Err(SchemaError::Repeated { kind: "type", name: full });
+        if Type::primitive(&full, json).is_some() {
+            return Err(SchemaError::ReservedName(full));
         }
-        // A recursive type needs its name while its fields are parsed.
-        let name = |aliases| Name { full: full.clone(), aliases };
-        self.types.push(Type::Fixed { name: name(BTreeSet::new()), size: 0, scale: None });
-        let name = name(self.aliases(json, namespace)?.into_iter().collect());
+        let id = self.undefined.remove(&full).unwrap_or_else(|| self.declare(&full));
+        let earlier = self.names.insert(full.clone(), id);
+        self.is_ordered &= earlier.is_none_or(|earlier| earlier < self.first);
+        let aliases = self.aliases(json, namespace)?.into_iter().collect();
+        let name = Name { full: full.clone(), aliases };
         self.types[id] = match kind {
             "fixed" => {
                 let size = required(json, "size", Json::as_count)?;

@@ -272,19 +272,26 @@ fn parse_documents(
         return Err(FetchError::SchemaTooLarge.into());
     }
     budget.charge(2 * text.len())?;
-    let documents = all.map(|text| Json::parse(text, budget)).collect::<Result<Vec<_>, _>>()?;
-    let root = &documents[references.len()];
+    let mut documents = all.map(|text| Json::parse(text, budget)).collect::<Result<Vec<_>, _>>()?;
     let texts = |canonical: String, normalized| Texts {
         canonical: canonical.into(),
         normalized,
         references: references.clone(),
     };
     Ok(if format == Format::Avro {
-        Definition::Avro(
-            AvroSchema::new(&documents, budget)?,
-            texts(avro::print(root, false), avro::print(root, true)),
-        )
+        let schema = AvroSchema::new(&documents, budget)?;
+        let root = match schema.is_ordered {
+            true => documents.swap_remove(references.len()),
+            false => avro::reorder(documents)?,
+        };
+        let canonical = avro::print(&root, false);
+        if !schema.is_ordered {
+            // Moving the definitions can exceed a limit, and the stored text must remain valid.
+            Json::parse(&canonical, &mut Budget::new(SCHEMA_BYTES_MAX))?;
+        }
+        Definition::Avro(schema, texts(canonical, avro::print(&root, true)))
     } else {
+        let root = &documents[references.len()];
         let named: Vec<_> =
             references.iter().map(|(name, _)| name.as_str()).zip(&documents).collect();
         Definition::Json(

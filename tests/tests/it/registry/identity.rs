@@ -206,6 +206,19 @@ fn an_avro_schema_may_have_comments() {
 }
 
 #[test]
+fn an_avro_type_may_be_defined_after_its_use_and_repeated() {
+    let text = r#"{"type":"record","name":"n.R","fields":[{"name":"a","type":["null","E"]},
+        {"name":"b","type":{"type":"enum","name":"E","symbols":["A"]}},
+        {"name":"c","type":{"type":"enum","name":"n.E","symbols":["A"]}}]}"#;
+    let printed = concat!(
+        r#"{"type":"record","name":"R","namespace":"n","fields":["#,
+        r#"{"name":"a","type":["null",{"type":"enum","name":"E","symbols":["A"]}]},"#,
+        r#"{"name":"b","type":"E"},{"name":"c","type":"E"}]}"#
+    );
+    assert_printed_as(text, printed, r#"{"a":"A","b":"A","c":"A"}"#);
+}
+
+#[test]
 fn numbers_keep_all_their_digits() {
     let (_node, _broker, registry) = start();
     let json = |number: &str| schema("JSON", &format!(r#"{{"maximum":{number}}}"#));

@@ -78,7 +78,7 @@ impl ParsedSchema {
 fn inlined(texts: &Texts) -> Option<Json<'_>> {
     let mut budget = Budget::new(SCHEMA_BYTES_MAX);
     let all = texts.references.iter().map(|(_, text)| text).chain([&texts.canonical]);
-    avro::inline(all.map(|text| Json::parse(text, &mut budget).ok()).collect::<Option<_>>()?)
+    avro::inline(all.map(|text| Json::parse(text, &mut budget).ok()).collect::<Option<_>>()?).ok()
 }
 
 fn with_references(texts: &Texts, format: Format) -> String {

@@ -52,6 +52,9 @@ fn invalid_schemas_are_rejected() {
         AVRO "Other" Other
         AVRO ["int","int"] twice
         AVRO [["int"]] union
+        AVRO ["F",{"type":"fixed","name":"F","size":1}] twice
+        AVRO [{"type":"fixed","name":"F","size":1},{"type":"map","values":{"type":"fixed","name":"F","size":2}}] twice
+        AVRO {"type":"record","name":"R","fields":[{"name":"a","type":{"type":"fixed","name":"R","size":1}}]} twice
         AVRO {"type":"enum","name":"E","symbols":["A"],"default":"B"} "default"
         AVRO "int"/* JSON
         AVRO {"type":"int","a":1/**/2} JSON
@@ -65,6 +68,27 @@ fn invalid_schemas_are_rejected() {
     for [format, text, expected] in rows(table).into_iter().chain([["JSON", &deep, "nested"]]) {
         let error = ParsedSchema::parse(Format::from_name(format).unwrap(), text, &[]).unwrap_err();
         assert!(error.0.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_type_may_be_defined_later_unless_its_text_gets_too_deep() {
+    let record = |name: &str, kind: &str| {
+        format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"a","type":{kind}}}]}}"#)
+    };
+    let references = [("End".to_owned(), parse(Format::Avro, &record("End", r#""int""#)))];
+    let chain = |length: usize| {
+        let links = (0..length).map(|n| record(&format!("n.R{n}"), &format!(r#""R{}""#, n + 1)));
+        let last = record(&format!("n.R{length}"), r#""End""#);
+        let text = format!("[{},{last}]", Vec::from_iter(links).join(","));
+        ParsedSchema::parse(Format::Avro, &text, &references)
+    };
+    let canonical = chain(30).unwrap().canonical();
+    assert!(canonical.contains(r#""type":"End""#) && canonical.ends_with(r#""n.R30"]"#));
+    let stored = ParsedSchema::parse(Format::Avro, &canonical, &references).unwrap();
+    assert_eq!(stored.canonical(), canonical);
+    for length in [60, 5000] {
+        assert!(chain(length).unwrap_err().0.contains("nested"));
     }
 }
 
