@@ -145,6 +145,14 @@ impl ParsedSchema {
         }
     }
 
+    /// Returns a pattern of a JSON Schema that has an unmatched bracket or starts with a quantifier.
+    pub fn malformed_pattern(&self) -> Option<&str> {
+        match &*self.definition {
+            Definition::Json(schema, _) => schema.malformed_pattern.as_deref(),
+            _ => None,
+        }
+    }
+
     /// Returns the text in a standard layout. Parsing and printing it again gives the same text.
     pub fn canonical(&self) -> String {
         match &*self.definition {

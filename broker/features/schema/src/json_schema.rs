@@ -13,6 +13,7 @@ mod tests;
 mod validate;
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use self::pattern::Pattern;
 use crate::document::{Json, Number};
@@ -60,6 +61,7 @@ pub(crate) struct JsonSchema {
     pub(crate) title: Option<String>,
     /// The reason why documents cannot be validated.
     pub(crate) problem: Option<String>,
+    pub(crate) malformed_pattern: Option<Arc<str>>,
 }
 
 /// A subschema. A value must satisfy all its keywords. The flags matter only to comparisons.

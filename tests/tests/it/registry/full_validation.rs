@@ -114,11 +114,26 @@ fn a_schema_that_cannot_validate_is_reported_and_its_records_pass() {
         });
     }
 
-    // The corrected pattern is incompatible with the stored one.
-    let finding = Doctor::at(&node.bootstrap()).find("register and use a corrected schema");
-    let _ = run(&broker, "schema delete bad-value --yes", "").ok();
-    registry.register("bad-value", &json_schema(&json!({"pattern": "^aa"})));
+    let corrected = json_schema(&json!({"pattern": "^aa"}));
+    assert_eq!(registry.try_register("bad-value", &corrected).status, 409);
+    let finding = Doctor::at(&node.bootstrap()).find("delete that version");
+    let _ = run(&broker, "schema delete bad-value --version 1 --yes", "").ok();
+    registry.register("bad-value", &corrected);
     finding.wait_until_gone();
+}
+
+#[test]
+fn a_malformed_pattern_is_rejected_so_that_its_correction_is_compatible() {
+    let (_node, _broker, registry) = start();
+    let pattern = |source: &str| json_schema(&json!({"pattern": source}));
+    for source in ["^(a|b$", "^a|b)$", "^[a-z+$", "*.json"] {
+        assert_eq!(registry.try_register("a", &pattern(source)).error_code(), 42201, "{source}");
+    }
+    registry.register("a", &pattern("^(a|b)$"));
+    // Java accepts this pattern, and an imported subject can keep a malformed one.
+    registry.register("quoted", &pattern(r"\Q(\E"));
+    import(&registry, "old", 100, pattern("("));
+    registry.register("old", &json_schema(&json!({"pattern": "(", "title": "next"})));
 }
 
 #[test]

@@ -25,6 +25,6 @@ impl Store {
 pub(crate) fn unchecked_warning(schema: &str, reason: &str) -> String {
     format!(
         "Full validation checks only the ID of records with {schema}, because {reason}. To validate their data, \
-         register and use a corrected schema."
+         delete that version, because a correction may be incompatible with it. Then register and use a corrected schema."
     )
 }

@@ -56,6 +56,10 @@ impl JsonSchema {
             has_unevaluated: keywords.any(|keyword| matches!(keyword.rule, Rule::Unevaluated)),
             title: root.text("title").map(str::to_owned),
             problem: problem(&nodes, &patterns),
+            malformed_pattern: patterns
+                .into_values()
+                .find(|it| it.is_malformed)
+                .map(|it| it.source),
             nodes,
         })
     }

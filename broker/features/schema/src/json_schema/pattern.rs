@@ -5,7 +5,7 @@ mod matcher;
 use std::str::Chars;
 use std::sync::Arc;
 
-use fancy_regex::{Assertion, Expr, LookAround};
+use fancy_regex::{Assertion, Error, Expr, LookAround, ParseError};
 use regex_syntax::hir::{self, HirKind};
 
 use crate::work::{Undecided, Work};
@@ -43,6 +43,8 @@ pub(super) struct Pattern {
     pub(super) source: Arc<str>,
     /// `None` if the expression is not supported. Its schema is still useful to clients.
     root: Option<Arc<Term>>,
+    /// Whether the expression has a mistake that the clients reject too.
+    pub(super) is_malformed: bool,
 }
 
 #[derive(Debug)]
@@ -71,8 +73,10 @@ impl Pattern {
         let properties = source.matches(r"\p").count() + source.matches(r"\P").count();
         let bytes = translated.as_ref().map_or(source.len(), String::len);
         budget.charge(BYTES_PER_BYTE * bytes + PROPERTY_BYTES * properties)?;
-        let root = translated.and_then(|text| term(&Expr::parse_tree(&text).ok()?.expr));
-        Ok(Self { source: source.into(), root: root.map(Arc::new) })
+        let parsed = translated.as_deref().map(Expr::parse_tree);
+        let is_malformed = matches!((&translated, &parsed), (Some(text), Some(Err(error))) if is_mistake(text, error));
+        let root = parsed.and_then(|parsed| term(&parsed.ok()?.expr));
+        Ok(Self { source: source.into(), root: root.map(Arc::new), is_malformed })
     }
 
     pub(super) fn is_supported(&self) -> bool {
@@ -84,6 +88,17 @@ impl Pattern {
         let root =
             self.root.as_ref().ok_or(Undecided("a pattern is not supported; simplify it"))?;
         matcher::is_match(root, text, work)
+    }
+}
+
+/// Returns whether `error` is an unmatched bracket or a leading quantifier. Other errors also occur for valid Java syntax.
+fn is_mistake(text: &str, error: &Error) -> bool {
+    let Error::ParseError(position, error) = error else { return false };
+    match error {
+        ParseError::UnclosedOpenParen | ParseError::InvalidClass => *position == text.len(),
+        ParseError::GeneralParseError(_) => text.as_bytes().get(*position) == Some(&b')'),
+        ParseError::TargetNotRepeatable => text.starts_with(['*', '+', '?']),
+        _ => false,
     }
 }
 

@@ -26,15 +26,19 @@ impl Candidate<'_> {
                 );
             }
         }
-        // A subject that was imported with such a name must be able to evolve.
-        let is_inherited = || {
+        // A subject that was imported with such a defect must be able to evolve.
+        let new_defect = |find: fn(&ParsedSchema) -> Option<&str>| {
+            let defect = find(parsed).filter(|_| self.config["validateNewSchemas"] != false)?;
             let latest = store.latest(subject).and_then(|latest| store.parsed(latest).ok());
-            latest.is_some_and(|parsed| parsed.invalid_name().is_some())
+            latest.is_none_or(|latest| find(&latest).is_none()).then_some(defect)
         };
-        if let Some(name) = parsed.invalid_name()
-            && self.config["validateNewSchemas"] != false
-            && !is_inherited()
-        {
+        if let Some(pattern) = new_defect(ParsedSchema::malformed_pattern) {
+            fail!(
+                INVALID_SCHEMA,
+                "The pattern '{pattern:.200}' has an unmatched bracket or starts with a quantifier. Correct it, or escape that character."
+            );
+        }
+        if let Some(name) = new_defect(ParsedSchema::invalid_name) {
             fail!(
                 INVALID_SCHEMA,
                 "The Avro name {name:?} is invalid. Use letters, digits and underscores, and do not start with a digit."
