@@ -11,7 +11,7 @@ use super::tls::ClientAuth;
 
 /// Returns a warning for each config whose prefix names no listener. Such a mistake can leave a protection disabled.
 pub(super) fn unmatched_prefixes(config: &BrokerConfig) -> Vec<String> {
-    let names = config.listeners.known_names().map(String::as_str).chain([HTTPS]);
+    let names = config.listeners.known_names().map(String::as_str);
     let names: BTreeSet<String> = names.map(str::to_lowercase).collect();
     let expected = names.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     let configs = config.layers.static_configs.iter();

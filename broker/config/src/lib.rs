@@ -375,14 +375,14 @@ pub struct ObservabilityConfig {
 /// `barnabas.http.*`: the metrics endpoint and the web console.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpConfig {
-    /// Empty if HTTP is disabled.
+    /// The listeners of the web console, named `HTTP` or `HTTPS`. Empty if it is disabled.
     pub listeners: Vec<Endpoint>,
+    /// The listeners of `/metrics`, named `HTTP` or `METRICS`. `None` if those of the web console serve it.
+    pub metrics_listeners: Option<Vec<Endpoint>>,
     /// Whether the listeners were configured explicitly. If so, startup fails when they cannot be bound.
     pub is_explicit: bool,
     /// Whether the node runs in the container image, where browsers reach it only through a published port.
     pub in_image: bool,
-    /// Whether `/metrics` is served.
-    pub serves_metrics: bool,
     /// Whether `/metrics` needs neither credentials nor an ACL, even on a secured node.
     pub has_public_metrics: bool,
     /// Additional host names by which browsers reach this node.
@@ -397,6 +397,13 @@ pub struct HttpConfig {
     pub registry: Option<secret::Secret>,
     /// `None` if the console has no single sign-on.
     pub oidc: Option<oauth::OidcConfig>,
+}
+
+impl HttpConfig {
+    /// Returns the listeners of the web console and of the metrics.
+    pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
+        self.listeners.iter().chain(self.metrics_listeners.iter().flatten())
+    }
 }
 
 /// A loaded configuration and the messages to log once logging is initialized.

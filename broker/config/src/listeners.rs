@@ -53,6 +53,12 @@ pub struct Listeners {
 /// The listener name under which the web console's HTTPS endpoints get their TLS configs.
 pub const HTTPS: &str = "HTTPS";
 
+/// The listener name under which the HTTPS endpoints of `barnabas.http.metrics.listeners` get their TLS configs.
+pub const METRICS: &str = "METRICS";
+
+/// The name of the endpoints that serve HTTP without TLS.
+pub const HTTP: &str = "HTTP";
+
 impl SecurityProtocol {
     const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
@@ -209,7 +215,9 @@ pub(super) fn build(
         advertised_controller(layers, &controller, &controller_names, host_name)?;
     let to_controllers = controller_names.first().cloned();
     // As on SASL_SSL listeners, only the listener-prefixed `ssl.client.auth` enables client certificates.
-    protocols.entry(HTTPS.to_owned()).or_insert(SecurityProtocol::SaslSsl);
+    for name in [HTTPS, METRICS] {
+        protocols.entry(name.to_owned()).or_insert(SecurityProtocol::SaslSsl);
+    }
     let quorum_listeners = Listeners {
         controller,
         advertised_controller,

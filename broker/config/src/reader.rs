@@ -16,6 +16,7 @@ use node_common::logging::LogFormat;
 use storage_types::CleanerConfig;
 
 use super::error::ConfigError;
+use super::listeners::{HTTP, HTTPS, METRICS};
 use super::secret::Secret;
 use super::settings::{Layers, Origin};
 use super::table::{self, Scope};
@@ -473,13 +474,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn http_listeners(&self, key: &'static str) -> Result<Vec<Endpoint>, ConfigError> {
+    /// Parses the URLs in `key`. Those with `https://` get the listener name `tls_name`.
+    fn http_listeners(&self, key: &str, tls_name: &str) -> Result<Vec<Endpoint>, ConfigError> {
         let address = |url: &String| {
             let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
+            let address = address.trim_end_matches('/');
             let endpoint = match scheme {
-                "http" | "https" => {
-                    Endpoint::parse(&format!("{scheme}://{}", address.trim_end_matches('/'))).ok()
-                }
+                "http" => Endpoint::parse(&format!("{HTTP}://{address}")).ok(),
+                "https" => Endpoint::parse(&format!("{tls_name}://{address}")).ok(),
                 _ => None,
             };
             endpoint.ok_or_else(|| {
@@ -495,17 +497,22 @@ impl<'a> Reader<'a> {
         &self,
         is_broker: bool,
     ) -> Result<BuiltInRegistryConfig, ConfigError> {
-        let listeners = self.http_listeners("barnabas.registry.listeners")?;
+        let listeners = self.http_listeners("barnabas.registry.listeners", HTTPS)?;
         Ok(BuiltInRegistryConfig { listeners: if is_broker { listeners } else { Vec::new() } })
     }
 
     pub(super) fn http(&self) -> Result<HttpConfig, ConfigError> {
-        const HTTP: &str = "barnabas.http.listeners";
+        const CONSOLE_KEY: &str = "barnabas.http.listeners";
+        const METRICS_KEY: &str = "barnabas.http.metrics.listeners";
+        let metrics = self.list(METRICS_KEY).map(|_| self.http_listeners(METRICS_KEY, METRICS));
         Ok(HttpConfig {
-            listeners: self.http_listeners(HTTP)?,
-            is_explicit: self.layers.get(HTTP).is_some_and(|set| set.origin != Origin::BuiltIn),
+            listeners: self.http_listeners(CONSOLE_KEY, HTTPS)?,
+            metrics_listeners: metrics.transpose()?,
+            is_explicit: self
+                .layers
+                .get(CONSOLE_KEY)
+                .is_some_and(|set| set.origin != Origin::BuiltIn),
             in_image: self.layers.in_image,
-            serves_metrics: self.flag("barnabas.http.metrics.enable"),
             has_public_metrics: self.flag("barnabas.http.metrics.public"),
             names: self.list("barnabas.http.names").unwrap_or_default(),
             cluster_name: self.text("barnabas.cluster.name").filter(|name| !name.is_empty()),

@@ -317,8 +317,8 @@ fn an_unwritable_volume_names_the_variable_the_user_and_the_fix() {
 
 #[test]
 fn metrics_can_be_disabled() {
-    let service = Service::new(&["BARNABAS_HTTP_METRICS_ENABLE=false"]);
+    let service = Service::new(&["BARNABAS_HTTP_METRICS_LISTENERS="]);
     let _process = service.start();
-    assert_contains(&service.get("/metrics"), &["HTTP/1.1 404", "barnabas.http.metrics.enable"]);
+    assert_contains(&service.get("/metrics"), &["HTTP/1.1 404", "barnabas.http.metrics.listeners"]);
     assert_contains(&service.get("/healthz"), &["200 OK"]);
 }

@@ -3,7 +3,7 @@
 mod access;
 mod admin;
 mod javascript;
-mod login;
+pub(crate) mod login;
 mod outage;
 mod overview;
 mod record_search;

@@ -101,7 +101,7 @@ fn require_revocation_lists(config: &BrokerConfig) -> Result<(), ConfigError> {
         .bound
         .iter()
         .chain(&listeners.controller)
-        .chain(&config.http.listeners)
+        .chain(config.http.endpoints())
         .chain(&config.registry.listeners)
         .map(|endpoint| (&endpoint.name, false));
     let has_peers = !config.controller.quorum.is_empty();

@@ -77,10 +77,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
     list("barnabas.http.listeners").default("http://127.0.0.1:9644").implemented(
         "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \
          all interfaces. https://host:port uses ssl.keystore.location or \
-         listener.name.https.ssl.keystore.location. An empty list disables HTTP. In the container \
+         listener.name.https.ssl.keystore.location. An empty list disables them. In the container \
          image, a broker that is open to all clients binds all interfaces by default."),
-    boolean("barnabas.http.metrics.enable").default("true").implemented(
-        "Whether the HTTP listeners serve /metrics."),
+    list("barnabas.http.metrics.listeners").implemented(
+        "The addresses that serve only /metrics and the health checks, as http://host:port. If this is \
+         set, barnabas.http.listeners does not serve /metrics, so an empty list disables it. \
+         https://host:port uses ssl.keystore.location or listener.name.metrics.ssl.keystore.location."),
     boolean("barnabas.http.metrics.public").default("false").implemented(
         "Whether everyone can read /metrics, which names topics, groups and clients. If false, a \
          node with authentication or ACLs requires a user with Describe on the cluster."),

@@ -52,12 +52,8 @@ fn without_port(host: &str) -> &str {
 fn is_own_host(host: &str, config: &BrokerConfig) -> bool {
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     let advertised = config.listeners.advertised.iter().map(|endpoint| &endpoint.host);
-    let listening = config
-        .http
-        .listeners
-        .iter()
-        .chain(&config.registry.listeners)
-        .map(|endpoint| &endpoint.host);
+    let listening =
+        config.http.endpoints().chain(&config.registry.listeners).map(|endpoint| &endpoint.host);
     let mut names = config.http.names.iter().chain(advertised).chain(listening);
     is_address
         || host.eq_ignore_ascii_case("localhost")

@@ -141,8 +141,8 @@ pub enum StartError {
     Thread(io::Error),
     #[error("cannot generate a random id: {0}")]
     Random(io::Error),
-    #[error("barnabas.http.listeners: cannot listen on {address}: {error}")]
-    Http { address: String, error: io::Error },
+    #[error("{key}: cannot listen on {address}: {error}")]
+    Http { key: &'static str, address: String, error: io::Error },
     #[error(transparent)]
     Registry(#[from] broker_registry::listener::ListenError),
     #[error("cannot listen for signals: {0}")]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use broker_admin::doctor::Check;
 use broker_admin::doctor::checklist::{self, IN_SYNC_MIN, Item, Line, Outcome, REPLICAS_MIN};
-use broker_config::listeners::HTTPS;
+use broker_config::listeners::{HTTP, HTTPS, METRICS};
 use broker_config::tls::StoreSource;
 use broker_config::{BrokerConfig, Endpoint, OauthConfig};
 use broker_security::advice::requires_authentication;
@@ -29,7 +29,7 @@ pub(super) const NODE_ITEMS: [Item<NodeFacts>; 7] = [
     Item::new("authentication", authentication, "every listener requires authentication"),
     Item::new("authorization", authorization, "every operation needs an ACL or an authenticated super user"),
     Item::new("certificates", certificates, "no configured certificate expires soon or lacks the advertised host"),
-    Item::new("http", http, "the web console and the schema registry use HTTPS or a loopback address, or are off"),
+    Item::new("http", http, "the web console, the metrics and the schema registry use HTTPS or a loopback address, or are off"),
 ];
 
 /// The items of the cluster cannot read the configs of a dedicated controller, which override those of the brokers.
@@ -147,7 +147,7 @@ fn authorization(node: &NodeFacts) -> Vec<Outcome> {
 }
 
 fn certificates(node: &NodeFacts) -> Vec<Outcome> {
-    let names = node.listeners().map(|listener| listener.name.as_str()).chain([HTTPS]);
+    let names = node.listeners().map(|listener| listener.name.as_str()).chain([HTTPS, METRICS]);
     let configs = names.filter_map(|name| node.config.tls(name).ok());
     let mut stores = configs.flat_map(|tls| [tls.keystore, tls.truststore]).flatten();
     let is_here = node.directory.canonicalize().ok() == std::env::current_dir().ok();
@@ -167,10 +167,14 @@ fn certificates(node: &NodeFacts) -> Vec<Outcome> {
 fn http(node: &NodeFacts) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     for (key, listeners) in [
-        ("barnabas.http.listeners", &node.config.http.listeners),
+        ("barnabas.http.listeners", node.config.http.listeners.as_slice()),
+        (
+            "barnabas.http.metrics.listeners",
+            node.config.http.metrics_listeners.as_deref().unwrap_or_default(),
+        ),
         ("barnabas.registry.listeners", &node.config.registry.listeners),
     ] {
-        let exposed = listeners.iter().filter(|it| it.name != HTTPS && !it.is_loopback());
+        let exposed = listeners.iter().filter(|it| it.name == HTTP && !it.is_loopback());
         outcomes.extend(exposed.map(|Endpoint { port, .. }| {
             Outcome::advice(format!(
                 "{key} serves port {port} to other machines without TLS, which exposes passwords; use https://, \

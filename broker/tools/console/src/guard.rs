@@ -41,13 +41,15 @@ pub(super) async fn guard(
     response
 }
 
-/// Applies [`guard`] to the monitoring endpoints, which name topics and users. If `barnabas.http.listeners` is set, it
+/// Applies [`guard`] to the monitoring endpoints, which name topics and users. If their listeners are configured, it
 /// applies only to browsers, so that Prometheus and load balancers may use any name of the node.
 pub(super) async fn guard_monitoring(
     State(broker): State<Arc<Broker>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_exempt = broker.config().http.is_explicit && !is_browser(request.headers());
+    let config = Arc::clone(&broker.config());
+    let is_explicit = config.http.is_explicit || config.http.metrics_listeners.is_some();
+    let is_exempt = is_explicit && !is_browser(request.headers());
     if is_exempt { next.run(request).await } else { guard(State(broker), request, next).await }
 }

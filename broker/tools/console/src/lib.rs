@@ -1,4 +1,4 @@
-//! The HTTP server (`barnabas.http.listeners`): metrics, health checks and the web console.
+//! The HTTP server (`barnabas.http.*`): metrics, health checks and the web console.
 //!
 //! | file | contents |
 //! |---|---|
@@ -41,12 +41,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::FromRef;
 use axum::middleware::from_fn_with_state;
-use axum::routing::get;
 use broker_data_plane::broker::Broker;
-use broker_security::tls::ServerTls;
 use broker_server::run::StartError;
 use controller::BoxFuture;
-use tokio::net::TcpListener;
 
 use self::limits::Limits;
 use self::probes::Scrapes;
@@ -83,26 +80,21 @@ impl HttpState {
     }
 }
 
-/// Serves HTTP on `listener` forever, or HTTPS if `tls` is set.
-pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, state: HttpState) {
-    broker_http::serve(listener, tls, router(state)).await;
-}
-
-fn router(state: HttpState) -> Router {
-    let is_broker = state.broker.config().roles.is_broker();
-    let console = if is_broker {
+/// Returns the routes of `barnabas.http.listeners`.
+fn console_router(state: HttpState) -> Router {
+    let config = Arc::clone(&state.broker.config());
+    let console = if config.roles.is_broker() {
         assets::routes().merge(oidc::routes(&state.broker)).nest("/api", api::routes(&state))
     } else {
         Router::new()
     };
     let guarded = console.layer(from_fn_with_state(state.clone(), guard::guard));
-    Router::new()
-        .route("/metrics", get(probes::metrics))
-        .route("/readyz", get(probes::readiness))
-        .route_layer(from_fn_with_state(state.clone(), guard::guard_monitoring))
-        .route("/healthz", get(probes::health))
-        .merge(guarded)
-        .with_state(state)
+    probes::routes(&state, config.http.metrics_listeners.is_none()).merge(guarded).with_state(state)
+}
+
+/// Returns the routes of `barnabas.http.metrics.listeners`.
+fn metrics_router(state: HttpState) -> Router {
+    probes::routes(&state, true).with_state(state)
 }
 
 impl FromRef<HttpState> for Arc<Broker> {

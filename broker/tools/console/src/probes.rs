@@ -5,10 +5,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
 use broker_data_plane::broker::Broker;
 use broker_http::Connection;
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use node_common::prometheus::exposition;
 use parking_lot::Mutex;
 
 use crate::caller::Caller;
-use crate::{HttpState, scraper};
+use crate::{HttpState, guard, scraper};
 
 /// The limit for the responses with metrics that are still being sent.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
@@ -73,15 +75,26 @@ impl Scrapes {
     }
 }
 
-pub(super) async fn metrics(
+/// Returns the health checks, which every listener serves, and `/metrics` if `serves_metrics` is true.
+pub(super) fn routes(state: &HttpState, serves_metrics: bool) -> Router<HttpState> {
+    let ready =
+        move |State(broker): State<Arc<Broker>>| async move { readiness(&broker, serves_metrics) };
+    Router::new()
+        .route("/metrics", if serves_metrics { get(metrics) } else { get(no_metrics) })
+        .route("/readyz", get(ready))
+        .route_layer(from_fn_with_state(state.clone(), guard::guard_monitoring))
+        .route("/healthz", get(health))
+}
+
+async fn no_metrics() -> (StatusCode, &'static str) {
+    (StatusCode::NOT_FOUND, "only the addresses in barnabas.http.metrics.listeners serve metrics\n")
+}
+
+async fn metrics(
     State(HttpState { broker, scrapes, users, .. }): State<HttpState>,
     Extension(connection): Extension<Connection>,
     caller: Caller,
 ) -> Response {
-    if !broker.config().http.serves_metrics {
-        let message = "metrics are disabled; set barnabas.http.metrics.enable=true to serve them\n";
-        return (StatusCode::NOT_FOUND, message).into_response();
-    }
     let _request = match scraper::admit(&broker, &users, &caller, &connection).await {
         Ok(request) => request,
         Err(rejection) => return rejection.into_response(),
@@ -93,15 +106,15 @@ pub(super) async fn metrics(
 }
 
 /// The liveness probe. It always succeeds, so that a node is not restarted while it waits for other nodes.
-pub(super) async fn health() -> &'static str {
+async fn health() -> &'static str {
     "alive\n"
 }
 
 /// The readiness probe. The body of a 503 response states the reason. See [`Broker::check_ready`].
-pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, String) {
+fn readiness(broker: &Broker, serves_metrics: bool) -> (StatusCode, String) {
     match broker.check_ready() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
-        Err(reason) if !scraper::is_public(&broker.config()) => {
+        Err(reason) if !serves_metrics || !scraper::is_public(&broker.config()) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
         }
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", reason.with_example())),

@@ -54,7 +54,7 @@ impl IntoResponse for ScrapeError {
 pub(super) fn is_public(config: &BrokerConfig) -> bool {
     let is_open =
         || config.authorizer.is_none() && config.http.oidc.is_none() && access::is_open(config);
-    config.http.serves_metrics && (config.http.has_public_metrics || is_open())
+    config.http.has_public_metrics || is_open()
 }
 
 /// Checks that the caller may read the metrics. Returns its request, or `None` if the metrics are public.

@@ -1,5 +1,6 @@
 //! Access to `/metrics`, and the metrics for authentication results and authorizer decisions.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use protocol_codec::messages::metadata;
 use tests::barnabas::Node;
 use tests::client::{Client, call_once, call_once_as};
@@ -11,6 +12,7 @@ use tests::topics::try_create_topic;
 
 use crate::commands::run_cli;
 use crate::web_console::http_request;
+use crate::web_console::login::https_status;
 
 fn status(response: &str) -> &str {
     response.split(' ').nth(1).unwrap()
@@ -50,6 +52,62 @@ fn a_secured_node_serves_metrics_only_to_users_who_may_describe_the_cluster() {
     let log = broker.process().output();
     assert!((1..20).contains(&log.matches("prometheus").count()), "{log}");
     broker.stop();
+}
+
+#[test]
+fn each_listener_serves_only_its_role() {
+    let [console, metrics] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let node = Node::new()
+        .with("barnabas.http.listeners", &format!("http://{console}"))
+        .with("barnabas.http.metrics.listeners", &format!("http://{metrics}"));
+    let broker = node.start();
+    for (line, expected) in [
+        ("GET /metrics", ["404", "200"]),
+        ("GET /healthz", ["200", "200"]),
+        ("GET /", ["200", "404"]),
+        ("GET /api/topics", ["200", "404"]),
+        ("POST /api/login", ["415", "404"]),
+    ] {
+        let responses = [&console, &metrics].map(|it| http_request(it, line, "Host: localhost"));
+        assert_eq!(responses.each_ref().map(|it| status(it)), expected, "{line}");
+    }
+    broker.stop();
+}
+
+/// Probes have no client certificate, even if the users of the web console need one.
+#[test]
+fn a_metrics_listener_has_its_own_tls_configs() {
+    let secured = Secured::new("SASL_SSL").with_authorizer();
+    let [console, metrics] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+    let node = secured
+        .node()
+        .with("barnabas.http.listeners", &format!("https://{console}"))
+        .with("listener.name.https.ssl.client.auth", "required")
+        .with("barnabas.http.metrics.listeners", &format!("https://{metrics}"));
+    let broker = node.start();
+    let mut access = secured.admin();
+    access.certificate = None;
+    let admin =
+        format!("Authorization: Basic {}\r\n\r\n", BASE64_STANDARD.encode("admin:admin-secret"));
+    assert_eq!(https_status(&metrics, &access, "GET /readyz", "\r\n"), 200);
+    assert_eq!(https_status(&metrics, &access, "GET /metrics", "\r\n"), 401);
+    assert_eq!(https_status(&metrics, &access, "GET /metrics", &admin), 200);
+    assert_eq!(status(&scrape_as(&metrics, "admin", "admin-secret")), "307");
+    broker.stop();
+}
+
+#[test]
+fn an_https_listener_never_serves_plain_http() {
+    for (key, name) in
+        [("barnabas.http.listeners", "HTTPS"), ("barnabas.http.metrics.listeners", "METRICS")]
+    {
+        let map = format!("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,{name}:PLAINTEXT");
+        let node = Node::new().with("listener.security.protocol.map", &map);
+        let node = node.with(key, "https://127.0.0.1:0");
+        let mut broker = node.launch();
+        let _ = broker.process().wait_for_line(&format!("disables TLS for {name}"));
+        assert!(!broker.process().wait_for_end().success());
+    }
 }
 
 #[test]

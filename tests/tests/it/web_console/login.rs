@@ -191,7 +191,7 @@ fn a_session_of_a_client_listener_ends_with_its_password() {
 }
 
 /// Sends a request over HTTPS until the console is available, and returns the status. `rest` follows the `Host` header.
-fn https_status(address: &str, access: &Access, line: &str, rest: &str) -> u16 {
+pub(crate) fn https_status(address: &str, access: &Access, line: &str, rest: &str) -> u16 {
     wait_until("the console is available", || {
         let mut stream =
             Transport::new(TcpStream::connect(address).unwrap(), Some(access)).unwrap();

@@ -181,7 +181,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("node.id", "tests/tests/it/startup.rs", "rejects_another_nodes_directory"),
     ("barnabas.log.format", "tests/tests/it/startup.rs", "startup_errors_use_the_json_log_format"),
     ("barnabas.http.listeners", "tests/tests/it/startup.rs", "serves_metrics_when_configured"),
-    ("barnabas.http.metrics.enable", "tests/tests/it/compose_files.rs", "metrics_can_be_disabled"),
+    ("barnabas.http.metrics.listeners", "tests/tests/it/security/metrics.rs", "each_listener_serves_only_its_role"),
     ("barnabas.http.metrics.public", "tests/tests/it/security/metrics.rs", "authentications_and_decisions_are_counted"),
     ("barnabas.http.names", "broker/network/http/src/guard.rs", "rejects_unknown_host_names"),
     ("barnabas.http.registry.url",

@@ -51,7 +51,7 @@ impl NodeTls {
             .bound
             .iter()
             .chain(&listeners.controller)
-            .chain(&config.http.listeners)
+            .chain(config.http.endpoints())
             .chain(&config.registry.listeners);
         let own: BTreeSet<&str> = own.map(|endpoint| endpoint.name.as_str()).collect();
         let others = listeners.to_controllers.iter().chain([&listeners.inter_broker]);

@@ -198,6 +198,7 @@ fn names_each_violation_in_a_config_file() {
         "super.users=User:ANONYMOUS",
         "allow.everyone.if.no.acl.found=true",
         "barnabas.http.listeners=http://:9644",
+        "barnabas.http.metrics.listeners=http://:9404",
         "default.replication.factor=1",
         "unclean.leader.election.enable=true",
     ];
@@ -209,6 +210,7 @@ fn names_each_violation_in_a_config_file() {
         "problem: authorization: super.users contains User:ANONYMOUS",
         "problem: authorization: allow.everyone.if.no.acl.found",
         "advice: http: barnabas.http.listeners serves port 9644",
+        "advice: http: barnabas.http.metrics.listeners serves port 9404",
         "problem: controller-defaults: default.replication.factor",
         "problem: controller-defaults: this controller has unclean",
     ]);
