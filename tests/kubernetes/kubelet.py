@@ -10,6 +10,7 @@ import itertools
 import os
 import re
 import signal
+import ssl
 import subprocess
 import threading
 import time
@@ -227,10 +228,15 @@ class Pod:
         enter = ["nsenter", f"--target={self.pid}", "--net", "--mount", "--pid", "--root", "--wd"]
         return run(*enter, *self.as_container_user(), *command.split(), **options)
 
-    def get(self, port_name, path, timeout, headers=None):
+    def get(self, port_name, path, timeout, headers=None, scheme="HTTP"):
         """Returns the status and the body of an HTTP response, or None and the error."""
         [port] = [port["containerPort"] for port in self.container["ports"] if port["name"] == port_name]
-        connection = http.client.HTTPConnection(self.address, port, timeout=timeout)
+        if scheme == "HTTPS":
+            # The kubelet does not verify certificates.
+            context = ssl._create_unverified_context()
+            connection = http.client.HTTPSConnection(self.address, port, timeout=timeout, context=context)
+        else:
+            connection = http.client.HTTPConnection(self.address, port, timeout=timeout)
         try:
             connection.request("GET", path, headers=headers or {})
             response = connection.getresponse()
@@ -252,7 +258,8 @@ class Pod:
             for kind in [kind for kind, at in due.items() if at <= time.monotonic()]:
                 probe = self.container[kind]
                 due[kind] = time.monotonic() + probe["periodSeconds"]
-                status, _ = self.get(probe["httpGet"]["port"], probe["httpGet"]["path"], probe["timeoutSeconds"])
+                request = probe["httpGet"]
+                status, _ = self.get(request["port"], request["path"], probe["timeoutSeconds"], scheme=request["scheme"])
                 failed[kind] = 0 if status == 200 else failed[kind] + 1
                 has_failed = failed[kind] >= probe["failureThreshold"]
                 if kind != "readinessProbe":

@@ -1,7 +1,6 @@
 """The scenarios for the Helm chart. Start one with tests/kubernetes/run."""
 
 import base64
-import http.client
 import json
 import re
 import shutil
@@ -176,7 +175,9 @@ def invalid_values():
     rendered = template({"config": {"replica.selector.class": "org.apache.kafka.common.replica.LeaderSelector"}})
     assert selector + "LeaderSelector\n" in rendered and "RackAware" not in rendered
     assert "namespace: 123" not in run("helm", "template", "barnabas", CHART, "--namespace=123")
-    assert_contains(template({"podMonitor": {"enabled": True}}), "kind: PodMonitor", "- port: http")
+    assert_contains(template({"podMonitor": {"enabled": True}}), "kind: PodMonitor", "- port: metrics")
+    encrypted = template({"podMonitor": {"enabled": True}, "tls": {"enabled": True, "existingSecret": "a"}})
+    assert_contains(encrypted, "scheme: https", 'ca: {secret: {name: "a", key: "ca.crt"}}', "serverName: barnabas.")
     monitored = {"sasl": {"enabled": True}, "podMonitor": {"enabled": True}}
     assert_contains(template(monitored, fails=True), "Set podMonitor.passwordSecret")
     assert "basicAuth" not in template(monitored | {"config": {"barnabas.http.metrics.public": True}})
@@ -213,7 +214,10 @@ def rolling_update():
     assert advertised(INTERNAL) == [f"barnabas-{id}.barnabas-nodes.{DOMAIN}:9092" for id in range(3)]
     assert sorted(broker["rack"] for broker in release.status()["brokers"]) == ["zone-a", "zone-b", "zone-c"]
     assert metadata(INTERNAL).cluster_id == read_data("secrets", "barnabas-cluster")["cluster-id"]
-    assert_contains(release.kubelet.pod("barnabas-0").get("http", "/metrics", 30)[1], "kafka_server_")
+    get = lambda port, path: release.kubelet.pod("barnabas-0").get(port, path, 30)
+    assert_contains(get("metrics", "/metrics")[1], "kafka_server_")
+    assert [get(port, f"/api/topics/{TOPIC}/records")[0] for port in ["console", "metrics"]] == [200, 404]
+    assert get("console", "/metrics")[0] == 404
     load = Load(INTERNAL)
 
     def fall_behind(pod):
@@ -368,9 +372,9 @@ def security():
     store_certificate(days=300)
     pod.update_volume(next(volume for volume in pod.spec["volumes"] if volume["name"] == "tls"))
     renewed = r"(?m)^barnabas_certificate_days_left\S* (299|300)"
-    assert pod.get("http", "/metrics", 30)[0] == 401
+    assert pod.get("metrics", "/metrics", 30, scheme="HTTPS")[0] == 401
     basic = {"Authorization": "Basic " + base64.b64encode(f"admin:{original['admin-password']}".encode()).decode()}
-    wait_for("the new certificate", lambda: re.search(renewed, pod.get("http", "/metrics", 30, basic)[1]))
+    wait_for("the new certificate", lambda: re.search(renewed, pod.get("metrics", "/metrics", 30, basic, "HTTPS")[1]))
 
     release.deploy(*values, "tls.keystoreKey=")
     load.verify()
@@ -441,7 +445,7 @@ def tls_migration():
     load.verify()
     Load(secure | {"bootstrap.servers": "kafka.example.com:31190"}).verify()
     sockets = run("nsenter", f"--target={release.kubelet.pod('barnabas-0').pid}", "--net", "ss", "-Hltn")
-    assert set(map(int, re.findall(r":(\d+) ", sockets))) == {8181, 9192, 9193, 9194, 9644, 31190}, sockets
+    assert set(map(int, re.findall(r":(\d+) ", sockets))) == {8181, 9192, 9193, 9194, 9404, 9644, 31190}, sockets
     assert_contains(release.rejected(*values), "keep it at complete")
 
 
@@ -456,6 +460,7 @@ def shared_cluster():
     run("kubectl", "create", "secret", "generic", "public", f"--from-file={public / 'tls-combined.pem'}")
     run("kubectl", "create", "secret", "generic", "team", "--from-literal=alice=surveyor", "--from-literal=client-secret=a")
     proxy = [{"podSelector": {"matchLabels": {"app": "proxy"}}}]
+    prometheus = [{"podSelector": {"matchLabels": {"app": "prometheus"}}}]
     values = {
         "dedicatedControllers": {"enabled": True},
         "tls": {"enabled": True, "existingSecret": "certificate"},
@@ -465,7 +470,7 @@ def shared_cluster():
             "ingress": {"enabled": True, "host": "console.example.com"},
             "oidc": {"issuerUrl": "https://id.example.com", "clientId": "console", "existingSecret": "team"},
         },
-        "networkPolicy": {"enabled": True, "console": proxy},
+        "networkPolicy": {"enabled": True, "console": proxy, "metrics": prometheus},
         "dashboard": {"enabled": True},
         "topics": [{"name": TOPIC, "partitions": PARTITIONS, "configs": {"retention.ms": 864000000}}, {"name": "private"}],
         "users": [{"name": "alice", "passwordSecret": {"name": "team", "key": "alice"}}],
@@ -483,15 +488,15 @@ def shared_cluster():
     wait_for("the topics", lambda: "private" in metadata(internal).topics and list(metadata(alice).topics) == [TOPIC])
 
     https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=public / "ca.pem"))
-    request = urllib.request.Request(f"https://{console}:9645/", headers={"Host": "console.example.com"})
+    request = urllib.request.Request(f"https://{console}:9644/", headers={"Host": "console.example.com"})
     assert urllib.request.build_opener(urllib.request.ProxyHandler({}), https).open(request, timeout=60).status == 200
-    anonymous = http.client.HTTPConnection(release.kubelet.pod("barnabas-0").address, 9644, timeout=60)
-    anonymous.request("GET", "/api/topics")
-    assert anonymous.getresponse().status == 401
+    status = lambda port, scheme: release.kubelet.pod("barnabas-0").get(port, "/api/topics", 60, scheme=scheme)[0]
+    assert [status(port, scheme) for port in ["console", "metrics"] for scheme in ["HTTP", "HTTPS"]] == [307, 401, 307, 404]
     assert json.loads(read_data("configmaps", "barnabas-dashboard")["barnabas.json"])["panels"]
     [policy] = items("networkpolicies", "apis/networking.k8s.io/v1")
     peers = {port["port"]: rule["from"] for rule in policy["spec"]["ingress"][1:] for port in rule["ports"]}
-    assert sorted(peers) == [9092, 9645, 31090, 31091, 31092] and peers[9645] == proxy, peers
+    assert sorted(peers) == [9092, 9404, 9644, 31090, 31091, 31092], peers
+    assert (peers[9404], peers[9644]) == (prometheus, proxy), peers
 
     print("One upgrade restarts both StatefulSets, requires client certificates and adds a topic")
     load = Load(alice | dict.fromkeys(["ssl.certificate.location", "ssl.key.location"], str(SCRATCH / "node.pem")))

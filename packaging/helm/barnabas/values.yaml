@@ -86,7 +86,7 @@ mirrors:
   existingSecret: ""
 
 tls:
-  # Encrypts all Kafka listeners, including those between the nodes.
+  # Encrypts the metrics and all Kafka listeners, including those between the nodes.
   enabled: false
   # The Secret with the certificate. It is required for TLS.
   existingSecret: ""
@@ -143,7 +143,7 @@ console:
   # The name that the console shows. The default is NAMESPACE/RELEASE.
   clusterName: ""
   tls:
-    # Serves HTTPS on port 9645. Port 9644 remains for probes and metrics.
+    # Serves HTTPS instead of HTTP.
     enabled: false
     # The default is the certificate of the nodes. A schema registry with HTTPS uses the console's certificate.
     existingSecret: ""
@@ -179,9 +179,9 @@ networkPolicy:
   clients: [{podSelector: {}}]
   # The external listener.
   external: [{ipBlock: {cidr: 0.0.0.0/0}}, {ipBlock: {cidr: "::/0"}}]
-  # The port of the console's Service.
+  # The web console on port 9644. Without SASL, these peers can read all records.
   console: []
-  # Port 9644.
+  # The metrics and the health checks on port 9404.
   metrics: []
 
 # The broker.rack of each pod, in order. By default, it is the zone of the pod's Kubernetes node, which needs

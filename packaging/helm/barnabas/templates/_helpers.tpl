@@ -73,10 +73,6 @@ external-ca: {{ quote .Values.external.tls.clientCaSecret }}
 console-tls: {{ quote .Values.console.tls.existingSecret }}
 {{- end }}
 
-{{- define "barnabas.consolePort" -}}
-{{ .Values.console.tls.enabled | ternary 9645 9644 }}
-{{- end }}
-
 {{/* The layout of the metadata quorum, which cannot change after the cluster is created. */}}
 {{- define "barnabas.controllers" -}}
 {{ int .Values.controllers }}{{ if .Values.dedicatedControllers.enabled }} with dedicatedControllers{{ end }}

@@ -110,7 +110,8 @@ advertised.listeners: {{ join "," $advertised | quote }}
 listener.security.protocol.map: {{ range $i, $_ := concat $all.client $all.broker $all.controller $all.external }}{{ if $i }},{{ end }}{{ .name }}:{{ .protocol }}{{ end }}
 # The root of a volume can contain lost+found.
 log.dirs: /var/lib/barnabas/data
-barnabas.http.listeners: http://:9644{{ if and $set.brokers $values.console.tls.enabled }},https://:9645{{ end }}
+barnabas.http.listeners: "{{ if $set.brokers }}{{ $values.console.tls.enabled | ternary "https" "http" }}://:9644{{ end }}"
+barnabas.http.metrics.listeners: {{ $values.tls.enabled | ternary "https" "http" }}://:9404
 config.providers: env,dir
 config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfigProvider
 config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider

@@ -65,7 +65,7 @@
   {{- end -}}
 {{- end -}}
 {{- $listeners := include "barnabas.listeners" . | fromJson -}}
-{{- $used := list 9644 (include "barnabas.consolePort" . | int) -}}
+{{- $used := list 9404 9644 -}}
 {{- range concat $listeners.client $listeners.controller $listeners.broker $listeners.registry }}{{ $used = append $used (int .port) }}{{ end -}}
 {{- range $listeners.external -}}
   {{- $first := int .port }}{{ $last := add $first $replicas -1 -}}

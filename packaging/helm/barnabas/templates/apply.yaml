@@ -7,6 +7,13 @@
 {{- $name := include "barnabas.name" . -}}
 {{- /* The Job connects like a node, because the password of admin and the mechanisms for clients can change. */ -}}
 {{- $listener := first (include "barnabas.listeners" . | fromJson).broker -}}
+{{- $access := $listener.sasl | ternary (list "--user=barnabas-node") list -}}
+{{- if $listener.tls -}}
+  {{- $pem := .Values.tls.keystoreKey -}}
+  {{- range $option, $entry := dict "ca" .Values.tls.caKey "cert" ($pem | default "tls.crt") "key" ($pem | default "tls.key") -}}
+    {{- $access = append $access (printf "--tls-%s=/etc/barnabas/tls/%s" $option $entry) -}}
+  {{- end -}}
+{{- end -}}
 {{- $hosts := list }}{{ $users := list -}}
 {{- range until (int .Values.replicas) }}{{ $hosts = append $hosts (printf "%s-%d.%s" $name . (include "barnabas.podDomain" $)) }}{{ end -}}
 {{- range $i, $user := $allUsers -}}
@@ -71,14 +78,9 @@ spec:
             - bash
             - -c
             - |
-              is_ready() (
-                exec 3<>"/dev/tcp/$1/9644" && printf 'GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n' >&3 &&
-                  read -r -t 5 _ status _ <&3 && [ "$status" = 200 ]
-              )
-              export -f is_ready
               for host in {{ join " " $hosts }}; do
                 echo "Waiting for $host"
-                until timeout 10 bash -c "is_ready $host" 2>/dev/null; do sleep 1; done
+                until barnabas health --ready --bootstrap $host:{{ $listener.port }} {{ join " " $access }}; do sleep 1; done
               done
               exec barnabas "$@"
             - bash
@@ -99,16 +101,13 @@ spec:
             {{- if .Values.apply.allowDataLoss }}
             - --allow-data-loss
             {{- end }}
-            {{- if $listener.tls }}
-            - --tls-ca=/etc/barnabas/tls/{{ .Values.tls.caKey }}
-            - --tls-cert=/etc/barnabas/tls/{{ .Values.tls.keystoreKey | default "tls.crt" }}
-            - --tls-key=/etc/barnabas/tls/{{ .Values.tls.keystoreKey | default "tls.key" }}
+            {{- range $access }}
+            - {{ . }}
             {{- end }}
           env:
             - name: BARNABAS_BOOTSTRAP
               value: {{ join (printf ":%v," $listener.port) $hosts }}:{{ $listener.port }}
             {{- if $listener.sasl }}
-            - {name: BARNABAS_USER, value: barnabas-node}
             - name: BARNABAS_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: node-password}}
             {{- end }}

@@ -11,21 +11,8 @@ metadata:
 spec:
   selector: {{- include "barnabas.selector" . | nindent 4 }}
   ports:
-    - {name: {{ $scheme }}, appProtocol: {{ $scheme }}, port: {{ include "barnabas.consolePort" . }}}
+    - {name: {{ $scheme }}, appProtocol: {{ $scheme }}, port: 9644}
 {{- if $ingress.enabled }}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ include "barnabas.name" . }}-blocked
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "barnabas.labels" . | nindent 4 }}
-spec:
-  # An Ingress cannot deny a path, but it can route it to a port on which nothing listens. Some ingress controllers
-  # would ignore a route to a Service without endpoints.
-  selector: {{- include "barnabas.selector" . | nindent 4 }}
-  ports:
-    - {name: http, port: 9}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -47,9 +34,5 @@ spec:
     - host: {{ quote $ingress.host }}
       http:
         paths:
-          {{- /* These paths can name topics and groups without a login. */}}
-          {{- range list "/metrics" "/readyz" }}
-          - {path: {{ . }}, pathType: Prefix, backend: {service: {name: {{ $name }}-blocked, port: {name: http}}}}
-          {{- end }}
           - {path: /, pathType: Prefix, backend: {service: {name: {{ $name }}-console, port: {name: {{ $scheme }}}}}}
 {{- end }}

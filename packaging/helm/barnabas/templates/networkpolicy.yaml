@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled -}}
 {{- $listeners := include "barnabas.listeners" . | fromJson -}}
-{{- $ports := dict "clients" list "external" list "metrics" (list 9644) "console" (list (include "barnabas.consolePort" .)) -}}
+{{- $ports := dict "clients" list "external" list "metrics" (list 9404) "console" (list 9644) -}}
 {{- range concat $listeners.client $listeners.registry }}{{ $_ := set $ports "clients" (append $ports.clients .port) }}{{ end -}}
 {{- range $listeners.external -}}
   {{- $_ := set $ports "external" (untilStep (int .port) (add .port $.Values.replicas | int) 1 | concat $ports.external) -}}

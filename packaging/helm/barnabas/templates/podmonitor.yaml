@@ -26,9 +26,16 @@ spec:
   selector:
     matchLabels: {{- include "barnabas.nodeSelector" . | nindent 6 }}
   podMetricsEndpoints:
-    - port: http
+    - port: metrics
       path: /metrics
       interval: {{ .Values.podMonitor.interval }}
+      {{- if .Values.tls.enabled }}
+      scheme: https
+      tlsConfig:
+        ca: {secret: {name: {{ quote .Values.tls.existingSecret }}, key: {{ quote .Values.tls.caKey }}}}
+        # Prometheus connects to the pod's IP address, which is not in the certificate.
+        serverName: {{ include "barnabas.host" . }}
+      {{- end }}
       {{- with .Values.podMonitor.passwordSecret }}
       basicAuth:
         username: {name: {{ include "barnabas.name" $ }}-metrics-user, key: username}

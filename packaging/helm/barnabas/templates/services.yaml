@@ -29,7 +29,7 @@ spec:
     {{- range concat $listeners.client $listeners.controller $listeners.broker }}
     - {name: tcp-{{ .portName }}, port: {{ .port }}}
     {{- end }}
-    - {name: http, port: 9644}
+    - {name: {{ .Values.tls.enabled | ternary "https" "http" }}-metrics, port: 9404}
 {{- $service := .Values.external.service }}
 {{- if and .Values.external.enabled (ne $service.type "None") }}
 {{- range $id := until (int .Values.replicas) }}

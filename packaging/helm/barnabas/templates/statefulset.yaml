@@ -2,6 +2,7 @@
 {{- include "barnabas.validateUpgrade" . -}}
 {{- $name := include "barnabas.name" . -}}
 {{- $listeners := include "barnabas.listeners" . | fromJson -}}
+{{- $scheme := .Values.tls.enabled | ternary "HTTPS" "HTTP" -}}
 {{- range $set := include "barnabas.sets" . | fromYamlArray }}
 {{- $own := $set.brokers | ternary $.Values $.Values.dedicatedControllers }}
 {{- $secrets := include "barnabas.tlsSecrets" $ | fromYaml }}
@@ -113,27 +114,27 @@ spec:
             - secretRef: {name: {{ quote . }}}
           {{- end }}
           ports:
-            - {name: http, containerPort: 9644}
+            - {name: metrics, containerPort: 9404}
             {{- range $set.brokers | ternary (concat $listeners.client $listeners.broker $listeners.registry) list | concat $listeners.controller }}
             - {name: {{ .portName }}, containerPort: {{ .port }}}
             {{- end }}
-            {{- if and $set.brokers .Values.console.tls.enabled }}
-            - {name: https, containerPort: 9645}
+            {{- if $set.brokers }}
+            - {name: console, containerPort: 9644}
             {{- end }}
-          # The HTTP port opens after the node has found its cluster and recovered its logs. A restart would speed up
+          # The metrics port opens after the node has found its cluster and recovered its logs. A restart would speed up
           # neither, so this probe allows one day.
           startupProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: metrics, scheme: {{ $scheme }}}
             periodSeconds: 2
             failureThreshold: 43200
           livenessProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /healthz, port: metrics, scheme: {{ $scheme }}}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           # A restarted node is ready when it has rejoined its ISRs, so the next pod can then stop safely.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: metrics, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
