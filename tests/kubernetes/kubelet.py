@@ -205,6 +205,10 @@ class Pod:
         volumes = {volume["name"]: self.update_volume(volume) for volume in self.spec["volumes"]}
         mounts = [f"{self.kubelet.binary}:/image/barnabas:ro"]
         mounts += [f"/etc/{name}:/etc/{name}:ro" for name in ["hosts", "nsswitch.conf"]]
+        if limit := self.container["resources"].get("limits", {}).get("memory"):
+            # The limit is visible, but it is not enforced.
+            (self.directory / "memory.max").write_text(str(int(limit[:-2]) << {"Mi": 20, "Gi": 30}[limit[-2:]]))
+            mounts.append(f"{self.directory}/memory.max:/sys/fs/cgroup/memory.max:ro")
         for mount in self.container["volumeMounts"]:
             mounts.append(f"{volumes[mount['name']]}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}")
         arguments = [re.sub(r"\$\((\w+)\)", lambda name: self.variables[name[1]], word) for word in self.container["args"]]

@@ -24,8 +24,14 @@ INTERNAL = {"bootstrap.servers": f"barnabas.{DOMAIN}:9092"}
 
 
 def flags(values):
-    """Converts KEY=VALUE strings and dictionaries into options of Helm."""
-    return [f"--set={value}" if isinstance(value, str) else f"--set-json={json.dumps(value)}" for value in values]
+    """Converts KEY=VALUE strings, dictionaries and the paths of values files into options of Helm."""
+
+    def flag(value):
+        if isinstance(value, Path):
+            return f"--values={value}"
+        return f"--set={value}" if isinstance(value, str) else f"--set-json={json.dumps(value)}"
+
+    return list(map(flag, values))
 
 
 def assert_contains(text, *parts):
@@ -198,6 +204,10 @@ def invalid_values():
     assert_contains(registry, "barnabas.registry.listeners=http://:8081", "port: 8081")
     assert "barnabas.registry" not in template({})
     assert_contains(template({"topics": [{"name": "a"}], "apply": {"keepPasswords": True}}), "- --keep-passwords")
+    limits = lambda values: re.findall(r"limits:\s+memory: (\w+)", template(values))
+    assert limits({"dedicatedControllers": {"enabled": True}}) == ["2Gi", "1Gi"]
+    assert limits({"resources": {"requests": {"memory": "8Gi"}}}) == ["8Gi"]
+    assert limits({"resources": {"limits": {"memory": "3Gi"}}}) == ["3Gi"]
     assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
     values = [f"{mount},extraVolumes[0].nfs.path=/a", oidc, ingress, "sasl.enabled=true", "prometheusRule.enabled=true"]
     rendered = run("helm", "template", CHART, *flags(values), "--api-versions=monitoring.coreos.com/v1/PrometheusRule")
@@ -218,6 +228,8 @@ def rolling_update():
     assert_contains(get("metrics", "/metrics")[1], "kafka_server_")
     assert [get(port, f"/api/topics/{TOPIC}/records")[0] for port in ["console", "metrics"]] == [200, 404]
     assert get("console", "/metrics")[0] == 404
+    # One principal may use three quarters of the state budget, which is half of the pod's 2 GiB.
+    assert_contains(get("metrics", "/metrics")[1], f'barnabas_limit_max{{limit="state_bytes"}} {768 << 20}\n')
     load = Load(INTERNAL)
 
     def fall_behind(pod):
@@ -391,6 +403,15 @@ def security():
     Load(trust | external).verify()
 
 
+def production():
+    release = Release()
+    store_certificate(days=300)
+    release.deploy(CHART / "values-production.yaml", "tls.existingSecret=certificate", {"topics": [{"name": TOPIC}]})
+    for id in range(3):
+        report = release.kubelet.pod(f"barnabas-{id}").exec("barnabas doctor --production")
+        assert_contains(report, f"Node {id}", "ok: racks:", "ok: http:")
+
+
 def single_node():
     release = Release()
     passwords = ["--from-literal=admin-password=a $b&=c", "--from-literal=node-password=d;e=f"]
@@ -545,5 +566,5 @@ def main():
 
 
 SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node, tls_migration]
-SCENARIOS += [shared_cluster, rendered_templates]
+SCENARIOS += [shared_cluster, rendered_templates, production]
 sys.exit(main())

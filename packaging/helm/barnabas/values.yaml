@@ -12,7 +12,7 @@ dedicatedControllers:
   resources:
     requests:
       cpu: 100m
-      memory: 256Mi
+      memory: 1Gi
   # The defaults are the values of the brokers.
   nodeSelector: {}
   tolerations: []
@@ -219,10 +219,11 @@ dashboard:
   enabled: false
   labels: {grafana_dashboard: "1"}
 
+# The memory limit defaults to the request, also for dedicated controllers. A node derives its budgets from that limit.
 resources:
   requests:
     cpu: 250m
-    memory: 1Gi
+    memory: 2Gi
 
 # A controlled shutdown takes a few seconds. The rest is for the fsync of the logs on a slow volume.
 terminationGracePeriodSeconds: 120

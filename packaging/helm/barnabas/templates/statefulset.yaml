@@ -140,7 +140,9 @@ spec:
             failureThreshold: 3
           # `kubectl describe pod` then shows the reason for a failed startup.
           terminationMessagePolicy: FallbackToLogsOnError
-          resources: {{- toYaml $own.resources | nindent 12 }}
+          {{- /* Without a memory limit, the node would derive its budgets from the memory of the whole machine. */}}
+          {{- $resources := deepCopy ($own.resources | default dict) }}
+          resources: {{- merge $resources (dict "limits" (pick ($resources.requests | default dict) "memory")) | toYaml | nindent 12 }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/barnabas}

@@ -64,3 +64,9 @@ fn values_define_a_shared_cluster() {
 fn kubectl_apply_cannot_change_the_quorum() {
     run("rendered_templates");
 }
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn production_values_pass_the_checklist() {
+    run("production");
+}
