@@ -11,6 +11,7 @@ mod dead_letters;
 mod decompression;
 mod delegation_tokens;
 mod deployments;
+mod disclosure;
 mod docs;
 mod dual_stack;
 mod internal_topics;

@@ -74,9 +74,12 @@ fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Resp
         feature.min > 0 || context.api_version >= VERSION_FEATURES_FROM_0
     };
     let not_ready = request.barnabas_check_ready.then(|| broker.check_ready().err()).flatten();
-    let clock = request.barnabas_check_clock.then(|| broker.clock());
+    // Only the readiness is available before authentication, because a health check can lack credentials.
+    let is_admitted = !context.connection.is_unauthenticated();
+    let clock = (is_admitted && request.barnabas_check_clock).then(|| broker.clock());
     let now = clock.map(|it| it.read());
-    let replicas = request.barnabas_check_state.then(|| broker.replicas().context());
+    let replicas =
+        (is_admitted && request.barnabas_check_state).then(|| broker.replicas().context());
     let state =
         |count: fn(&ReplicaContext) -> u64| replicas.map_or(-1, |it| count(it).cast_signed());
     let known = features::SUPPORTED.iter().chain(features::ALWAYS_ENABLED);

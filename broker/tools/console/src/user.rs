@@ -95,6 +95,13 @@ enum LoginRequirement {
     Unavailable,
 }
 
+impl LoginStatus {
+    /// Returns whether the client has logged in or does not need to.
+    pub(super) fn has_access(&self) -> bool {
+        self.login == LoginRequirement::None || self.user.is_some()
+    }
+}
+
 impl ConsoleUsers {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         let client = ClientConfig {

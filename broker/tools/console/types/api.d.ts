@@ -83,9 +83,9 @@ declare namespace Api {
   }
 
   interface Session {
-    node_id: number;
+    node_id: number | null;
     cluster_id: string | null;
-    version: string;
+    version: string | null;
     login: "none" | "required" | "unavailable";
     cluster_name: string | null;
     password_auth: boolean;

@@ -13,13 +13,13 @@ use super::ApiError;
 use crate::caller::Caller;
 use crate::user::{ConsoleUsers, LoginStatus};
 
-/// The response to the console's first request.
+/// The response to the console's first request. The IDs and the version are `None` until the client has access.
 #[derive(Debug, Serialize)]
 pub(super) struct SessionResponse {
-    node_id: i32,
+    node_id: Option<i32>,
     cluster_id: Option<String>,
     cluster_name: Option<String>,
-    version: &'static str,
+    version: Option<&'static str>,
     #[serde(flatten)]
     status: LoginStatus,
 }
@@ -39,11 +39,12 @@ pub(super) async fn session(
     caller: Caller,
 ) -> Json<SessionResponse> {
     let status = users.login_status(&caller).await;
+    let has_access = status.has_access();
     Json(SessionResponse {
-        node_id: broker.node_id().0,
-        cluster_id: broker.identity().cluster_id().map(ToString::to_string),
+        node_id: has_access.then(|| broker.node_id().0),
+        cluster_id: broker.identity().cluster_id().filter(|_| has_access).map(ToString::to_string),
         cluster_name: broker.config().http.cluster_name.clone(),
-        version: env!("CARGO_PKG_VERSION"),
+        version: has_access.then_some(env!("CARGO_PKG_VERSION")),
         status,
     })
 }
@@ -61,6 +62,9 @@ pub(super) async fn log_out(
     State(users): State<Arc<ConsoleUsers>>,
     caller: Caller,
 ) -> impl IntoResponse {
-    let cookie = format!("{}=; Max-Age=0", users.cookie_name());
-    ([(header::SET_COOKIE, cookie)], users.log_out(&caller).await.map(Json))
+    // The name contains the cluster ID, so only a client that knows it gets it back.
+    let name = users.cookie_name();
+    let cookie =
+        caller.cookie(&name).map(|_| [(header::SET_COOKIE, format!("{name}=; Max-Age=0"))]);
+    (cookie, users.log_out(&caller).await.map(Json))
 }

@@ -129,7 +129,7 @@ function renderHeader(session, activeName) {
         class: "logo",
         href: "#/",
         "aria-label": "Barnabas",
-        title: `Barnabas ${session.version}, node ${session.node_id}`,
+        title: hasAccess() ? `Barnabas ${session.version}, node ${session.node_id}` : null,
       },
       h("img", { src: "icon.svg", alt: "" }),
       h("span", {}, "Barnabas"),
