@@ -1,4 +1,7 @@
 //! Parses a JWT in compact form: `HEADER.CLAIMS.SIGNATURE`, each part base64url-encoded (RFC 7515).
+//!
+//! The crate `jsonwebtoken` (version 12) cannot replace this module, because its parser rejects tokens that Kafka accepts:
+//! those with ES512, with padding or without a signature.
 
 use std::time::Duration;
 

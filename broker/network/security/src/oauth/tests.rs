@@ -4,7 +4,7 @@ use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
 use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use base64::prelude::{BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use node_common::principal::Groups;
 use serde_json::{Value, json};
 
@@ -132,6 +132,17 @@ fn accepts_integers_with_a_leading_zero_byte() {
     let sign = |message: &[u8]| rsa.sign(&signature::RSA_PKCS1_SHA256, message);
     let token = token(&json!({"alg": "RS256"}), &claims(), sign);
     assert!(validate_signed(&token, &rules(), &key_set(&[key]), NOW_MS).is_ok());
+}
+
+#[test]
+fn accepts_padded_base64_like_kafka() {
+    let rsa = Rsa::new();
+    let parts = [json!({"alg": "RS256", "kid": "ab"}), claims()];
+    let signed = parts.map(|part| BASE64_URL_SAFE.encode(part.to_string())).join(".");
+    let signature = rsa.sign(&signature::RSA_PKCS1_SHA256, signed.as_bytes());
+    let token = format!("{signed}.{}", BASE64_URL_SAFE.encode(signature));
+    assert!(signed.contains("=.") && token.ends_with('='), "{token}");
+    assert!(validate_signed(&token, &rules(), &key_set(&[rsa.jwk("ab")]), NOW_MS).is_ok());
 }
 
 /// Covers the classic JWT attacks: `alg=none`, and using the public key as an HMAC secret.
