@@ -1,26 +1,33 @@
 //! Selects records by text, key, header or JSON field, for `barnabas consume` and the web console.
 //!
 //! Console users supply the conditions and producers supply the records, so matching takes time linear in the size of a
-//! record, and a JSON value is scanned without building a tree.
+//! record. Its headers and its JSON value are each parsed once for all conditions.
 
 mod compare;
 mod field;
+mod path;
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::str::FromStr;
 
 use broker_schema::SchemaRef;
 use jiff::tz::TimeZone;
+use protocol_codec::records::Headers;
 use regex::bytes::{Regex, RegexBuilder};
 
-use self::field::PATH_STEPS_MAX;
 pub use self::field::{ConditionReport, Evidence, FieldCondition};
+use self::path::PATH_STEPS_MAX;
 use super::formats::{DataFormat, DecodedPart, RecordFormats};
 use super::json::FieldView;
 use crate::consumer::ConsumerRecord;
 
 /// The longest condition in bytes.
 const CONDITION_BYTES_MAX: usize = 1024;
+
+/// The memory in which the automaton of a text search can grow. It fits the longest text, which has about 3,000 states of
+/// at most 3 KiB. If they do not fit, as with the default of 2 MiB, the search takes time proportional to both lengths.
+const SEARCH_CACHE_BYTES: usize = 16 << 20;
 
 /// The conditions that a record must all satisfy. The default filter matches every record.
 #[derive(Clone, Debug, Default)]
@@ -101,15 +108,9 @@ impl RecordFilter {
                 equals(json.as_bytes(), expected) || unquoted(json) == expected.as_str()
             }
         };
-        let has_header = |condition: &HeaderCondition| {
-            let mut headers = record.headers;
-            headers.any(|header| condition.matches(header.key, header.value, header_format))
-        };
         let utc = TimeZone::UTC;
         let zone = self.zone.as_ref().unwrap_or(&utc);
         let implicit = |path: &[String]| implicit_value(value_part.schema.as_ref()?, path);
-        let has_field =
-            |condition: &FieldCondition| condition.matches(record, bytes(value), zone, &implicit);
         let has_text = |TextSearch(regex): &TextSearch| {
             let mut headers = record.headers;
             let in_header = |value: &[u8]| contains(&header_format.header_text(value), regex);
@@ -119,9 +120,9 @@ impl RecordFilter {
         };
         (!self.undecodable || formats.decoding_error(parts).is_some())
             && self.key.as_ref().is_none_or(has_key)
-            && self.headers.iter().all(has_header)
+            && HeaderCondition::all_match(&self.headers, record.headers, header_format)
             && self.search.as_ref().is_none_or(has_text)
-            && self.fields.iter().all(has_field)
+            && FieldCondition::all_match(&self.fields, record, bytes(value), zone, &implicit)
     }
 }
 
@@ -190,7 +191,10 @@ impl FromStr for TextSearch {
 
     fn from_str(text: &str) -> Result<Self, FilterError> {
         check_length(text)?;
-        let regex = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+        let regex = RegexBuilder::new(&regex::escape(text))
+            .case_insensitive(true)
+            .dfa_size_limit(SEARCH_CACHE_BYTES)
+            .build();
         regex.map(Self).map_err(|error| FilterError::Search(error.to_string()))
     }
 }
@@ -212,11 +216,22 @@ impl FromStr for HeaderCondition {
 }
 
 impl HeaderCondition {
-    fn matches(&self, name: &[u8], value: Option<&[u8]>, format: DataFormat) -> bool {
-        name == self.name.as_bytes()
-            && self.value.as_ref().is_none_or(|expected| {
-                value.is_some_and(|value| equals(&format.header_text(value), expected))
-            })
+    /// Returns whether each condition is satisfied by some header.
+    fn all_match(conditions: &[Self], mut headers: Headers<'_>, format: DataFormat) -> bool {
+        let mut unsatisfied: Vec<&Self> = conditions.iter().collect();
+        while !unsatisfied.is_empty() {
+            let Some(header) = headers.next() else { return false };
+            let text = LazyCell::new(|| header.value.map(|value| format.header_text(value)));
+            let resolved = LazyCell::new(|| unescaped(text.as_deref()?));
+            let has_value = |expected: &String| {
+                let expected = Some(expected.as_bytes());
+                text.as_deref() == expected || resolved.as_deref() == expected
+            };
+            unsatisfied.retain(|Self { name, value }| {
+                !(header.key == name.as_bytes() && value.as_ref().is_none_or(has_value))
+            });
+        }
+        true
     }
 }
 

@@ -1,5 +1,7 @@
 //! The HTTP port and the log stay bounded when a client has no credentials or no permissions.
 
+mod turns;
+
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 

@@ -1,8 +1,8 @@
 //! Conditions on a field of a JSON value. A condition remembers whether it could be evaluated, so that an empty or
 //! incomplete result has an explanation.
 
+use std::cell::LazyCell;
 use std::cmp::Ordering;
-use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -11,15 +11,11 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
 
 use super::compare::Literal;
+use super::path::{self, FieldPath, Found, PATH_STEPS_MAX};
 use super::{FilterError, check_length, unquoted};
 use crate::consumer::ConsumerRecord;
-
-/// The maximum number of steps in a field path. Each step scans a part of the value again.
-pub(super) const PATH_STEPS_MAX: usize = 16;
 
 /// The length of the schema ID that follows the magic byte of schema-encoded data.
 const SCHEMA_ID_BYTES: usize = 4;
@@ -46,7 +42,7 @@ const TIMESTAMP_PATH: &str = "$timestamp";
 pub struct FieldCondition {
     text: String,
     /// Empty for [`TIMESTAMP_PATH`].
-    path: Vec<String>,
+    path: FieldPath,
     /// The accepted orderings of the field relative to the literal, and the literal.
     comparison: Option<(&'static [Ordering], Literal)>,
     report: Arc<Mutex<ConditionReport>>,
@@ -101,6 +97,7 @@ impl FromStr for FieldCondition {
         if whole == TIMESTAMP_PATH {
             path.clear();
         }
+        let path = FieldPath::new(path);
         Ok(Self { text: text.to_owned(), path, comparison, report: Arc::default() })
     }
 }
@@ -126,37 +123,44 @@ impl FieldCondition {
         self.report.lock().clone()
     }
 
+    /// Returns whether a record satisfies all `conditions`, for which its value is parsed at most once.
+    ///
     /// `value` is the record's value as the user sees it. `implicit` returns the value of a field that it omits.
-    pub(super) fn matches(
-        &self,
+    pub(super) fn all_match(
+        conditions: &[Self],
         record: &ConsumerRecord<'_>,
         value: Option<&[u8]>,
         zone: &TimeZone,
         implicit: &dyn Fn(&[String]) -> Option<String>,
     ) -> bool {
-        if self.path.is_empty() {
-            let time = Timestamp::from_millisecond(record.timestamp_ms).unwrap_or(Timestamp::MAX);
-            return self.compare(&format!("\"{time}\""), record, zone);
-        }
-        // Data that is encoded with JSON Schema is plain JSON after the schema ID, so it needs no schema registry.
-        let json = match value {
-            Some([MAGIC, rest @ ..]) => rest.get(SCHEMA_ID_BYTES..).unwrap_or_default(),
-            other => other.unwrap_or_default(),
-        };
-        let mut json = std::str::from_utf8(json).unwrap_or_default();
-        for (depth, step) in self.path.iter().enumerate() {
-            let Some(found) = child(json, step) else {
-                if depth + 1 == self.path.len()
-                    && let Some(default) = implicit(&self.path)
-                {
-                    return self.compare(&default, record, zone);
-                }
-                self.note_missing(record, json, depth);
-                return false;
+        let fields = LazyCell::new(|| {
+            // Data that is encoded with JSON Schema is plain JSON after the schema ID, so it needs no schema registry.
+            let json = match value {
+                Some([MAGIC, rest @ ..]) => rest.get(SCHEMA_ID_BYTES..).unwrap_or_default(),
+                other => other.unwrap_or_default(),
             };
-            json = found;
-        }
-        self.compare(json, record, zone)
+            let paths: Vec<_> = conditions.iter().map(|condition| &condition.path).collect();
+            path::find(std::str::from_utf8(json).unwrap_or_default(), &paths)
+        });
+        conditions.iter().enumerate().all(|(index, condition)| {
+            let steps = &condition.path.names;
+            if steps.is_empty() {
+                let time =
+                    Timestamp::from_millisecond(record.timestamp_ms).unwrap_or(Timestamp::MAX);
+                return condition.compare(&format!("\"{time}\""), record, zone);
+            }
+            let Found { depth, json } = fields[index];
+            if depth == steps.len() {
+                return condition.compare(json, record, zone);
+            }
+            if depth + 1 == steps.len()
+                && let Some(default) = implicit(steps)
+            {
+                return condition.compare(&default, record, zone);
+            }
+            condition.note_missing(record, json, depth);
+            false
+        })
     }
 
     fn compare(&self, field: &str, record: &ConsumerRecord<'_>, zone: &TimeZone) -> bool {
@@ -199,7 +203,7 @@ impl FieldCondition {
             });
         }
         self.note(Evidence::Missing, &|| {
-            let name = match self.path.get(..depth) {
+            let name = match self.path.names.get(..depth) {
                 None | Some([]) => "the value".to_owned(),
                 Some(steps) => steps.join("."),
             };
@@ -228,44 +232,6 @@ fn excerpt(json: &str) -> String {
     if rest.next().is_some() { start + "..." } else { start }
 }
 
-/// Returns the JSON text of an object's member or an array's element.
-fn child<'a>(json: &'a str, step: &str) -> Option<&'a str> {
-    let mut parser = serde_json::Deserializer::from_str(json);
-    (&mut parser).deserialize_any(ChildFinder(step)).ok().flatten().map(RawValue::get)
-}
-
-struct ChildFinder<'a>(&'a str);
-
-impl<'de> Visitor<'de> for ChildFinder<'_> {
-    type Value = Option<&'de RawValue>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object or an array")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut found = None;
-        while let Some((name, value)) = map.next_entry::<String, &'de RawValue>()? {
-            if name == self.0 {
-                found = Some(value);
-            }
-        }
-        Ok(found)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
-        let wanted = self.0.parse::<usize>().ok();
-        let (mut found, mut index) = (None, 0);
-        while let Some(element) = elements.next_element::<&'de RawValue>()? {
-            if wanted == Some(index) {
-                found = Some(element);
-            }
-            index += 1;
-        }
-        Ok(found)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use protocol_codec::records::Headers;
@@ -281,7 +247,13 @@ mod tests {
         let (value, headers) = (Some(value), Headers::default());
         let record =
             ConsumerRecord { partition: 1, offset: 7, timestamp_ms: 5, key: None, value, headers };
-        condition.matches(&record, value, &TimeZone::UTC, &|_| None)
+        FieldCondition::all_match(
+            std::slice::from_ref(condition),
+            &record,
+            value,
+            &TimeZone::UTC,
+            &|_| None,
+        )
     }
 
     fn matches(condition: &str, value: &[u8]) -> bool {
