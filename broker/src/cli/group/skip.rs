@@ -74,7 +74,7 @@ impl SkipArgs {
             let [partition] = &partitions[..] else {
                 return Err(Failure::usage("select one partition, as in --topic orders:0"));
             };
-            let skip = Skip::plan(&cluster, &group, partition, self.offset).await?;
+            let skip = Skip::plan(&cluster, &group, partition, self.offset, None).await?;
             let Skip { offset, resume_offset, .. } = skip;
             if skip.already_skipped {
                 self.output.show(&Preview { skip, record: Vec::new() })?;
@@ -89,7 +89,7 @@ impl SkipArgs {
             }
             let (formats, isolation) = (RecordFormats::default(), Isolation::ReadUncommitted);
             let record =
-                browse::read_record_as(&cluster, partition, offset, formats, isolation).await?;
+                browse::read_record_as(&cluster, partition, offset, formats, isolation, None).await?;
             let preview = self.preview(&cluster, skip, record);
             let prompt = format!("Skip {}?", counted(preview.skip.earlier_records + 1, "record"));
             if self.consent.confirm(&preview, &self.output, &prompt)? {

@@ -78,7 +78,8 @@ impl ResendArgs {
                 Some(offsets) => offsets.clone(),
                 None => self.select(&cluster, range).await?,
             };
-            let plan = resend::plan(&cluster, &self.topic, &selection, self.to.as_deref()).await?;
+            let plan =
+                resend::plan(&cluster, &self.topic, &selection, self.to.as_deref(), None).await?;
             let (records, unsendable) = (plan.records(), selection.0.len() - plan.records());
             let prompt = format!("Send {}?", counted(records, "record"));
             if records == 0 {

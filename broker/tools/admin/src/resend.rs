@@ -38,6 +38,8 @@ pub struct Plan {
     /// Ordered by topic and partition.
     pub targets: Vec<Target>,
     pub unsendable: Vec<Unsendable>,
+    #[serde(skip)]
+    user: Option<String>,
 }
 
 /// The selected records that go to one partition.
@@ -109,8 +111,8 @@ struct Resolver<'a> {
 type Topics = BTreeMap<String, Result<(Topic, Partitioner), ClusterError>>;
 
 impl<'a> Resolver<'a> {
-    fn new(cluster: &Cluster, topic: &'a str, to: Option<&'a str>) -> Self {
-        let reader = || ExactReader::new(cluster, Isolation::ReadCommitted);
+    fn new(cluster: &Cluster, topic: &'a str, to: Option<&'a str>, user: Option<&str>) -> Self {
+        let reader = || ExactReader::new(cluster, Isolation::ReadCommitted, user);
         Self { topic, to, selected: reader(), originals: reader() }
     }
 
@@ -185,7 +187,7 @@ impl<'a> Resolver<'a> {
 /// Reads the selected records of `topic` and finds their targets.
 ///
 /// A dead letter goes to its original partition, unless `to` names another topic. There, the key selects the partition. If
-/// `to` is `topic`, a record stays in its partition. No topic is created.
+/// `to` is `topic`, a record stays in its partition. No topic is created. `user` is the console user, if any.
 ///
 /// # Errors
 /// `topic` does not exist, or a request fails for a transient reason.
@@ -194,10 +196,11 @@ pub fn plan<'a>(
     topic: &'a str,
     selection: &'a Selection,
     to: Option<&'a str>,
+    user: Option<&'a str>,
 ) -> ClusterFuture<'a, Plan> {
     Box::pin(async move {
         Topic::find(cluster, topic).await?;
-        let (mut resolver, mut topics) = (Resolver::new(cluster, topic, to), Topics::new());
+        let (mut resolver, mut topics) = (Resolver::new(cluster, topic, to, user), Topics::new());
         let mut targets: BTreeMap<(String, i32), Selection> = BTreeMap::new();
         let mut unsendable: BTreeMap<String, Selection> = BTreeMap::new();
         for &position in &selection.0 {
@@ -220,8 +223,12 @@ pub fn plan<'a>(
         });
         let unsendable =
             unsendable.into_iter().map(|(reason, offsets)| Unsendable { reason, offsets });
-        let topic = topic.to_owned();
-        Ok(Plan { topic, targets: targets.collect(), unsendable: unsendable.collect() })
+        Ok(Plan {
+            topic: topic.to_owned(),
+            targets: targets.collect(),
+            unsendable: unsendable.collect(),
+            user: user.map(str::to_owned),
+        })
     })
 }
 
@@ -275,7 +282,7 @@ impl Plan {
         for target in targets {
             partitions.extend(target.offsets.0.iter().map(|&it| (it, target.partition)));
         }
-        let mut resolver = Resolver::new(cluster, &self.topic, Some(name));
+        let mut resolver = Resolver::new(cluster, &self.topic, Some(name), self.user.as_deref());
         let mut last_queued = None;
         let queueing = async {
             for (&position, &partition) in &partitions {

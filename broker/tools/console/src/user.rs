@@ -34,7 +34,7 @@ use super::error::ApiError;
 use super::per_user::PerUser;
 use super::sessions::{Credential, Sessions};
 
-/// The memory budget for Kafka responses, shared by all console users.
+/// The memory budget for Kafka responses, of which each console user gets a share.
 const RESPONSE_MEMORY_BYTES: u64 = 64 << 20;
 
 /// Every failed login takes this long, so that timing does not reveal which users exist.
@@ -205,8 +205,11 @@ impl ConsoleUsers {
         if let Some(cluster) = self.clients.get(&key, Instant::now()) {
             return Ok(cluster);
         }
-        let connected =
-            assume::connect(&self.broker, identity.clone(), address, self.client.clone()).await;
+        // Fetched records keep their memory while they wait for the user's turn at a thread.
+        let owner = ConnectionInfo::assumed(0, "", (address, 0).into(), &identity.user, &[]);
+        let config =
+            ClientConfig { budget: self.client.budget.share_of(&owner), ..self.client.clone() };
+        let connected = assume::connect(&self.broker, identity.clone(), address, config).await;
         let cluster = connected
             .ok_or_else(|| unavailable_error(&ConsoleConnectError::NotServing, address))??;
         self.clients.insert(key, &identity.user, cluster.clone(), Instant::now());

@@ -6,6 +6,7 @@
 mod exact;
 mod merge;
 mod partition;
+mod threads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -147,6 +148,9 @@ pub struct PageQuery {
     pub field_bytes: usize,
     /// Schema-encoded data up to this size is kept whole, because a prefix cannot be decoded.
     pub schema_bytes: usize,
+    /// The console user whose share of the threads decompresses and filters the records. It is `None` in a command, and
+    /// if the console requires no login.
+    pub user: Option<String>,
 }
 
 /// The direction of a page and the offset in each partition where it starts.

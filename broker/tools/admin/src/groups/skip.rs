@@ -35,7 +35,7 @@ pub struct Skip {
 }
 
 impl Skip {
-    /// Plans to skip the record at `offset`, or else the group's next committed record.
+    /// Plans to skip the record at `offset`, or else the group's next committed record. `user` is the console user, if any.
     ///
     /// # Errors
     /// The group does not exist or is a share group, there is no such record, or a request fails.
@@ -44,6 +44,7 @@ impl Skip {
         group: &GroupDescription,
         partition: &TopicPartition,
         offset: Option<i64>,
+        user: Option<&str>,
     ) -> Result<Self, ClusterError> {
         check_kind(group)?;
         let committed_offset = committed(cluster, group).await?.get(partition).copied();
@@ -51,7 +52,7 @@ impl Skip {
         let start = Position::Start.find(cluster, one, &none).await?.into_values().next();
         let end = Position::End.find(cluster, one, &none).await?.into_values().next();
         let (from, end) = (committed_offset.max(start).unwrap_or(0), end.unwrap_or(0));
-        let mut visible = ExactReader::new(cluster, Isolation::ReadCommitted);
+        let mut visible = ExactReader::new(cluster, Isolation::ReadCommitted, user);
         let offset = match offset {
             Some(offset) => offset,
             None => (visible.first(partition, from, end).await?).map_or(from, |it| it.offset),
@@ -70,7 +71,7 @@ impl Skip {
             return Ok(skip);
         }
         // A consumer with the isolation level read_uncommitted can also be stuck on an aborted record.
-        let mut all = ExactReader::new(cluster, Isolation::ReadUncommitted);
+        let mut all = ExactReader::new(cluster, Isolation::ReadUncommitted, user);
         let next = all.first(partition, offset.max(from), end).await?.map(|it| it.offset);
         if next != Some(offset) {
             return Err(invalid(match next {
@@ -84,7 +85,7 @@ impl Skip {
         let stable = offsets::find(cluster, one, OffsetSpec::CommittedEnd).await?;
         let stable = stable.get(partition).map_or(from, |stable| from.max(*stable)).min(offset);
         // The earlier reader may have fetched while the last stable offset was lower.
-        let mut visible = ExactReader::new(cluster, Isolation::ReadCommitted);
+        let mut visible = ExactReader::new(cluster, Isolation::ReadCommitted, user);
         skip.earlier_records = count(&mut visible, partition, from, stable).await?
             + count(&mut all, partition, stable, offset).await?;
         let total = count(&mut all, partition, from, offset).await?;

@@ -323,7 +323,8 @@ pub(super) async fn skip_record(
     selection::partitions(&cluster, Some(&topic), &[partition]).await?;
     let _permit = memory.admit(user.user.clone()).await;
     let partition = TopicPartition::new(&*topic, partition);
-    let skip = groups::Skip::plan(&cluster, &described, &partition, offset).await?;
+    let skip =
+        groups::Skip::plan(&cluster, &described, &partition, offset, user.user.as_deref()).await?;
     if dry_run {
         return Ok(Json(skip));
     }

@@ -44,7 +44,7 @@ const SCHEMA_BYTES: usize = 256 << 10;
 /// A cursor of 10,000 partitions fits with any offsets.
 const CURSOR_BYTES_MAX: usize = 256 << 10;
 
-/// Each header or field filter scans a record again.
+/// Each header or field filter is compared with each header or member of a record.
 const CONDITIONS_MAX: usize = 16;
 
 const RECORDS_MAX: usize = 500;
@@ -172,7 +172,7 @@ async fn respond(
     query: RecordsQuery,
 ) -> Result<Response, ApiError> {
     let _permit = state.record_memory.admit(user.user.clone()).await;
-    let page = read_page(&user.cluster, &state.schemas.for_user(&user), topic, query).await?;
+    let page = read_page(&user, &state.schemas.for_user(&user), topic, query).await?;
     Ok(Json(page).into_response())
 }
 
@@ -281,7 +281,7 @@ async fn resolve_cursor(
 }
 
 async fn read_page(
-    cluster: &Cluster,
+    ConsoleUser { cluster, user, .. }: &ConsoleUser,
     schemas: &Schemas,
     topic: String,
     query: RecordsQuery,
@@ -311,6 +311,7 @@ async fn read_page(
         decoder: decoder.clone().map(|decoder| -> Arc<dyn FieldDecoder> { decoder }),
         field_bytes: FIELD_BYTES,
         schema_bytes: if schemas.has_registry() { SCHEMA_BYTES } else { 0 },
+        user: user.clone(),
     };
     let mut page = browse::page(cluster, &topic, &cursor, &page_query).await?;
     if let Some(decoder) = &decoder
@@ -361,6 +362,7 @@ pub(super) async fn download_field(
         offset,
         query.formats(&topic),
         query.isolation(),
+        user.user.as_deref(),
     )
     .await?;
     let missing =

@@ -45,7 +45,9 @@ pub(super) async fn resend(
     let selection = Selection::parse(&request.offsets, RECORDS_MAX)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
     let permit = state.record_memory.admit(user.user.clone()).await;
-    let plan = resend::plan(&cluster, &topic, &selection, request.to.as_deref()).await?;
+    let plan =
+        resend::plan(&cluster, &topic, &selection, request.to.as_deref(), user.user.as_deref())
+            .await?;
     if request.dry_run {
         return Ok(Json(ResendResponse { plan, outcome: None }));
     }

@@ -7,7 +7,8 @@ use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::{ErrorCode, TopicPartition};
 
-use super::partition::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES_MAX, FetchOptions, decompress, fetch};
+use super::partition::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES_MAX, FetchOptions, fetch};
+use super::threads;
 use crate::consumer::{Fetched, UnreadableRecords};
 
 /// A reader keeps the records of a fetch until they take this much memory.
@@ -31,6 +32,7 @@ pub struct ExactRecord {
 pub struct ExactReader {
     cluster: Cluster,
     isolation: Isolation,
+    user: Option<String>,
     window: Option<Window>,
 }
 
@@ -44,9 +46,9 @@ struct Window {
 }
 
 impl ExactReader {
-    /// Creates a reader of the records that are visible with `isolation`.
-    pub fn new(cluster: &Cluster, isolation: Isolation) -> Self {
-        Self { cluster: cluster.clone(), isolation, window: None }
+    /// Creates a reader of the records that are visible with `isolation`. See [`super::PageQuery::user`] for `user`.
+    pub fn new(cluster: &Cluster, isolation: Isolation, user: Option<&str>) -> Self {
+        Self { cluster: cluster.clone(), isolation, user: user.map(str::to_owned), window: None }
     }
 
     /// Returns the record at `offset`, or `None` if it is deleted, a marker, not visible or not written yet.
@@ -97,7 +99,7 @@ impl ExactReader {
         };
         let data = cluster.retry(attempt).await.map_err(|error| error.with_context(partition))?;
         let window = Window { partition: partition.clone(), from, to: from, records: Vec::new() };
-        decompress(move || window.fill(data, isolation)).await
+        threads::run(self.user.clone(), move |_| window.fill(data, isolation)).await
     }
 }
 

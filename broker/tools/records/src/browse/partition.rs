@@ -1,7 +1,5 @@
 //! Scans one partition for the topic browser. Large records are truncated.
 
-use std::io;
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use broker_client::cluster::{Broker, Cluster, ClusterError, check};
@@ -12,10 +10,8 @@ use protocol_codec::records::BatchHeader;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::wire::Records;
 use protocol_codec::{ErrorCode, TopicPartition};
-use tokio::runtime::{Builder, Runtime};
-use tokio::sync::Semaphore;
 
-use super::{PageQuery, Record, RecordField};
+use super::{PageQuery, Record, RecordField, threads};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::formats::{Formatted, RecordFormats};
 use crate::grouping::by_leader;
@@ -34,9 +30,6 @@ pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The time for filtering the records of one fetch. Their size does not bound it, because a few bytes can decode to 64 KiB.
 const FILTER_TIME_MAX: Duration = Duration::from_secs(1);
-
-/// The number of fetch responses that are decompressed at a time. Each needs memory for one record and the codec's window.
-const DECOMPRESSIONS_MAX: usize = 2;
 
 /// A record's headers are kept until there are this many or they take this many bytes.
 const HEADERS_MAX: usize = 100;
@@ -167,43 +160,18 @@ async fn scan_range(
         let data = fetch(broker, partition, scan.span.to, options).await?;
         scan.bytes += data.records.as_ref().map_or(0, Records::len);
         let before = scan.span.to;
-        let query = query.clone();
-        let work = move || read(data, span.to, &query, is_full, &mut scan).map(|()| scan);
-        scan = decompress(work).await?;
+        let owned = query.clone();
+        let work = move |is_abandoned: &dyn Fn() -> bool| {
+            let is_done = |scan: &PartitionScan| is_full(scan) || is_abandoned();
+            read(data, span.to, &owned, is_done, &mut scan).map(|()| scan)
+        };
+        scan = threads::run(query.user.clone(), work).await?;
         if scan.span.to == before {
             scan.is_last = true;
             break;
         }
     }
     Ok(scan)
-}
-
-/// Runs `work` on one of a few dedicated threads, which exit when they are idle.
-///
-/// The allocator keeps freed memory for the thread that allocated it. On the shared blocking pool, the retained memory would
-/// grow with the number of threads.
-pub(super) async fn decompress<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ClusterError> + Send + 'static,
-) -> Result<T, ClusterError> {
-    static PERMITS: Semaphore = Semaphore::const_new(DECOMPRESSIONS_MAX);
-    static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
-        Builder::new_current_thread()
-            .max_blocking_threads(DECOMPRESSIONS_MAX)
-            .thread_name("console")
-            .build()
-    });
-    let failed = |error: String| ClusterError::Rejected {
-        code: ErrorCode::UnknownServerError,
-        message: Some(format!("failed to read records: {error}")),
-    };
-    let threads = THREADS.as_ref().map_err(|error| failed(error.to_string()))?;
-    // The permit keeps the work of cancelled requests from piling up in the pool's queue.
-    let permit = PERMITS.acquire().await;
-    let task = threads.spawn_blocking(move || {
-        let _permit = permit;
-        work()
-    });
-    task.await.map_err(|error| failed(error.to_string()))?
 }
 
 /// Reads one record without truncating its key or value. Returns `None` if it was compacted or is not committed.
@@ -215,11 +183,18 @@ pub async fn read_record(
     partition: &TopicPartition,
     offset: i64,
 ) -> Result<Option<Record>, ClusterError> {
-    read_record_as(cluster, partition, offset, RecordFormats::default(), Isolation::ReadCommitted)
-        .await
+    read_record_as(
+        cluster,
+        partition,
+        offset,
+        RecordFormats::default(),
+        Isolation::ReadCommitted,
+        None,
+    )
+    .await
 }
 
-/// Like [`read_record`], with the given formats and isolation level.
+/// Like [`read_record`], with the given formats and isolation level. See [`PageQuery::user`] for `user`.
 ///
 /// # Errors
 /// The partition has no leader, or the fetch fails.
@@ -229,12 +204,14 @@ pub async fn read_record_as(
     offset: i64,
     formats: RecordFormats,
     isolation: Isolation,
+    user: Option<&str>,
 ) -> Result<Option<Record>, ClusterError> {
     let query = PageQuery {
         records: 1,
         field_bytes: usize::MAX,
         formats,
         isolation,
+        user: user.map(str::to_owned),
         ..PageQuery::default()
     };
     let span = OffsetRange { from: offset, to: offset.saturating_add(1) };
@@ -323,7 +300,7 @@ fn read(
     data: PartitionData,
     end: i64,
     query: &PageQuery,
-    is_full: impl Fn(&PartitionScan) -> bool,
+    is_done: impl Fn(&PartitionScan) -> bool,
     scan: &mut PartitionScan,
 ) -> Result<(), ClusterError> {
     let (partition, from) = (scan.partition, scan.span.to);
@@ -334,7 +311,7 @@ fn read(
     let fetched = Fetched::read(data, (from, Some(end)), query.isolation).map_err(unreadable)?;
     let mut records = fetched.records_within(DECOMPRESSED_BYTES_MAX);
     let deadline = Instant::now() + FILTER_TIME_MAX;
-    while !is_full(scan) {
+    while !is_done(scan) {
         match records.next_record() {
             Ok(Some(record)) => {
                 scan.scanned += 1;

@@ -1,5 +1,6 @@
 //! One user's expensive requests to the web console do not stop those of another user.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
 use std::net::TcpStream;
 
@@ -8,6 +9,7 @@ use protocol_codec::messages::produce::{self, PartitionProduceData, TopicProduce
 use protocol_codec::records::{BatchBuilder, Compression};
 use protocol_codec::wire::Records;
 use tests::client::Client;
+use tests::cluster::wait_until;
 use tests::load::measure::cpu_seconds;
 use tests::process::TEST_TIMEOUT;
 use tests::topics::create_topic;
@@ -82,4 +84,36 @@ fn a_complex_filter_costs_about_as_much_as_a_simple_one() {
         let ratio = cost(topic, &filter) / simple;
         assert!(ratio < 10.0, "the filter for {topic} takes {ratio:.0} times the CPU time");
     }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
+fn searches_leave_a_thread_and_memory_for_another_user() {
+    let mut console = Console::start("text");
+    console.allow_read("alice");
+    let [admin, alice] = ["admin", "alice"].map(|user| console.log_in(user));
+    let pid = console.broker.process().pid();
+    // The incompressible value makes the waiting fetches exceed the console's memory for responses.
+    let noise = Vec::from_iter(
+        (0..500_000_u64).flat_map(|it| RandomState::new().hash_one(it).to_le_bytes()),
+    );
+    let (json, condition) = nested_json(15_000_000);
+    console.fill("slow", 16, &batch(Compression::Zstd, &[json.as_bytes(), &noise]));
+    // A page needs one fetch, and so one turn, for each of these records.
+    let large = batch(Compression::None, &[&noise[..200_000]]);
+    (0..50).for_each(|_| console.fill("orders", 1, &large));
+
+    let before = cpu_seconds(pid);
+    let path = format!("/api/topics/slow/records?from=start{}", condition.repeat(16));
+    let searches = [(); 24].map(|()| console.get(&path, &admin));
+    wait_until("the searches run", || (cpu_seconds(pid) > before + 1.0).then_some(()));
+    let page = finish(console.get("/api/topics/orders/records?from=start", &alice), "");
+    assert!(status(&page) == 200 && page.contains(r#""offset":49"#));
+    // In one queue with the searches, each of the page's fetches would wait for several of their 384 batches.
+    let has_response = |search: &&TcpStream| {
+        search.set_nonblocking(true).unwrap();
+        search.peek(&mut [0]).is_ok()
+    };
+    let finished = searches.iter().filter(has_response).count();
+    assert!(finished <= 3, "the page waited for {finished} searches");
 }
