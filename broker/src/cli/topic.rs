@@ -54,7 +54,7 @@ pub(super) enum TopicCommand {
     Trim(TrimArgs),
     /// Send dead letters back to their topic, or other records to any topic.
     #[command(
-        after_help = "Examples:\n  barnabas topic resend dlq.orders --from -2h --dry-run\n  \
+        after_help = "Examples:\n  barnabas topic resend dlq.orders --return-to orders --from -2h --dry-run\n  \
                       barnabas topic resend orders --offsets 3:1207 --to orders"
     )]
     Resend(Box<ResendArgs>),

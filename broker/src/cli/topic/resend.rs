@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_admin::resend::{self, Outcome, Plan, Selection, SelectionError};
+use broker_admin::resend::{self, Destination, Outcome, Plan, Selection, SelectionError};
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
@@ -34,8 +34,12 @@ const SHOWN_OFFSETS_BYTES: usize = 60;
 pub(in crate::cli) struct ResendArgs {
     /// The topic that has the records, such as a dead-letter topic. They stay in it.
     topic: String,
-    /// Send the records to this topic [default: the topic and partition in their dead-letter headers].
-    #[arg(long, value_name = "TOPIC")]
+    /// Return each dead letter to the partition in its headers, if that belongs to one of these topics. Without
+    /// --return-to and --to, --dry-run lists the topics in the headers.
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',', required_unless_present_any = ["to", "dry_run"])]
+    return_to: Vec<String>,
+    /// Send all records to this topic.
+    #[arg(long, value_name = "TOPIC", conflicts_with = "return_to")]
     to: Option<String>,
     /// Select exactly these records, as in 0:5,0:7-9,1:2.
     #[arg(
@@ -78,8 +82,11 @@ impl ResendArgs {
                 Some(offsets) => offsets.clone(),
                 None => self.select(&cluster, range).await?,
             };
-            let plan =
-                resend::plan(&cluster, &self.topic, &selection, self.to.as_deref(), None).await?;
+            let to = self
+                .to
+                .as_deref()
+                .map_or(Destination::Origins(&self.return_to), Destination::Topic);
+            let plan = resend::plan(&cluster, &self.topic, &selection, to, None).await?;
             let (records, unsendable) = (plan.records(), selection.0.len() - plan.records());
             let prompt = format!("Send {}?", counted(records, "record"));
             if records == 0 {
@@ -88,7 +95,11 @@ impl ResendArgs {
                 self.report(self.send(&cluster, &plan).await?)?;
             }
             if unsendable > 0 {
-                let hint = if self.to.is_none() { "; --to chooses the target topic" } else { "" };
+                let hint = if self.to.is_none() {
+                    "; --return-to or --to names the target topics"
+                } else {
+                    ""
+                };
                 let count = counted(unsendable, "record");
                 return Err(Failure::new(format!("{count} cannot be sent, as listed above{hint}")));
             }
@@ -165,8 +176,11 @@ impl ResendArgs {
             print_stderr(&format!("{label}: {list}"));
         }
         let rest = Selection(&unconfirmed.0 | &unsent.0);
-        let to = self.to.as_ref().map(|to| format!(" {}", shell::option("--to", to)));
-        let options = format!("--offsets {rest}{}", to.unwrap_or_default());
+        let to = match &self.to {
+            Some(to) => shell::option("--to", to),
+            None => shell::option("--return-to", &self.return_to.join(",")),
+        };
+        let options = format!("--offsets {rest} {to}");
         Err(Failure::new(format!(
             "{error}; to send the rest, run barnabas topic resend {}",
             shell::operand_with(&self.topic, &options)

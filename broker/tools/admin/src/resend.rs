@@ -30,6 +30,15 @@ use broker_records::producer::{Acks, ProduceError, Producer, ProducerConfig, Pro
 /// An original whose timestamp exceeds that of its dead letter by more than this clock skew is taken for another record.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
+/// The topics that may receive records. The user names them, because any producer can write dead-letter headers.
+#[derive(Clone, Copy, Debug)]
+pub enum Destination<'a> {
+    /// All records go to this topic.
+    Topic(&'a str),
+    /// Each dead letter returns to the topic in its headers, which must be one of these.
+    Origins(&'a [String]),
+}
+
 /// The records to send, and those that cannot be sent.
 #[derive(Debug, Serialize)]
 pub struct Plan {
@@ -76,6 +85,11 @@ enum Problem {
     NoRecord,
     #[error("the record has no dead-letter headers that name a topic; choose the target topic")]
     NoOrigin,
+    #[error(
+        "the dead-letter headers name topic {0}, which is not a permitted target; permit it only if its consumers are \
+         the source of these dead letters"
+    )]
+    NotPermitted(String),
     #[error("the dead letter has no copy of the record, and topic {0} no longer has the original")]
     NoOriginal(String),
     #[error(
@@ -101,8 +115,7 @@ enum Problem {
 /// Reads the selected records and the originals of dead letters.
 struct Resolver<'a> {
     topic: &'a str,
-    /// The target topic that the user has chosen.
-    to: Option<&'a str>,
+    to: Destination<'a>,
     selected: ExactReader,
     originals: ExactReader,
 }
@@ -111,7 +124,7 @@ struct Resolver<'a> {
 type Topics = BTreeMap<String, Result<(Topic, Partitioner), ClusterError>>;
 
 impl<'a> Resolver<'a> {
-    fn new(cluster: &Cluster, topic: &'a str, to: Option<&'a str>, user: Option<&str>) -> Self {
+    fn new(cluster: &Cluster, topic: &'a str, to: Destination<'a>, user: Option<&str>) -> Self {
         let reader = || ExactReader::new(cluster, Isolation::ReadCommitted, user);
         Self { topic, to, selected: reader(), originals: reader() }
     }
@@ -129,14 +142,22 @@ impl<'a> Resolver<'a> {
         let is_invalid = |it: &Origin| {
             it.topic.len() > TOPIC_NAME_LENGTH_MAX || invalid_reason(&it.topic).is_some()
         };
-        if (self.to.is_none() || !has_copy) && origin.as_ref().is_some_and(is_invalid) {
-            return Err(Problem::InvalidOrigin);
-        }
-        if let Some(origin) = origin.as_ref().filter(|_| !has_copy) {
+        match (self.to, &origin) {
+            (_, None) => {}
+            (Destination::Topic(_), _) if has_copy => {}
+            (_, Some(origin)) if is_invalid(origin) => return Err(Problem::InvalidOrigin),
             // Forged headers must not copy a record that only the user may read to a topic that their producer reads.
-            if self.to.is_some_and(|to| to != origin.topic) {
+            (Destination::Topic(to), Some(origin)) if to != origin.topic => {
                 return Err(Problem::ForeignOriginal(origin.topic.clone()));
             }
+            (Destination::Origins(permitted), Some(origin))
+                if !permitted.contains(&origin.topic) =>
+            {
+                return Err(Problem::NotPermitted(origin.topic.clone()));
+            }
+            _ => {}
+        }
+        if let Some(origin) = origin.as_ref().filter(|_| !has_copy) {
             let missing = || Problem::NoOriginal(origin.topic.clone());
             let (partition, offset) = origin.position().ok_or_else(missing)?;
             let original = self.originals.get(&partition, offset).await?.ok_or_else(missing)?;
@@ -157,11 +178,11 @@ impl<'a> Resolver<'a> {
     ) -> Result<(String, i32), Problem> {
         let (record, origin) = self.resolve(position).await?;
         let (name, partition) = match (origin, self.to) {
-            (Some(origin), to) if to.is_none_or(|to| to == origin.topic) => {
-                (origin.topic, origin.partition)
+            (origin, Destination::Topic(to)) if origin.as_ref().is_none_or(|it| it.topic != to) => {
+                (to.to_owned(), (to == self.topic).then_some(position.0))
             }
-            (_, Some(to)) => (to.to_owned(), (to == self.topic).then_some(position.0)),
-            (_, None) => return Err(Problem::NoOrigin),
+            (Some(origin), _) => (origin.topic, origin.partition),
+            (None, _) => return Err(Problem::NoOrigin),
         };
         if internal_topics::find(&name).is_some() {
             return Err(Problem::Internal(name));
@@ -186,7 +207,7 @@ impl<'a> Resolver<'a> {
 
 /// Reads the selected records of `topic` and finds their targets.
 ///
-/// A dead letter goes to its original partition, unless `to` names another topic. There, the key selects the partition. If
+/// A dead letter goes to its original partition, unless `to` is another topic. There, the key selects the partition. If
 /// `to` is `topic`, a record stays in its partition. No topic is created. `user` is the console user, if any.
 ///
 /// # Errors
@@ -195,7 +216,7 @@ pub fn plan<'a>(
     cluster: &'a Cluster,
     topic: &'a str,
     selection: &'a Selection,
-    to: Option<&'a str>,
+    to: Destination<'a>,
     user: Option<&'a str>,
 ) -> ClusterFuture<'a, Plan> {
     Box::pin(async move {
@@ -282,7 +303,8 @@ impl Plan {
         for target in targets {
             partitions.extend(target.offsets.0.iter().map(|&it| (it, target.partition)));
         }
-        let mut resolver = Resolver::new(cluster, &self.topic, Some(name), self.user.as_deref());
+        let mut resolver =
+            Resolver::new(cluster, &self.topic, Destination::Topic(name), self.user.as_deref());
         let mut last_queued = None;
         let queueing = async {
             for (&position, &partition) in &partitions {

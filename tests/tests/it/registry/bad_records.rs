@@ -179,23 +179,28 @@ fn dead_letters_return_to_their_partitions() {
     import(&broker, "dead", &letters);
     let cli = |args: &str| run(&broker, args, "");
     let read = |args: &str| cli(&format!("consume {args} --format %k:%v:%h;")).ok();
-    assert!(cli("topic resend dead").failed().contains("confirmation required"));
-    assert!(cli("topic resend dead --until 3 --dry-run").ok().contains("Every group"));
+    let resend = |options: &str| cli(&format!("topic resend dead --return-to {options}"));
+    assert!(resend("orders").failed().contains("confirmation required"));
+    assert!(resend("orders --until 3 --dry-run").ok().contains("Every group"));
     assert_eq!(read("orders"), "");
-    let partial = cli("topic resend dead --until 5 --yes");
+    let partial = resend("orders,__consumer_offsets --until 5 --yes");
     assert!(partial.stdout.contains("Cannot send 0:4: __consumer_offsets is an internal topic"));
     assert!(partial.failed().contains("2 records cannot be sent"));
     assert_eq!(read("orders -p 0"), "k:streams:trace;");
     assert_eq!(read("orders -p 1"), "k:connect:trace;k:spring:trace;");
 
-    let stopped = cli("topic resend dead --from 5 --yes").failed();
+    let stopped = resend("small --from 5 --yes").failed();
     assert!(
         stopped.contains(": sent: 0:5\n") && stopped.contains("not sent: 0:6-7\n"),
         "{stopped}"
     );
-    assert!(stopped.contains("barnabas topic resend dead --offsets 0:6-7"), "{stopped}");
+    assert!(
+        stopped.contains("barnabas topic resend dead --offsets 0:6-7 --return-to small"),
+        "{stopped}"
+    );
     assert_eq!(read("small"), "k:fits:trace;");
-    let resent = console(&address, "POST /api/topics/dead/resend", r#"{"offsets":"0:7"}"#);
+    let request = r#"{"offsets":"0:7","return_to":["small"]}"#;
+    let resent = console(&address, "POST /api/topics/dead/resend", request);
     assert_eq!(
         resent["outcome"],
         json!({"sent": "0:7", "unconfirmed": "", "unsent": "", "error": null})
@@ -217,6 +222,37 @@ fn dead_letters_return_to_their_partitions() {
 }
 
 #[test]
+fn forged_dead_letters_reach_no_topic_that_the_operator_has_not_named() {
+    let (_node, broker, _, address) = start_with_console();
+    let client = &mut Client::connect(&broker.bootstrap());
+    create_topic(client, "orders", 1, &[]);
+    create_topic(client, "payments", 1, &[]);
+    produce(client, "payments", &["paid"]);
+    // A dead letter without a copy would repeat the payment.
+    let mut pointer = dead_letter("__dlq.errors.", ("payments", 0), "");
+    (pointer["key"], pointer["value"]) = (Value::Null, Value::Null);
+    let forged = dead_letter("__dlq.errors.", ("payments", 0), "forged");
+    import(
+        &broker,
+        "dead",
+        &[forged, pointer, dead_letter("__dlq.errors.", ("orders", 0), "real")],
+    );
+    let cli = |args: &str| run(&broker, args, "");
+    let post = |body: Value| console(&address, "POST /api/topics/dead/resend", &body.to_string());
+
+    assert!(cli("topic resend dead --yes").failed().contains("--return-to"));
+    assert!(post(json!({"offsets": "0:0-2"}))["error"].to_string().contains("return_to"));
+    assert!(cli("topic resend dead --dry-run").stdout.contains("name topic orders"));
+    let partial = cli("topic resend dead --return-to orders --yes");
+    let reason = "Cannot send 0:0-1: the dead-letter headers name topic payments";
+    assert!(!partial.success && partial.stdout.contains(reason), "{}", partial.stdout);
+    let response = post(json!({"offsets": "0:0-2", "return_to": ["orders"]}));
+    assert_eq!(response["unsendable"][0]["offsets"], "0:0-1");
+    assert_eq!(cli("consume orders").ok(), "real\nreal\n");
+    assert_eq!(cli("consume payments").ok(), "paid\n");
+}
+
+#[test]
 fn a_dead_letter_without_a_copy_is_read_from_its_topic() {
     let (_node, broker, _, _) = start_with_console();
     let (bootstrap, client) = (broker.bootstrap(), &mut Client::connect(&broker.bootstrap()));
@@ -231,10 +267,10 @@ fn a_dead_letter_without_a_copy_is_read_from_its_topic() {
     let _ = member.fetch(Acknowledge::Accept);
     let _ = PartitionClient::new(&bootstrap, "dlq.jobs").read_until(|_| true);
     let cli = |args: &str| run(&broker, args, "");
-    let _ = cli("topic resend dlq.jobs --yes").ok();
+    let _ = cli("topic resend dlq.jobs --return-to jobs --yes").ok();
     assert_eq!(cli("consume jobs --format %k:%v:%h;").ok(), "k:poison:a=b;k:poison:a=b;");
     let _ = cli("topic trim jobs --before 1 --yes").ok();
-    let gone = cli("topic resend dlq.jobs --yes");
+    let gone = cli("topic resend dlq.jobs --return-to jobs --yes");
     assert!(!gone.success && gone.stdout.contains("no longer has the original"), "{}", gone.stdout);
 }
 
@@ -260,6 +296,8 @@ fn the_console_finds_corrects_skips_and_resends_records() {
          await submit(); await having('dialog', 'the value is truncated');
          await having('dialog .command', '--offset 2'); await submit(); await notified('Skipped offset 2');
          location.hash = '#/topics/dead/records'; await having('.record', 'again'); await click('button', 'Resend');
+         await submit(); await having('dialog .error', 'not a permitted target');
+         type(document.querySelector('dialog [name=returnTo]'), 'invoices, orders');
          await submit(); await having('dialog td', 'orders-0'); await submit(); await notified('Sent 1 record');",
     );
     let added = run(&broker, "consume orders --from 4", "").ok();

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use broker_admin::resend::{self, Outcome, Plan, Selection};
+use broker_admin::resend::{self, Destination, Outcome, Plan, Selection};
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
@@ -21,8 +21,11 @@ const RECORDS_MAX: usize = 1000;
 pub(super) struct ResendRequest {
     /// Such as `0:5,0:7-9`.
     offsets: String,
-    /// Defaults to the topic in the dead-letter headers of each record.
+    /// The topic for all records.
     to: Option<String>,
+    /// The topics to which dead letters may return.
+    #[serde(default)]
+    return_to: Vec<String>,
     #[serde(default)]
     dry_run: bool,
 }
@@ -44,10 +47,15 @@ pub(super) async fn resend(
 ) -> Result<Json<ResendResponse>, ApiError> {
     let selection = Selection::parse(&request.offsets, RECORDS_MAX)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let to = match (&request.to, &request.return_to[..]) {
+        (Some(topic), []) => Destination::Topic(topic),
+        (None, topics) if request.dry_run || !topics.is_empty() => Destination::Origins(topics),
+        _ => {
+            return Err(ApiError::bad_request("name the target topics with either to or return_to"));
+        }
+    };
     let permit = state.record_memory.admit(user.user.clone()).await;
-    let plan =
-        resend::plan(&cluster, &topic, &selection, request.to.as_deref(), user.user.as_deref())
-            .await?;
+    let plan = resend::plan(&cluster, &topic, &selection, to, user.user.as_deref()).await?;
     if request.dry_run {
         return Ok(Json(ResendResponse { plan, outcome: None }));
     }

@@ -1,4 +1,4 @@
-// The dialog that sends one record, or all records of a query, back to the topic in their dead-letter headers.
+// The dialog that sends one record, or all records of a query, to the topics that the user names.
 
 import { post } from "./api.js";
 import { notice } from "./components.js";
@@ -59,6 +59,9 @@ async function findOffsets(topic, query, signal) {
   return { offsets: offsets.join(","), warnings };
 }
 
+/** @param {string} list */
+const topicNames = (list) => list.split(/[\s,]+/).filter(Boolean);
+
 /** @param {Api.Resend} plan */
 const total = ({ targets }) => targets.reduce((sum, target) => sum + target.records, 0);
 
@@ -88,26 +91,34 @@ export function openResendDialog(topic, query, record, viewSignal) {
     : `all records${query.partition && ` of partition ${query.partition}`}${["start", "end"].includes(query.from) ? "" : " from the selected position"}${hasFilter(query) ? " that match the filters" : ""}`;
   const description = h("span", {}, `Sends ${selection} again, byte for byte. Nothing is removed from ${topic}.`);
   /** @type {(offsets: string, values: FormValues, isDryRun: boolean) => Promise<Api.Resend>} */
-  const request = (offsets, { to }, isDryRun) =>
-    post(`${topicPath(topic)}/resend`, { offsets, to: to.trim() || null, dry_run: isDryRun });
+  const request = (offsets, { returnTo, to }, isDryRun) =>
+    post(`${topicPath(topic)}/resend`, {
+      offsets,
+      return_to: topicNames(returnTo),
+      to: to.trim() || null,
+      dry_run: isDryRun,
+    });
   openFormDialog(
     `Resend from ${topic}`,
     [
       {
-        name: "to",
-        label: "Target topic",
-        placeholder: "The topic in the dead-letter headers",
-        hint: "Dead letters of share groups, Kafka Connect, Kafka Streams and Spring return to their original partition.",
+        name: "returnTo",
+        label: "Return to these topics",
+        placeholder: "orders, invoices",
+        hint: "A dead letter returns to the partition in its headers, if you name its topic here.",
+        when: ({ to }) => !to,
       },
+      { name: "to", label: "Or send all records to this topic" },
     ],
     {
       description,
       submitLabel: "Resend",
       danger: true,
       wide: true,
-      toCommand: ({ to }) =>
+      toCommand: ({ returnTo, to }) =>
         `barnabas topic resend ${shellArguments(topic, [
           ...(single ? [`--offsets ${single}`] : queryOptions(query, "start")),
+          returnTo.trim() && `--return-to ${shellQuote(topicNames(returnTo).join(","))}`,
           to.trim() && `--to ${shellQuote(to.trim())}`,
         ])}`,
       preview: async (values) => {
