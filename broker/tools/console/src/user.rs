@@ -50,8 +50,8 @@ pub(super) struct ConsoleUsers {
     client: ClientConfig,
     /// Clients for anonymous access, keyed by the local address and whether the cluster had a single broker.
     anonymous: Mutex<HashMap<(IpAddr, bool), Cluster>>,
-    /// Clients with an assumed identity, by that identity and the caller's address.
-    clients: PerUser<(Identity, IpAddr), Cluster>,
+    /// Clients with an assumed identity, by that identity and the caller's address. Concurrent first requests share one.
+    clients: PerUser<(Identity, IpAddr), Arc<OnceCell<Cluster>>>,
     sessions: Arc<Sessions>,
     listeners: OnceCell<KafkaListeners>,
 }
@@ -202,18 +202,21 @@ impl ConsoleUsers {
 
     async fn client_of(&self, identity: &Identity, address: IpAddr) -> Result<Cluster, ApiError> {
         let key = (identity.clone(), address);
-        if let Some(cluster) = self.clients.get(&key, Instant::now()) {
-            return Ok(cluster);
-        }
-        // Fetched records keep their memory while they wait for the user's turn at a thread.
-        let owner = ConnectionInfo::assumed(0, "", (address, 0).into(), &identity.user, &[]);
-        let config =
-            ClientConfig { budget: self.client.budget.share_of(&owner), ..self.client.clone() };
-        let connected = assume::connect(&self.broker, identity.clone(), address, config).await;
-        let cluster = connected
-            .ok_or_else(|| unavailable_error(&ConsoleConnectError::NotServing, address))??;
-        self.clients.insert(key, &identity.user, cluster.clone(), Instant::now());
-        Ok(cluster)
+        let client = self.clients.get(&key, Instant::now()).unwrap_or_else(|| {
+            let client = Arc::default();
+            self.clients.insert(key, &identity.user, Arc::clone(&client), Instant::now());
+            client
+        });
+        let connect = || async {
+            // Fetched records keep their memory while they wait for the user's turn at a thread.
+            let owner = ConnectionInfo::assumed(0, "", (address, 0).into(), &identity.user, &[]);
+            let config =
+                ClientConfig { budget: self.client.budget.share_of(&owner), ..self.client.clone() };
+            let connected = assume::connect(&self.broker, identity.clone(), address, config).await;
+            let not_serving = || unavailable_error(&ConsoleConnectError::NotServing, address);
+            Ok(connected.ok_or_else(not_serving)??)
+        };
+        client.get_or_try_init(connect).await.cloned()
     }
 
     async fn client_of_open_listener(&self, addrs: ConnectionAddrs) -> Result<Cluster, ApiError> {
