@@ -13,6 +13,9 @@ use super::error::ApiError;
 const REQUESTS_MAX: usize = 128;
 const USER_REQUESTS_MAX: usize = 96;
 
+/// The number of diagnoses that run at a time. Each opens two connections to every broker, and one user can have two.
+const DIAGNOSES_MAX: usize = 4;
+
 /// The largest body of an ordinary request. A large JWT or a PEM keystore fits.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
 
@@ -29,6 +32,7 @@ const JSON_VALUES_MAX: usize = 2000;
 #[derive(Debug)]
 pub(super) struct Limits {
     pub(super) requests: FairSemaphore<String>,
+    pub(super) diagnoses: FairSemaphore<Option<String>>,
     large_bodies: FairPool<String>,
 }
 
@@ -37,6 +41,7 @@ impl Limits {
         let shared = USER_REQUESTS_MAX - 1;
         Self {
             requests: FairSemaphore::new(REQUESTS_MAX - shared, shared),
+            diagnoses: FairSemaphore::new(DIAGNOSES_MAX - 1, 1),
             large_bodies: FairPool::new(LARGE_BODIES_BYTES_MAX),
         }
     }

@@ -11,6 +11,7 @@ use broker_data_plane::broker::Broker;
 use serde::Deserialize;
 
 use super::{ApiError, nodes};
+use crate::HttpState;
 use crate::user::ConsoleUser;
 
 /// The number of topics, and of groups, in the rankings.
@@ -48,7 +49,11 @@ pub(super) async fn load(
     Ok(Json(load))
 }
 
-pub(super) async fn doctor(user: ConsoleUser) -> Result<Json<Report>, ApiError> {
+pub(super) async fn doctor(
+    user: ConsoleUser,
+    State(state): State<HttpState>,
+) -> Result<Json<Report>, ApiError> {
+    let _turn = state.limits.diagnoses.acquire(user.user.clone()).await;
     // In an outage, some checks wait for the controller, which would block the connections of the other views.
     let cluster = user.cluster.with_new_connections();
     cluster.metadata(Some(&[])).await?;

@@ -51,7 +51,9 @@ pub(super) async fn resend(
         (Some(topic), []) => Destination::Topic(topic),
         (None, topics) if request.dry_run || !topics.is_empty() => Destination::Origins(topics),
         _ => {
-            return Err(ApiError::bad_request("name the target topics with either to or return_to"));
+            return Err(ApiError::bad_request(
+                "name the target topics with either to or return_to",
+            ));
         }
     };
     let permit = state.record_memory.admit(user.user.clone()).await;

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::thread;
 
 use bytes::Bytes;
 use protocol_codec::messages::produce::{self, PartitionProduceData, TopicProduceData};
@@ -116,4 +117,23 @@ fn searches_leave_a_thread_and_memory_for_another_user() {
     };
     let finished = searches.iter().filter(has_response).count();
     assert!(finished <= 3, "the page waited for {finished} searches");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
+fn diagnoses_open_few_connections() {
+    const REQUESTS: usize = 64;
+    let mut console = Console::start("text");
+    let directory = format!("/proc/{}/fd", console.broker.process().pid());
+    let descriptors = || std::fs::read_dir(&directory).unwrap().count();
+    let admin = console.log_in("admin");
+    let before = descriptors();
+    let requests = Vec::from_iter((0..REQUESTS).map(|_| console.get("/api/doctor", &admin)));
+    let responses = thread::spawn(|| Vec::from_iter(requests.into_iter().map(|it| finish(it, ""))));
+    let mut peak = before;
+    while !responses.is_finished() {
+        peak = peak.max(descriptors());
+    }
+    assert!(responses.join().unwrap().iter().all(|response| status(response) == 200));
+    assert!(peak - before < 2 * REQUESTS, "{REQUESTS} requests opened {} files", peak - before);
 }
