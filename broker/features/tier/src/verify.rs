@@ -5,6 +5,7 @@ use std::time::Duration;
 use protocol_codec::Offset;
 use storage::remote::RemoteSegment;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::error::TierError;
 use crate::read::{RemoteReadError, SegmentLocation, SegmentStream, read_range};
@@ -16,7 +17,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(7);
 /// Allows one check of each type at a time, which bounds the memory and the requests that clients can cause.
 #[derive(Debug, Default)]
 pub(crate) struct CheckLocks {
-    probe: Mutex<()>,
+    /// The start and the result of the last test of the bucket.
+    probe: Mutex<Option<(Instant, Option<String>)>>,
     verify: Mutex<()>,
 }
 
@@ -34,12 +36,18 @@ pub struct VerifiedSegment {
 impl Tier {
     /// Writes, reads, lists and deletes a small object. Returns the cause and the fix if that fails.
     pub async fn probe(&self) -> Option<String> {
+        let requested = Instant::now();
         let probe = async {
-            let _lock = self.checks.probe.lock().await;
-            self.bucket().probe().await
+            // The callers that wait together share one test. A long queue would otherwise look like a slow bucket.
+            let mut last = self.checks.probe.lock().await;
+            if last.as_ref().is_none_or(|(started, _)| *started <= requested) {
+                let started = Instant::now();
+                *last = Some((started, self.bucket().probe().await.err().map(|it| it.to_string())));
+            }
+            last.as_ref().and_then(|(_, problem)| problem.clone())
         };
         match tokio::time::timeout(PROBE_TIMEOUT, probe).await {
-            Ok(result) => result.err().map(|error| error.to_string()),
+            Ok(problem) => problem,
             Err(_) => Some(format!(
                 "{} did not complete five small requests within {} s; check barnabas.tier.endpoint, the \
                  credentials and the network",

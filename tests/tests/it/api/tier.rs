@@ -1,10 +1,15 @@
 //! Tier, the API behind `restore`, `log verify --remote` and the status of tiered storage. `tiered/` covers its effects.
 
+use std::time::Duration;
+
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::create_acls::{self, AclCreation};
 use protocol_codec::messages::tier::Request;
+use tests::barnabas::Node;
 use tests::client::Client;
+use tests::cluster::wait_until;
 use tests::secured::Secured;
+use tests::slow_s3::SlowS3;
 
 /// Returns the error code, and the response or the error message.
 fn call(client: &mut Client, body: &str) -> (ErrorCode, String) {
@@ -54,4 +59,22 @@ fn checks_permissions_and_validates_requests() {
         assert!(message.contains("barnabas.tier.url"), "{request}: {message}");
     }
     broker.stop();
+}
+
+#[test]
+fn many_probes_do_not_make_a_healthy_bucket_look_slow() {
+    // One after another, these probes would take 25 s, and their timeout is 7 s.
+    let store = SlowS3::start(Duration::from_millis(50), f64::INFINITY);
+    let node = store.properties().into_iter().fold(Node::new(), |node, it| node.with(it.0, it.1));
+    let broker = node.start();
+    let mut clients = [(); 100].map(|()| Client::connect(&broker.bootstrap()));
+    wait_until("a probe succeeds", || {
+        (call(&mut clients[0], r#""probe""#).1 == "null").then_some(())
+    });
+    for client in &mut clients {
+        client.send(0, &Request { body: r#""probe""#.into() });
+    }
+    for client in &mut clients {
+        assert_eq!(client.receive::<Request>(0).unwrap().body, "null");
+    }
 }
