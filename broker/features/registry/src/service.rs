@@ -29,6 +29,7 @@ use node_common::internal_topics::SCHEMAS_TOPIC;
 use node_common::principal::Principal;
 use node_common::prometheus::exposition::Exposition;
 use tokio::sync::Mutex;
+use tokio::time::error::Elapsed;
 
 use self::tail::Tail;
 use crate::error::{RegistryError, STORE_ERROR, TIMEOUT};
@@ -99,10 +100,7 @@ impl Registry {
         request: RestRequest,
     ) -> RestResponse {
         let result = tokio::time::timeout(REQUEST_TIMEOUT, self.execute(context, request)).await;
-        let result = result.unwrap_or_else(|_| {
-            let message = "The request timed out, and a change may still take effect; retry it";
-            Err(RegistryError::new(TIMEOUT, message))
-        });
+        let result = result.map_err(timed_out).flatten();
         let Response { status, body } = result.unwrap_or_else(Response::from);
         let class = usize::from(status >= 400) + usize::from(status >= 500);
         self.responses[class].fetch_add(1, Ordering::Relaxed);
@@ -125,13 +123,23 @@ impl Registry {
         let error = if request.is_write() {
             self.as_caller(context, |caller| rest::authorize_write(caller, request))?;
             let (principal, host) = (context.connection.principal(), context.connection.peer.ip());
-            let _turn = self.writers.acquire(principal.clone()).await;
+            let turn = self.writers.acquire(principal.clone()).await;
             // A repeated deletion would report that its target does not exist.
             let is_repeatable = request.method != "DELETE";
             let principal = (principal.kind.to_string(), principal.name.to_string());
             let groups = context.connection.groups().names();
             let write = PeerRequest::Write { principal, groups, host, request: owned.clone() };
-            match self.send_write(write, is_repeatable).await {
+            // The leader executes a write even if its client leaves. If that ended the turn, one principal could fill the
+            // connection to the leader with abandoned writes.
+            let registry = self.clone();
+            let sending = tokio::spawn(tokio::time::timeout(REQUEST_TIMEOUT, async move {
+                let _turn = turn;
+                registry.send_write(write, is_repeatable).await
+            }));
+            let sent = sending
+                .await
+                .map_err(|error| RegistryError::new(STORE_ERROR, error.to_string()))?;
+            match sent.map_err(timed_out)? {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             }
@@ -186,6 +194,13 @@ impl Registry {
         };
         act(&Caller { principal: &context.connection.principal().to_string(), allows: &allows })
     }
+}
+
+fn timed_out(_: Elapsed) -> RegistryError {
+    RegistryError::new(
+        TIMEOUT,
+        "The request timed out, and a change may still take effect; retry it",
+    )
 }
 
 fn borrow(request: &RestRequest) -> Request<'_> {

@@ -1,6 +1,8 @@
 //! All nodes of a cluster serve the same schemas.
 
 use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::{Value, json};
@@ -36,6 +38,32 @@ fn a_write_on_one_node_is_visible_on_another_at_once() {
             assert_eq!(reader.get("/subjects/orders-value/versions/latest").id(), id);
         }
     }
+}
+
+#[test]
+fn abandoned_writes_do_not_queue_up_at_the_leader() {
+    let (mut cluster, registries) = start();
+    registries[0].register("first", &avro_record("first"));
+    let leader = cluster.leader(TOPIC, 0, -1);
+    let registry = &registries[usize::try_from(leader).unwrap() % 3];
+    let id = registry.register("second", &avro_record("second"));
+    let _ = registry.get("/subjects").ok();
+    cluster.freeze(leader);
+    for number in 0..20 {
+        let body = avro_record("abandoned").to_string();
+        let mut stream = TcpStream::connect(registry.url().trim_start_matches("http://")).unwrap();
+        let head = format!("Host: localhost\r\nContent-Length: {}\r\n\r\n", body.len());
+        let request = format!("POST /subjects/abandoned{number}/versions HTTP/1.1\r\n{head}{body}");
+        stream.write_all(request.as_bytes()).unwrap();
+        // This read needs no leader, and lets the node start the write.
+        let _ = registry.get(&format!("/schemas/ids/{id}")).ok();
+        stream.shutdown(Shutdown::Write).unwrap();
+        stream.read_to_end(&mut Vec::new()).unwrap();
+    }
+    cluster.thaw(leader);
+    registry.register("last", &avro_record("last"));
+    let subjects = registry.get("/subjects").ok().to_string();
+    assert!(subjects.matches("abandoned").count() <= 1, "{subjects}");
 }
 
 #[test]
