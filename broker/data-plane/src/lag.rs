@@ -17,6 +17,8 @@ use broker_tier::Tier;
 use futures_util::future::join_all;
 use node_common::blocking;
 use node_common::client_load::truncate_id;
+use node_common::fair_semaphore::FairSemaphore;
+use node_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_lag::{
     ClientState, LagClient, LagQuery, LagResult, LogState, OffsetLag, Request, Response,
@@ -25,7 +27,6 @@ use protocol_codec::{BrokerId, Offset, StrBytes, Uuid};
 use storage::Log;
 use storage::log::lag::NextRecord;
 use storage::log::read::ReadError;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::transaction::blocked_readers::readers::{self, BlockedPartition, TransactionHealth};
@@ -34,8 +35,9 @@ use crate::transaction::context::TransactionContext;
 /// The longest time for which one request may read logs.
 const TIMEOUT_MS_MAX: i32 = 5_000;
 
-/// The number of requests from clients that read local logs at a time. Each occupies a thread.
-const CLIENT_READERS_MAX: usize = 2;
+/// The number of requests from clients that read local logs at a time. Each occupies a thread, and one principal can have
+/// all but one.
+const CLIENT_READERS_MAX: usize = 3;
 
 /// The same limit for requests with `ClusterAction`, which all clients have if there is no authorizer.
 const BROKER_READERS_MAX: usize = 8;
@@ -129,8 +131,8 @@ pub struct LagMeter {
     node: Arc<NodeContext>,
     transactions: Arc<TransactionContext>,
     cache: Mutex<Cache>,
-    client_readers: Semaphore,
-    broker_readers: Semaphore,
+    client_readers: FairSemaphore<Option<Principal>>,
+    broker_readers: FairSemaphore<Option<Principal>>,
 }
 
 impl LagMeter {
@@ -143,8 +145,8 @@ impl LagMeter {
             node: transactions.node.clone(),
             transactions,
             cache: Mutex::default(),
-            client_readers: Semaphore::new(CLIENT_READERS_MAX),
-            broker_readers: Semaphore::new(BROKER_READERS_MAX),
+            client_readers: FairSemaphore::new(CLIENT_READERS_MAX - 1, 1),
+            broker_readers: FairSemaphore::new(0, BROKER_READERS_MAX),
         }
     }
 
@@ -154,12 +156,13 @@ impl LagMeter {
     }
 
     /// Returns the response to an authorized DescribeLag request. Requests take turns, and one whose turn does not
-    /// come in time gets only cached results.
-    pub async fn measure(&self, request: &Request, is_client: bool) -> Response {
+    /// come in time gets only cached results. `client` is `None` if the sender has `ClusterAction`.
+    pub async fn measure(&self, request: &Request, client: Option<&Principal>) -> Response {
+        let is_client = client.is_some();
         let timeout_ms = request.timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs();
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
         let readers = if is_client { &self.client_readers } else { &self.broker_readers };
-        let permit = timeout_at(deadline, readers.acquire()).await.ok();
+        let permit = timeout_at(deadline, readers.acquire(client.cloned())).await.ok();
         let (mut partitions, remote) =
             blocking::allow(|| self.measure_local(request, is_client, deadline));
         drop(permit);

@@ -25,7 +25,7 @@ mod oauth;
 mod principals;
 mod producer_limits;
 mod quotas;
-mod revocation;
+pub(crate) mod revocation;
 mod revocation_lists;
 mod sasl;
 mod secrets;

@@ -20,5 +20,6 @@ pub(crate) async fn handle(
             }
         }
     }
-    Box::pin(broker.lag().measure(&request, is_client)).await
+    let client = is_client.then(|| context.connection.principal());
+    Box::pin(broker.lag().measure(&request, client)).await
 }

@@ -223,7 +223,7 @@ async fn query_leaders(
         }
     }
     if let Some(request) = local {
-        let response = broker.lag().measure(&request, false).await;
+        let response = broker.lag().measure(&request, None).await;
         responses.push((request, response));
     }
     while let Some(result) = tasks.join_next().await {

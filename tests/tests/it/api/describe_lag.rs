@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use broker_security::{Operation, Resource};
 use protocol_codec::messages::create_topics::{self, CreatableReplicaAssignment, CreatableTopic};
 use protocol_codec::messages::describe_lag::{LagQuery, Request};
 use serde_json::Value;
@@ -15,6 +16,7 @@ use tests::topics::create_topic;
 use tests::transactions::Producer;
 
 use crate::commands::{run_cli, run_cli_until};
+use crate::security::revocation::grant;
 use crate::web_console::{commit, produce};
 
 fn now_ms() -> i64 {
@@ -120,4 +122,34 @@ fn requires_permission_to_describe_the_topic() {
     assert_eq!(admin.call(0, &request).partitions[0].lags.len(), 2);
     assert!(alice.call(0, &request).partitions[0].lags.is_empty());
     broker.stop();
+}
+
+#[test]
+fn a_busy_principal_leaves_a_turn_for_another() {
+    const OFFSETS: i64 = 50_000;
+    const REQUESTS: i64 = 24;
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let node = secured.node();
+    let broker = node.start();
+    let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
+    let mut admin = connect("admin");
+    let _ = create_topic(&mut admin, "orders", 1, &[]);
+    grant(&mut admin, "*", Operation::Describe, Resource::Topic("orders"));
+    (0..=REQUESTS * OFFSETS / 10_000).for_each(|_| produce(&mut admin, "orders", &[""; 10_000]));
+    // Each offset is requested once, so no result is cached.
+    let request = |from: i64, count: i64| {
+        let offsets = Vec::from_iter(from..from + count);
+        let query = LagQuery { topic: "orders".into(), offsets, ..Default::default() };
+        Request { timeout_ms: 5_000, partitions: vec![query] }
+    };
+    let mut bob = connect("bob");
+    wait_until("the ACL is in effect", || bob.call(0, &request(0, 1)).partitions[0].lags.pop());
+    let mut busy = Vec::from_iter((0..REQUESTS).map(|_| connect("alice")));
+    for (index, alice) in (0..).zip(&mut busy) {
+        alice.send(0, &request(index * OFFSETS, OFFSETS));
+    }
+    wait_until("the requests are queued", || busy.iter().find(|alice| alice.has_response()));
+    assert!(bob.call(0, &request(REQUESTS * OFFSETS, 1)).partitions[0].lags[0].time_ms >= 0);
+    let waiting = busy.iter().filter(|alice| !alice.has_response()).count();
+    assert!(waiting > 2, "the request waited for all but {waiting} of the other principal's");
 }

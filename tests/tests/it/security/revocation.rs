@@ -30,7 +30,7 @@ pub(super) const SMALL_INTERNAL_TOPICS: [(&str, &str); 3] = [
 ];
 
 /// Creates an ACL that allows `user` one operation on one resource.
-pub(super) fn grant(admin: &mut Client, user: &str, operation: Operation, resource: Resource<'_>) {
+pub(crate) fn grant(admin: &mut Client, user: &str, operation: Operation, resource: Resource<'_>) {
     let creations = vec![create_acls::AclCreation {
         resource_type: resource.kind().code(),
         resource_name: resource.name().into(),
