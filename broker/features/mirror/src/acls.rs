@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::access;
+use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::json_api::mirror::groups::AclsStatus;
 use controller::MetadataImage;
-use controller::acl::{ALLOW, ANY, AclBinding};
+use controller::acl::{ALLOW, AclBinding};
 use controller::command::MirrorChange;
 use controller::features::mirror::image::Mirror;
 use controller::image::security::AccessControlEntry;
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{describe_acls, describe_user_scram_credentials};
 
 use crate::context::Context;
 
@@ -39,7 +39,8 @@ async fn copy(
     let is_open = is_open.ok_or("this cluster does not enforce ACLs; set authorizer.class.name")?;
     // The image is older than the response, so an ACL that a concurrent sync copies does not appear to be revoked.
     let image = context.node.image();
-    let acls = source_acls(source).await.map_err(|error| read_error("ACLs", &error))?;
+    let acls = access::acls(source, &access::any_acl()).await;
+    let acls = acls.map_err(|error| read_error("ACLs", &error))?;
     let mut missing: BTreeSet<AclBinding> = acls.into_iter().collect();
     let local: Vec<&AccessControlEntry> = image.acls.iter().map(Arc::as_ref).collect();
     let stale = revoked(mirror, &local, &missing, is_open);
@@ -68,10 +69,8 @@ async fn copy(
             ids.push(entry.id);
         }
         let change = MirrorChange::RemoveAcls { mirror: mirror.name.clone(), ids };
-        context
-            .submit_all(vec![change])
-            .await
-            .map_err(|error| format!("cannot remove ACLs: {error}"))?;
+        let result = context.submit_all(vec![change]).await;
+        result.map_err(|error| format!("cannot remove ACLs: {error}"))?;
         status.local_only -= chunk.len();
     }
     created
@@ -122,10 +121,8 @@ async fn create(
     });
     for chunk in acls.chunks(ACLS_PER_COMMAND) {
         let change = MirrorChange::AddAcls { mirror: mirror.name.clone(), acls: chunk.to_vec() };
-        context
-            .submit_all(vec![change])
-            .await
-            .map_err(|error| format!("cannot create ACLs: {error}"))?;
+        let result = context.submit_all(vec![change]).await;
+        result.map_err(|error| format!("cannot create ACLs: {error}"))?;
         for acl in chunk {
             tracing::info!(?acl, "Copied an ACL from the source of a mirror");
         }
@@ -145,37 +142,6 @@ fn read_error(subject: &str, error: &ClusterError) -> String {
     format!("cannot read the source's {subject}: {error}{fix}")
 }
 
-/// Returns all ACLs of the source.
-///
-/// # Errors
-/// The DescribeAcls request fails. The code is `SECURITY_DISABLED` if the source has no authorizer.
-pub(crate) async fn source_acls(source: &Cluster) -> Result<Vec<AclBinding>, ClusterError> {
-    let request = describe_acls::Request {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = source.send(SendTo::Any, &request).await?;
-    check(response.error_code, response.error_message.as_deref())?;
-    let mut acls = Vec::new();
-    for resource in &response.resources {
-        acls.extend(resource.acls.iter().map(|acl| AclBinding {
-            resource_type: resource.resource_type,
-            resource_name: Arc::from(&*resource.resource_name),
-            pattern_type: resource.pattern_type,
-            principal: Arc::from(&*acl.principal),
-            host: Arc::from(&*acl.host),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        }));
-    }
-    Ok(acls)
-}
-
 /// Returns the source's SCRAM users that have no credential in `image`, ordered by name. The list is empty for a source
 /// that has no API for SCRAM users.
 ///
@@ -185,14 +151,11 @@ pub(crate) async fn missing_users(
     image: &MetadataImage,
     source: &Cluster,
 ) -> Result<Vec<String>, ClusterError> {
-    let request = describe_user_scram_credentials::Request { users: None };
-    let response = match source.send(SendTo::Any, &request).await {
-        Err(ClusterError::Unsupported { .. }) => return Ok(Vec::new()),
-        response => response?,
+    let found = match access::scram_users(source, None).await {
+        Err(ClusterError::Unsupported { .. }) => Vec::new(),
+        found => found?,
     };
-    check(response.error_code, response.error_message.as_deref())?;
-    let found = response.results.iter().filter(|entry| entry.error_code == 0);
-    let users: BTreeSet<String> = found.map(|entry| entry.user.to_string()).collect();
+    let users: BTreeSet<String> = found.iter().map(|entry| entry.user.to_string()).collect();
     Ok(users.into_iter().filter(|user| image.scram.for_user(user).next().is_none()).collect())
 }
 

@@ -10,19 +10,21 @@ mod volume;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::access::allows;
+use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::json_api::mirror::Settings;
 use broker_client::json_api::mirror::check::CheckReport;
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Conflict, Feature, Permission, Source,
 };
 use broker_replication::error_mapping::ToErrorCode as _;
+use broker_security::Operation::{AlterConfigs, Read, Write};
 use controller::ApiError;
 use controller::command::{MirrorChange, ValidateMirrors};
 use controller::features::mirror::image::Mirror;
 use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
+use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::topic_partition::is_legal_topic_name;
 
 pub(crate) use self::brokers::check_this_broker;
@@ -31,15 +33,6 @@ use self::findings::Findings;
 use crate::context::{Context, message, source_error};
 use crate::selection::Matcher;
 use crate::{configs, definition, delete_retention, topics};
-
-/// The bit of the Read operation in `topic_authorized_operations` (KIP-430).
-const READ_BIT: i32 = 1 << 3;
-
-/// The bits of Write and AlterConfigs, which a source fence needs.
-const FENCE_BITS: i32 = (1 << 4) | (1 << 11);
-
-/// The value of that field if the source does not report it.
-const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 
 /// The number of distinct reasons for which topics are listed. Many reasons contain the name of their topic.
 const REASONS_MAX: usize = 20;
@@ -67,7 +60,7 @@ pub(crate) async fn check(
     definition::check_source(&image, &mirror.source_cluster_id)?;
 
     let mut findings = Findings::default();
-    let mut topics = list_topics(&source).await.map_err(source_error)?;
+    let mut topics = source.topics_with_operations(None).await.map_err(source_error)?;
     if topics.iter().any(|topic| name_of(topic) == "__transaction_state") {
         let advice =
             "transactional IDs are not copied, so restart transactional producers at the cutover";
@@ -112,40 +105,22 @@ fn name_of(topic: &MetadataResponseTopic) -> &str {
     topic.name.as_deref().unwrap_or_default()
 }
 
-async fn list_topics(source: &Cluster) -> Result<Vec<MetadataResponseTopic>, ClusterError> {
-    let request = metadata::Request {
-        topics: None,
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
-    Ok(source.send(SendTo::Any, &request).await?.topics)
-}
-
 fn check_topic(topic: &MetadataResponseTopic, findings: &mut Findings) {
     let name = name_of(topic);
-    if topic.topic_authorized_operations == OPERATIONS_UNKNOWN {
-        findings.unknown(
-            Permission,
-            "the source does not report permissions; verify Read on these topics",
-            name,
-        );
-    } else if topic.topic_authorized_operations & READ_BIT == 0 {
-        findings.blocker(
-            Permission,
-            "the mirror's user lacks a permission; grant Read on these topics",
-            name,
-        );
-    } else if topic.topic_authorized_operations & FENCE_BITS != FENCE_BITS {
+    let may = |operation| allows(topic.topic_authorized_operations, operation);
+    if may(Read).is_none() {
+        let advice = "the source does not report permissions; verify Read on these topics";
+        findings.unknown(Permission, advice, name);
+    } else if may(Read) == Some(false) {
+        let advice = "the mirror's user lacks a permission; grant Read on these topics";
+        findings.blocker(Permission, advice, name);
+    } else if [Write, AlterConfigs].map(may).contains(&Some(false)) {
         let advice = "to let a promotion fence the source, grant the mirror's user AlterConfigs and Write on these topics";
         findings.note(Permission, advice, name);
     }
     if topic.partitions.iter().any(|partition| partition.leader_id < 0) {
-        findings.blocker(
-            Source,
-            "partitions have no leader; start the source's brokers that host these topics",
-            name,
-        );
+        let advice = "partitions have no leader; start the source's brokers that host these topics";
+        findings.blocker(Source, advice, name);
     }
 }
 
@@ -267,7 +242,12 @@ async fn check_configs(
 
 #[cfg(test)]
 mod tests {
+    use protocol_codec::messages::metadata;
+
     use super::*;
+
+    const READ_BIT: i32 = 1 << 3;
+    const FENCE_BITS: i32 = (1 << 4) | (1 << 11);
 
     #[test]
     fn reports_a_missing_read_permission_and_an_offline_partition() {

@@ -1,19 +1,17 @@
 //! Derives the configs of a mirror topic from those of its source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_config::describe::{ConfigSource, Overrides, topic_subset};
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::configs::{self, Config, ConfigTarget, ConfigValueSource};
+use broker_config::describe::{Overrides, topic_subset};
 use broker_config::registry::VALIDATION_KEYS;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, value};
 use controller::config_rules::ConfigMap;
 use controller::features::tier::image::REMOTE_STORAGE_ENABLE;
-use controller::image::configs::{ConfigResourceType, DELETION_PROTECTION, DELIVER_TO, READ_ONLY};
+use controller::image::configs::{DELETION_PROTECTION, DELIVER_TO, READ_ONLY};
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::describe_configs::{
-    DescribeConfigsResource, DescribeConfigsResult, Request,
-};
 
 /// These configs delete records. They are always set on the topic, so that no default of this cluster applies.
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
@@ -43,9 +41,6 @@ const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 /// transaction would hang even after the fence.
 pub(crate) const FENCE_SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "78");
 
-/// Limits a response to about 500 KB.
-const TOPICS_PER_REQUEST: usize = 200;
-
 /// The effective value of a topic config on the source.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceConfig {
@@ -68,19 +63,8 @@ pub(crate) struct Translated {
 
 /// Reads the configs that [`translate`] needs.
 pub(crate) async fn describe(source: &Cluster, topics: &[&str]) -> Result<Described, ClusterError> {
-    let mut described = Described::new();
-    for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-        let mut request = Request::default();
-        request.resources.extend(chunk.iter().map(|name| DescribeConfigsResource {
-            resource_type: ConfigResourceType::Topic.code(),
-            resource_name: (*name).into(),
-            configuration_keys: None,
-        }));
-        for result in source.send(SendTo::Any, &request).await?.results {
-            described.insert(result.resource_name.to_string(), read(&result));
-        }
-    }
-    Ok(described)
+    let all = configs::describe(source, ConfigTarget::Topic, topics, None).await?;
+    Ok(all.into_iter().map(|(name, result)| (name, result.and_then(|it| read(&it)))).collect())
 }
 
 /// Returns the effective value of one of the [`TIMESTAMP_LIMITS`]. As in Kafka 3, the old config applies unless the new
@@ -94,36 +78,23 @@ pub(crate) fn timestamp_limit(
     limit.or_else(|| value_of(TIMESTAMP_DIFFERENCE)).or(own)
 }
 
-fn read(result: &DescribeConfigsResult) -> Result<Vec<SourceConfig>, ClusterError> {
-    check(result.error_code, result.error_message.as_deref())?;
-    let mut configs = Vec::new();
-    for config in &result.configs {
-        let name: &str = &config.name;
-        let is_explicit = config.config_source == ConfigSource::Topic.wire_id();
-        if let Some(value) = &config.value
-            && name != TIMESTAMP_DIFFERENCE
-            && (is_explicit || RETENTION_KEYS.contains(&name) || INHERITED_KEYS.contains(&name))
-        {
-            let (name, value) = (name.to_owned(), value.to_string());
-            configs.push(SourceConfig { name, value, is_explicit });
-        }
-    }
-    let value_of = |name: &str| {
-        let config = result.configs.iter().find(|config| *config.name == *name)?;
-        config.value.as_deref().map(str::to_owned)
-    };
-    for name in TIMESTAMP_LIMITS {
-        let Some(value) = timestamp_limit(name, &value_of) else { continue };
-        match configs.iter_mut().find(|config| config.name == name) {
-            Some(config) => config.value = value,
-            None => configs.push(SourceConfig { name: name.to_owned(), value, is_explicit: false }),
-        }
-    }
-    if configs.iter().all(|config| config.name != "retention.ms") {
+fn read(all: &[Config]) -> Result<Vec<SourceConfig>, ClusterError> {
+    let value_of = |name: &str| configs::value(all, name).map(str::to_owned);
+    if value_of("retention.ms").is_none() {
         let message = Some("the source did not report retention.ms".to_owned());
         return Err(ClusterError::Rejected { code: ErrorCode::InvalidConfig, message });
     }
-    Ok(configs)
+    let explicit = all.iter().filter(|config| config.source == ConfigValueSource::Topic);
+    let explicit: BTreeSet<&str> = explicit.map(|config| config.name.as_str()).collect();
+    let mut names = explicit.clone();
+    names.extend(RETENTION_KEYS.into_iter().chain(INHERITED_KEYS));
+    names.remove(TIMESTAMP_DIFFERENCE);
+    let config = |name: &str| {
+        let is_limit = TIMESTAMP_LIMITS.contains(&name);
+        let value = if is_limit { timestamp_limit(name, &value_of) } else { value_of(name) }?;
+        Some(SourceConfig { name: name.to_owned(), value, is_explicit: explicit.contains(name) })
+    };
+    Ok(names.into_iter().filter_map(config).collect())
 }
 
 /// Returns the names of the configs whose values in `source` may come from a fence. It needs no metadata, because

@@ -6,7 +6,6 @@
 
 mod commit_log;
 pub(crate) mod configs;
-pub(crate) mod list;
 mod read;
 mod round;
 pub(crate) mod share;
@@ -23,12 +22,12 @@ use broker_client::json_api::mirror::groups::{
     GroupActivity, GroupState, GroupStatus, LISTED_GROUPS_MAX, OffsetsStatus,
 };
 use broker_client::json_api::mirror::snapshot::Answer;
+use broker_client::list_groups::Gap;
 use controller::features::mirror::image::Mirror;
 use node_common::sort::OrderBy as _;
 use tokio::time::Instant;
 
 use self::commit_log::CommitLog;
-use self::list::Gap;
 use self::read::Known;
 pub(crate) use self::round::Scope;
 use self::round::{Report, Round};

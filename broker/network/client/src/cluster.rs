@@ -300,19 +300,25 @@ impl Cluster {
         topics: Option<&'a [&'a str]>,
     ) -> ClusterFuture<'a, metadata::Response> {
         Box::pin(async move {
-            let named = |name: &&str| metadata::MetadataRequestTopic {
-                name: Some(StrBytes::from(*name)),
-                ..Default::default()
-            };
-            let request = metadata::Request {
-                topics: topics.map(|topics| topics.iter().map(named).collect()),
-                allow_auto_topic_creation: false,
-                ..Default::default()
-            };
-            let response = self.send(to, &request).await?;
+            let response = self.send(to, &metadata_request(topics)).await?;
             self.0.cache.lock().update(&response);
             Ok(response)
         })
+    }
+
+    /// Returns the metadata of `topics` (all topics if `None`) with the user's permissions, for [`crate::access::allows`].
+    ///
+    /// # Errors
+    /// See [`Self::send`].
+    pub async fn topics_with_operations(
+        &self,
+        topics: Option<&[&str]>,
+    ) -> Result<Vec<metadata::MetadataResponseTopic>, ClusterError> {
+        let request = metadata::Request {
+            include_topic_authorized_operations: true,
+            ..metadata_request(topics)
+        };
+        Ok(self.send(SendTo::Any, &request).await?.topics)
     }
 
     /// Returns the broker with this ID, refreshing the metadata if it is unknown.
@@ -415,6 +421,19 @@ impl Cluster {
         let connect = || Client::connect(address.clone(), self.0.config.clone());
         let mut brokers = self.0.brokers.lock();
         brokers.entry(address.clone()).or_insert_with(|| Broker::new(connect())).clone()
+    }
+}
+
+/// Returns the request for the metadata of `topics`, or of all topics if that is `None`. It creates no topic.
+pub fn metadata_request(topics: Option<&[&str]>) -> metadata::Request {
+    let named = |name: &&str| metadata::MetadataRequestTopic {
+        name: Some(StrBytes::from(*name)),
+        ..Default::default()
+    };
+    metadata::Request {
+        topics: topics.map(|topics| topics.iter().map(named).collect()),
+        allow_auto_topic_creation: false,
+        ..Default::default()
     }
 }
 

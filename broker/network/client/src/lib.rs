@@ -6,12 +6,20 @@
 //! counts as lost: calls fail immediately, and watchers of [`Client::link`] are notified.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+pub mod access;
 pub mod clock;
 pub mod cluster;
+pub mod configs;
 mod connection;
+pub mod features;
+pub mod fetch;
+pub mod group_offsets;
+pub mod grouping;
 pub mod json_api;
 mod link;
+pub mod list_groups;
 pub mod list_offsets;
+pub mod log_dirs;
 pub mod properties;
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,8 @@ mod explain;
 
 use std::sync::Arc;
 
+use broker_client::access;
+pub use broker_client::access::any_acl as any;
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use controller::acl::{
     ALLOW, ANY, AclBinding, AclBindingFilter, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES,
@@ -12,7 +14,7 @@ use controller::acl::{
 };
 use protocol_codec::messages::create_acls::AclCreation;
 use protocol_codec::messages::delete_acls::DeleteAclsFilter;
-use protocol_codec::messages::{create_acls, delete_acls, describe_acls};
+use protocol_codec::messages::{create_acls, delete_acls};
 use serde::{Deserialize, Serialize};
 
 pub use self::authorizer::{authorizer_state, belongs_to_registry};
@@ -104,17 +106,6 @@ pub fn operation_name(code: i8) -> String {
     code_name(OPERATIONS, code).split('_').map(pascal).collect()
 }
 
-/// Returns a filter that matches every ACL.
-pub fn any() -> AclBindingFilter {
-    AclBindingFilter {
-        resource_type: ANY,
-        pattern_type: ANY,
-        operation: ANY,
-        permission_type: ANY,
-        ..Default::default()
-    }
-}
-
 /// Returns a filter that matches exactly `acl`.
 pub fn exactly(acl: &AclBinding) -> AclBindingFilter {
     AclBindingFilter {
@@ -128,35 +119,6 @@ pub fn exactly(acl: &AclBinding) -> AclBindingFilter {
     }
 }
 
-fn describe_request(filter: &AclBindingFilter) -> describe_acls::Request {
-    let text = |text: &Option<Arc<str>>| text.as_deref().map(Into::into);
-    describe_acls::Request {
-        resource_type_filter: filter.resource_type,
-        resource_name_filter: text(&filter.resource_name),
-        pattern_type_filter: filter.pattern_type,
-        principal_filter: text(&filter.principal),
-        host_filter: text(&filter.host),
-        operation: filter.operation,
-        permission_type: filter.permission_type,
-    }
-}
-
-fn parse_response(response: &describe_acls::Response) -> Result<Vec<AclBinding>, ClusterError> {
-    check(response.error_code, response.error_message.as_deref())?;
-    let acls = response.resources.iter().flat_map(|resource| {
-        resource.acls.iter().map(|acl| AclBinding {
-            resource_type: resource.resource_type,
-            resource_name: Arc::from(&*resource.resource_name),
-            pattern_type: resource.pattern_type,
-            principal: Arc::from(&*acl.principal),
-            host: Arc::from(&*acl.host),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        })
-    });
-    Ok(acls.collect())
-}
-
 /// Returns the ACLs that match `filter`.
 ///
 /// # Errors
@@ -165,8 +127,7 @@ pub async fn find(
     cluster: &Cluster,
     filter: &AclBindingFilter,
 ) -> Result<Vec<AclBinding>, ClusterError> {
-    let request = describe_request(filter);
-    cluster.retry(|| async { parse_response(&cluster.send(SendTo::Any, &request).await?) }).await
+    cluster.retry(|| access::acls(cluster, filter)).await
 }
 
 /// Creates ACLs. Existing ones are unchanged.

@@ -1,6 +1,7 @@
 //! Describes and changes the feature levels of a cluster (KIP-584).
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::features;
 use node_common::sort::OrderBy as _;
 use protocol_codec::messages::api_versions;
 use protocol_codec::messages::update_features::{self, FeatureUpdateKey};
@@ -35,21 +36,12 @@ pub struct FeatureChange {
 /// # Errors
 /// The ApiVersions request fails.
 pub async fn list(cluster: &Cluster) -> Result<Vec<Feature>, ClusterError> {
-    let request = api_versions::Request {
-        client_software_name: "barnabas".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
-    };
-    let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
-    check(response.error_code, None)?;
-    let feature = |supported: &api_versions::SupportedFeatureKey| {
-        let finalized = response.finalized_features.iter().find(|it| it.name == supported.name);
-        Feature {
-            name: supported.name.to_string(),
-            level: finalized.map_or(0, |finalized| finalized.max_version_level),
-            supported_min: supported.min_version,
-            supported_max: supported.max_version,
-        }
+    let response = cluster.retry(|| features::describe(cluster)).await?;
+    let feature = |supported: &api_versions::SupportedFeatureKey| Feature {
+        name: supported.name.to_string(),
+        level: features::level(&response, &supported.name),
+        supported_min: supported.min_version,
+        supported_max: supported.max_version,
     };
     let mut features: Vec<Feature> = response.supported_features.iter().map(feature).collect();
     features.order_by(|a, b| a.name.cmp(&b.name));

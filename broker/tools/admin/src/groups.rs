@@ -22,6 +22,7 @@ use serde::Serialize;
 
 pub use self::available::{lag_available, list_available};
 pub use self::causes::{GroupCauses, LagCause, NextStep, add_causes, causes};
+pub(crate) use self::changes::commit_with_metadata;
 pub use self::changes::{commit, delete, delete_offsets, infer_kind};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
 use self::leader_lag::LeaderLags;

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::TIMEOUT_MS;
 use super::balancer::{DrainStatus, PartitionName};
-use broker_records::grouping::by_topic;
+use broker_client::grouping::by_topic;
 
 /// The replicas of each partition, preferred leader first.
 pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;

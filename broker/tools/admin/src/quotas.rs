@@ -1,16 +1,11 @@
 //! Describes and alters client quotas for users, client IDs and IP addresses.
 
-use std::collections::BTreeMap;
-
+use broker_client::access;
+pub use broker_client::access::{Entity, Quota};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use node_common::sort::CollectBTree as _;
 use protocol_codec::messages::alter_client_quotas::{EntityData, OpData, RequestEntryData};
 use protocol_codec::messages::describe_client_quotas::ComponentData;
 use protocol_codec::messages::{alter_client_quotas, describe_client_quotas};
-use serde::Serialize;
-
-/// A quota entity: a name for each of `user`, `client-id` and `ip` that applies. `None` is the default entity.
-pub type Entity = BTreeMap<String, Option<String>>;
 
 /// The name of the default entity in commands, files and the web console.
 pub const DEFAULT_NAME: &str = "<default>";
@@ -30,14 +25,6 @@ pub fn display_name(name: Option<&str>) -> String {
 
 fn resembles_default(name: &str) -> bool {
     name.trim_start_matches('\\') == DEFAULT_NAME
-}
-
-/// The quotas of one entity.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Quota {
-    pub entity: Entity,
-    /// The values by Kafka's quota key, such as `producer_byte_rate`.
-    pub values: BTreeMap<String, f64>,
 }
 
 /// A filter on one component of a quota entity.
@@ -69,23 +56,7 @@ pub async fn find(
     };
     let components = filters.iter().map(component).collect();
     let request = describe_client_quotas::Request { components, strict: is_exact };
-    let attempt = || async {
-        let response = cluster.send(SendTo::Any, &request).await?;
-        check(response.error_code, response.error_message.as_deref())?;
-        Ok(response.entries.unwrap_or_default())
-    };
-    let quota = |item: describe_client_quotas::EntryData| {
-        let name = |name: protocol_codec::StrBytes| name.to_string();
-        let part = |part: describe_client_quotas::EntityData| {
-            (part.entity_type.to_string(), part.entity_name.map(name))
-        };
-        let value = |item: describe_client_quotas::ValueData| (item.key.to_string(), item.value);
-        Quota {
-            entity: item.entity.into_iter().map(part).collect_btree(),
-            values: item.values.into_iter().map(value).collect_btree(),
-        }
-    };
-    Ok(cluster.retry(attempt).await?.into_iter().map(quota).collect())
+    cluster.retry(|| access::quotas(cluster, &request)).await
 }
 
 /// Sets quotas of an entity. A value of `None` removes the quota. A dry run only validates the changes.

@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::cluster::Cluster;
+use broker_client::log_dirs;
 use node_common::sort::OrderBy as _;
 use protocol_codec::TopicPartition;
-use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata;
 use serde::Serialize;
-
-use broker_records::grouping::by_topic;
 
 /// An out-of-sync replica on an unfenced broker, which should be catching up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -76,24 +74,11 @@ async fn sizes(
             wanted.entry(*broker).or_default().insert(partition);
         }
     }
-    let topic =
-        |(topic, partitions): (&str, _)| DescribableLogDirTopic { topic: topic.into(), partitions };
-    let request = |partitions: BTreeSet<&TopicPartition>| describe_log_dirs::Request {
-        topics: Some(by_topic(partitions).into_iter().map(topic).collect()),
-    };
-    let requests = wanted.into_iter().map(|(id, partitions)| (id, request(partitions))).collect();
+    let requests = wanted.into_iter().map(|(id, it)| (id, log_dirs::request(it))).collect();
     let mut sizes = BTreeMap::new();
     for (broker, response) in cluster.send_to_each(requests).await {
-        let topics = response
-            .into_iter()
-            .flat_map(|response| response.results)
-            .flat_map(|entry| entry.topics);
-        for topic in topics {
-            for entry in topic.partitions.iter().filter(|entry| !entry.is_future_key) {
-                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                sizes.insert((broker, partition), entry.partition_size);
-            }
-        }
+        let found = response.and_then(log_dirs::sizes).unwrap_or_default();
+        sizes.extend(found.into_iter().map(|(partition, size)| ((broker, partition), size)));
     }
     sizes
 }

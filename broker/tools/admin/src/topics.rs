@@ -8,9 +8,10 @@ mod summary;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_client::cluster::{Cluster, ClusterError, check};
+use broker_client::grouping::by_leader;
+use broker_client::log_dirs;
 use broker_config::hint::nearest;
 use node_common::sort::{CollectBTree as _, OrderBy as _};
-use protocol_codec::messages::describe_log_dirs;
 use protocol_codec::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
@@ -23,7 +24,6 @@ pub use self::summary::{
 use super::configs::{self, ConfigTarget};
 use super::load::TrafficRate;
 use super::tier::{REMOTE_STORAGE_ENABLE, is_true, status};
-use broker_records::grouping::{by_leader, by_topic};
 use broker_records::offsets::{self, OffsetSpec};
 
 /// A topic in a listing.
@@ -276,26 +276,9 @@ pub async fn sizes(
     partitions: &[TopicPartition],
 ) -> Result<HashMap<TopicPartition, i64>, ClusterError> {
     let leaders = by_leader(cluster, partitions).await?;
-    let topic = |(name, partitions): (&str, Vec<i32>)| describe_log_dirs::DescribableLogDirTopic {
-        topic: name.into(),
-        partitions,
-    };
-    let request = |(leader, led): (&i32, &Vec<TopicPartition>)| {
-        let topics = Some(by_topic(led).into_iter().map(topic).collect());
-        (*leader, describe_log_dirs::Request { topics })
-    };
-    let requests = leaders.iter().map(request).collect();
-    let mut sizes = HashMap::new();
-    for (_, response) in cluster.send_to_each(requests).await {
-        let Ok(response) = response else { continue };
-        for topic in response.results.into_iter().flat_map(|directory| directory.topics) {
-            let current = topic.partitions.iter().filter(|item| !item.is_future_key);
-            sizes.extend(current.map(|item| {
-                (TopicPartition::new(&*topic.name, item.partition_index), item.partition_size)
-            }));
-        }
-    }
-    Ok(sizes)
+    let requests = leaders.iter().map(|(leader, led)| (*leader, log_dirs::request(led))).collect();
+    let responses = cluster.send_to_each(requests).await.into_iter();
+    Ok(responses.flat_map(|(_, it)| it.and_then(log_dirs::sizes).unwrap_or_default()).collect())
 }
 
 fn is_forbidden(error: &ClusterError) -> bool {

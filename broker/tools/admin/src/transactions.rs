@@ -18,7 +18,7 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 
-use broker_records::grouping::{by_leader, by_topic};
+use broker_client::grouping::{by_leader, by_topic};
 
 /// A transactional ID in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use broker_client::access;
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
 use node_common::salt;
 use node_common::scram::ScramMechanism;
@@ -9,7 +10,7 @@ use node_common::sort::OrderBy as _;
 use protocol_codec::messages::alter_user_scram_credentials::{
     self, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use protocol_codec::messages::describe_user_scram_credentials::{self, UserName};
+use protocol_codec::messages::describe_user_scram_credentials;
 use serde::Serialize;
 
 /// The hash iterations of a new credential. Kafka's tools use the same default.
@@ -36,21 +37,13 @@ pub struct Credential {
 /// The DescribeUserScramCredentials request fails.
 pub fn list<'a>(cluster: &'a Cluster, name: Option<&'a str>) -> ClusterFuture<'a, Vec<User>> {
     Box::pin(async move {
-        let users = name.map(|name| vec![UserName { name: name.into() }]);
-        let request = describe_user_scram_credentials::Request { users };
-        let attempt = || async {
-            let response = cluster.send(SendTo::Any, &request).await?;
-            check(response.error_code, response.error_message.as_deref())?;
-            Ok(response.results)
-        };
         let credential = |entry: &describe_user_scram_credentials::CredentialInfo| Credential {
             mechanism: ScramMechanism::from_code(entry.mechanism)
                 .map_or("UNKNOWN", ScramMechanism::name)
                 .to_owned(),
             iterations: entry.iterations,
         };
-        // An unknown user is returned with a per-user error code.
-        let found = cluster.retry(attempt).await?.into_iter().filter(|entry| entry.error_code == 0);
+        let found = cluster.retry(|| access::scram_users(cluster, name)).await?.into_iter();
         let user = |entry: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
             let mut credentials: Vec<_> = entry.credential_infos.iter().map(credential).collect();
             // Apache Kafka returns the credentials in arbitrary order.

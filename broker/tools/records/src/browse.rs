@@ -31,8 +31,8 @@ pub use self::partition::{read_record, read_record_as};
 use super::consumer::ConsumerRecord;
 use super::filter::RecordFilter;
 use super::formats::{FormatError, RecordFormats};
-use super::grouping::by_leader;
 use super::offsets::{self, OffsetSpec, Offsets, no_leader_error};
+use broker_client::grouping::by_leader;
 
 /// The number of partitions that a search scans for one page. The others take their turn on later pages. A page without a
 /// filter reads all partitions, within the budget of this many.

@@ -7,7 +7,6 @@ pub mod browse;
 pub mod consumer;
 pub mod filter;
 pub mod formats;
-pub mod grouping;
 pub mod json;
 pub mod lines;
 pub mod offsets;

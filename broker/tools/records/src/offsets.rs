@@ -9,7 +9,7 @@ use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::delete_records;
 use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 
-use super::grouping::{by_leader, by_topic};
+use broker_client::grouping::{by_leader, by_topic};
 
 /// Below the timeout of the connection, so that the leader responds even if a replica does not.
 const TRIM_TIMEOUT_MS: i32 = 10_000;

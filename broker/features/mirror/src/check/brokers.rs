@@ -1,20 +1,20 @@
 //! Compares the configs, features and request versions of the brokers of both clusters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::cluster::{Cluster, ClusterError, metadata_request};
+use broker_client::configs::{self, ConfigValueSource};
+use broker_client::features;
 use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::check::FindingKind::{Config, Feature, Source};
-use broker_config::describe::{self, ConfigSource};
+use broker_config::describe;
 use broker_config::settings::broker_key;
 use broker_config::table::Support;
-use controller::image::configs::ConfigResourceType;
 use controller::image::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use controller::{ApiError, MetadataImage};
 use futures_util::future::join_all;
 use protocol_codec::ApiKey;
-use protocol_codec::messages::{api_versions, describe_configs, metadata};
 
 use super::defaults::{self, Defaults, MECHANISMS};
 use super::findings::Findings;
@@ -22,9 +22,6 @@ use crate::context::{Context, message};
 
 /// It is below the timeout of a request between brokers, so that the reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The first ApiVersions version with features (KIP-584).
-const FEATURES_VERSION: i16 = 3;
 
 /// The feature of each group protocol, and the prefix of its broker configs.
 const PROTOCOLS: [(&str, &str); 3] = [
@@ -40,11 +37,7 @@ pub(crate) async fn check_this_broker(
     cluster_id: &str,
 ) -> Result<Defaults, ApiError> {
     let source = context.sources.connect(mirror, Some(cluster_id)).await?;
-    let request = metadata::Request {
-        topics: Some(Vec::new()),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
+    let request = metadata_request(Some(&[]));
     let requests = source.brokers().into_iter().map(|id| (id, request.clone())).collect();
     for (id, response) in source.send_to_each_within(requests, TIMEOUT).await {
         response.map_err(|error| {
@@ -106,13 +99,7 @@ async fn check_features(
     image: &MetadataImage,
     findings: &mut Findings,
 ) -> Result<Vec<&'static str>, ClusterError> {
-    let request = api_versions::Request {
-        client_software_name: "barnabas".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
-    };
-    let response = source.send_up_to(FEATURES_VERSION, SendTo::Any, &request).await?;
-    check(response.error_code, None)?;
+    let response = features::describe(source).await?;
     let fetch = response.api_keys.iter().find(|it| it.api_key == ApiKey::Fetch.code());
     if fetch.is_some_and(|it| it.min_version < *ApiKey::Fetch.versions().start()) {
         let advice = "the source accepts old request versions that Barnabas and Kafka 4 reject \
@@ -121,8 +108,7 @@ async fn check_features(
     }
     let mut prefixes = Vec::new();
     for (name, prefix) in PROTOCOLS {
-        let finalized = response.finalized_features.iter().find(|it| *it.name == *name);
-        let theirs = finalized.map_or(0, |it| it.max_version_level);
+        let theirs = features::level(&response, name);
         let ours = image.features.level(name);
         prefixes.extend((theirs > 0).then_some(prefix));
         if ours < theirs {
@@ -138,41 +124,24 @@ async fn check_features(
 
 /// Returns the distinct defaults of the source's brokers, and reports their explicit configs that Barnabas lacks.
 async fn source_defaults(source: &Cluster, findings: &mut Findings) -> BTreeSet<Defaults> {
-    let request = |id: i32| {
-        let resources = vec![describe_configs::DescribeConfigsResource {
-            resource_type: ConfigResourceType::Broker.code(),
-            resource_name: id.to_string().as_str().into(),
-            configuration_keys: None,
-        }];
-        (id, describe_configs::Request { resources, ..Default::default() })
-    };
-    let requests = source.brokers().into_iter().map(request).collect();
     let mut distinct = BTreeSet::new();
-    for (_, response) in source.send_to_each_within(requests, TIMEOUT).await {
-        let values = response.and_then(|response| read_defaults(&response, findings).map(Some));
-        distinct.extend(findings.or_incomplete("the broker configs", values));
+    for (_, result) in configs::describe_brokers(source, None, TIMEOUT).await {
+        let Some(configs) = findings.or_incomplete("the broker configs", result.map(Some)) else {
+            continue;
+        };
+        let mut values = Defaults::new();
+        for config in configs {
+            let is_explicit = config.source != ConfigValueSource::Default;
+            if is_explicit {
+                check_support(&config.name, findings);
+            }
+            if is_explicit || config.name != MECHANISMS {
+                values.extend(config.value.map(|value| (config.name, value)));
+            }
+        }
+        distinct.insert(defaults::select(values));
     }
     distinct
-}
-
-fn read_defaults(
-    response: &describe_configs::Response,
-    findings: &mut Findings,
-) -> Result<Defaults, ClusterError> {
-    let mut values = BTreeMap::new();
-    for result in &response.results {
-        check(result.error_code, result.error_message.as_deref())?;
-        for config in &result.configs {
-            let name: &str = &config.name;
-            let is_explicit = config.config_source != ConfigSource::Default.wire_id();
-            if is_explicit {
-                check_support(name, findings);
-            }
-            let value = config.value.as_deref().filter(|_| is_explicit || name != MECHANISMS);
-            values.extend(value.map(|value| (name.to_owned(), value.to_owned())));
-        }
-    }
-    Ok(defaults::select(values))
 }
 
 /// It never reports a value, which could be a secret.

@@ -1,33 +1,28 @@
 //! Checks the state on which the source's clients depend: groups, users, ACLs and quotas.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use broker_client::access::{self, Entity, Quota, allows};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Feature, Permission, Source, User,
 };
+use broker_client::list_groups::{self, Gap, Listing};
 use broker_config::BrokerConfig;
+use broker_security::Operation;
 use controller::MetadataImage;
-use controller::image::client_quotas::{QuotaEntity, Quotas};
-use node_common::sort::OrderBy as _;
-use protocol_codec::messages::{describe_client_quotas, describe_cluster, describe_groups};
+use protocol_codec::messages::{describe_cluster, describe_groups};
 use protocol_codec::{ApiKey, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use super::findings::Findings;
 use crate::context::Context;
-use crate::offsets::list::{self, Gap, Listing};
 use crate::offsets::{GRACE_PERIOD, GRACE_POLL_INTERVAL};
 use crate::selection::Matcher;
 use crate::{acls, offsets};
 
 /// Limits the size of a DescribeGroups response, which lists all members.
 const GROUPS_PER_REQUEST: usize = 200;
-
-/// The bits of two operations in `cluster_authorized_operations` (KIP-430).
-const DESCRIBE_BIT: i32 = 1 << 8;
-const CLUSTER_ACTION_BIT: i32 = 1 << 9;
 
 /// Returns the number of groups whose offsets the mirror would copy. `topics` are the selected ones.
 pub(super) async fn check_groups(
@@ -88,7 +83,8 @@ impl Visibility {
         };
         let response = source.send(SendTo::Any, &request).await?;
         check(response.error_code, response.error_message.as_deref())?;
-        let lacks = |bit| response.cluster_authorized_operations & bit == 0;
+        let lacks =
+            |operation| allows(response.cluster_authorized_operations, operation) != Some(true);
         // Barnabas reports exact start offsets without that request.
         let is_kafka = match source
             .broker(response.controller_id)
@@ -100,8 +96,8 @@ impl Visibility {
             result => result.map(|_| false)?,
         };
         Ok(Self {
-            hides_groups: lacks(DESCRIBE_BIT),
-            hides_share_state: is_kafka && lacks(CLUSTER_ACTION_BIT),
+            hides_groups: lacks(Operation::Describe),
+            hides_share_state: is_kafka && lacks(Operation::ClusterAction),
         })
     }
 }
@@ -111,7 +107,7 @@ async fn list_groups(source: &Cluster, findings: &mut Findings) -> Listing {
     let deadline = Instant::now() + GRACE_PERIOD;
     let (listing, result) = loop {
         let mut listing = Listing::default();
-        let result = list::groups(source, &mut listing).await;
+        let result = list_groups::groups(source, &mut listing).await;
         let is_transient = matches!(listing.gap, Some(Gap::NoCoordinator(_)))
             || result.as_ref().is_err_and(ClusterError::is_retriable);
         if !is_transient || Instant::now() >= deadline {
@@ -159,18 +155,12 @@ pub(super) async fn check_access(
 ) {
     let users = acls::missing_users(image, source).await;
     for user in findings.or_incomplete("the SCRAM users", users) {
-        findings.warning(
-            User,
-            "passwords cannot be copied; create these users with barnabas user add",
-            &user,
-        );
+        let advice = "passwords cannot be copied; create these users with barnabas user add";
+        findings.warning(User, advice, &user);
     }
     if syncs_acls && config.authorizer.is_none() {
-        findings.blocker(
-            Feature,
-            "this cluster does not enforce ACLs; set authorizer.class.name",
-            "",
-        );
+        let advice = "this cluster does not enforce ACLs; set authorizer.class.name";
+        findings.blocker(Feature, advice, "");
     }
     check_acls(source, image, config.authorizer.is_some(), syncs_acls, findings).await;
     let result = check_quotas(source, image, findings).await;
@@ -184,7 +174,7 @@ async fn check_acls(
     syncs_acls: bool,
     findings: &mut Findings,
 ) {
-    let result = acls::source_acls(source).await;
+    let result = access::acls(source, &access::any_acl()).await;
     match (result.as_ref().err().and_then(ClusterError::code), syncs_acls) {
         (Some(ErrorCode::SecurityDisabled), false) if enforces_acls => {
             let advice = "only this cluster enforces ACLs; grant the applications their permissions \
@@ -196,11 +186,8 @@ async fn check_acls(
             findings.blocker(Feature, "the source has no authorizer; omit --acls", "");
         }
         (Some(ErrorCode::ClusterAuthorizationFailed), true) => {
-            findings.blocker(
-                Permission,
-                "the mirror's user cannot read the ACLs; grant Describe on the cluster",
-                "",
-            );
+            let advice = "the mirror's user cannot read the ACLs; grant Describe on the cluster";
+            findings.blocker(Permission, advice, "");
         }
         (Some(ErrorCode::ClusterAuthorizationFailed), false) => {
             // Without this permission, ListGroups silently omits the groups that the user may not describe.
@@ -218,11 +205,8 @@ async fn check_acls(
                 }
             }
             if !acls.is_empty() && !syncs_acls {
-                findings.warning(
-                    Feature,
-                    "the source's ACLs are not copied; add --acls to copy them",
-                    "",
-                );
+                let advice = "the source's ACLs are not copied; add --acls to copy them";
+                findings.warning(Feature, advice, "");
             }
         }
     }
@@ -234,25 +218,22 @@ async fn check_quotas(
     image: &MetadataImage,
     findings: &mut Findings,
 ) -> Result<(), ClusterError> {
-    let response = source.send(SendTo::Any, &describe_client_quotas::Request::default()).await?;
-    check(response.error_code, response.error_message.as_deref())?;
-    let mut ours: BTreeMap<&QuotaEntity, &Quotas> = image.client_quotas.iter().collect();
-    for entry in response.entries.unwrap_or_default() {
-        let mut entity = QuotaEntity::new();
-        for part in &entry.entity {
-            entity
-                .push((Arc::from(&*part.entity_type), part.entity_name.as_deref().map(Arc::from)));
-        }
-        entity.order_by(Ord::cmp);
-        let theirs: Quotas =
-            entry.values.iter().map(|it| (Arc::<str>::from(&*it.key), it.value)).collect();
-        if ours.remove(&entity) != Some(&theirs) {
+    let mut ours = BTreeMap::new();
+    for (entity, quotas) in image.client_quotas.iter() {
+        let parts = entity
+            .iter()
+            .map(|(kind, name)| (kind.to_string(), name.as_deref().map(str::to_owned)));
+        let values = quotas.iter().map(|(key, value)| (key.to_string(), *value));
+        ours.insert(parts.collect::<Entity>(), values.collect::<BTreeMap<_, _>>());
+    }
+    for Quota { entity, values } in access::quotas(source, &Default::default()).await? {
+        if ours.remove(&entity) != Some(values) {
             let advice = "quotas are not copied; use barnabas quota list on the source and barnabas \
                           quota set here for these clients";
             findings.warning(Feature, advice, &entity_name(&entity));
         }
     }
-    for entity in ours.into_keys() {
+    for entity in ours.keys() {
         let advice = "only this cluster has quotas for some clients; raise them, or run barnabas \
                       quota remove for these clients";
         findings.warning(Feature, advice, &entity_name(entity));
@@ -260,7 +241,7 @@ async fn check_quotas(
     Ok(())
 }
 
-fn entity_name(entity: &QuotaEntity) -> String {
+fn entity_name(entity: &Entity) -> String {
     let parts = entity.iter();
     let parts =
         parts.map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::mirror::check::{CheckReport, CheckedTopic, FindingKind};
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
+use broker_client::{fetch, log_dirs};
 use node_common::sort::OrderBy as _;
+use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
-use protocol_codec::messages::describe_log_dirs;
-use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::records::legacy::contains_legacy;
 use protocol_codec::wire::Records;
-use protocol_codec::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 use super::findings::Findings;
@@ -25,9 +24,6 @@ const SAMPLE_FETCH_BYTES: i32 = 8 << 20;
 
 /// No further fetch of the sample starts after this time.
 const SAMPLE_TIME: Duration = Duration::from_secs(2);
-
-/// The last Fetch version that identifies topics by name.
-const FETCH_BY_NAME: i16 = 12;
 
 #[derive(Debug, Default)]
 struct SourceLog {
@@ -132,20 +128,11 @@ async fn read_offsets(source: &Cluster, logs: &mut Logs) -> Result<(), ClusterEr
 
 async fn read_sizes(source: &Cluster, logs: &mut Logs) -> Result<(), ClusterError> {
     for broker in source.brokers() {
-        let request = describe_log_dirs::Request { topics: None };
-        let response = source.send(SendTo::Broker(broker), &request).await?;
-        check(response.error_code, None)?;
-        if response.results.is_empty() {
-            // Before version 3, the response has no error code (KIP-784).
-            return check(ErrorCode::ClusterAuthorizationFailed.code(), None);
-        }
-        for topic in response.results.iter().flat_map(|directory| &directory.topics) {
-            for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
-                let partition = TopicPartition::new(&*topic.name, replica.partition_index);
-                if let Some(log) = logs.get_mut(&partition).filter(|log| log.leader == broker) {
-                    log.bytes = u64::try_from(replica.partition_size).ok();
-                }
-            }
+        let led = logs.iter().filter(|(_, log)| log.leader == broker);
+        let request = log_dirs::request(led.map(|(partition, _)| partition));
+        let sizes = log_dirs::sizes(source.send(SendTo::Broker(broker), &request).await?)?;
+        for (partition, log) in logs.iter_mut().filter(|(_, log)| log.leader == broker) {
+            log.bytes = sizes.get(partition).and_then(|size| u64::try_from(*size).ok());
         }
     }
     Ok(())
@@ -162,18 +149,18 @@ async fn sample(
     largest.truncate(SAMPLE_PARTITIONS);
     let (started_at, mut bytes) = (Instant::now(), 0);
     for (partition, log) in largest {
-        let request = sample_request(partition, log.start_offset);
-        let response =
-            source.send_up_to(FETCH_BY_NAME, SendTo::Broker(log.leader), &request).await?;
-        check(response.error_code, None)?;
+        let position = (partition.partition, log.start_offset);
+        let mut request = fetch::request(&partition.topic, &[position], SAMPLE_FETCH_BYTES);
+        request.max_wait_ms = 500;
+        let leader = SendTo::Broker(log.leader);
+        let response = source.send_up_to(fetch::VERSION_MAX, leader, &request).await?;
         if response.throttle_time_ms > 0 {
             let advice = "the source throttles the mirror's user, so copying takes longer \
                           than estimated; raise its quota";
             findings.warning(FindingKind::Source, advice, "");
             break;
         }
-        for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            check(data.error_code, None).map_err(|error| error.with_context(partition))?;
+        for data in fetch::partitions(response).map_err(|error| error.with_context(partition))? {
             let Some(Records::Memory(records)) = &data.records else { continue };
             bytes += records.len();
             if contains_legacy(records) {
@@ -186,27 +173,6 @@ async fn sample(
         }
     }
     Ok((bytes > 0).then(|| (bytes as f64 / started_at.elapsed().as_secs_f64()) as u64))
-}
-
-fn sample_request(partition: &TopicPartition, fetch_offset: i64) -> fetch::Request {
-    let partitions = vec![FetchPartition {
-        partition: partition.partition,
-        fetch_offset,
-        partition_max_bytes: SAMPLE_FETCH_BYTES,
-        ..Default::default()
-    }];
-    fetch::Request {
-        replica_id: protocol_codec::codes::replica::CONSUMER,
-        max_wait_ms: 500,
-        min_bytes: 1,
-        max_bytes: SAMPLE_FETCH_BYTES,
-        topics: vec![FetchTopic {
-            topic: (&*partition.topic).into(),
-            partitions,
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
 }
 
 #[cfg(test)]

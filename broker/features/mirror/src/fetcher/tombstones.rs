@@ -4,14 +4,16 @@
 //! record was copied, and after the log was last complete. The timestamps of records prove nothing, because producers
 //! choose them. A gap counts whatever the cleanup policy is, because compaction may have been enabled only for a time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_client::cluster::{Broker, ClusterError};
+use broker_client::configs::{self, ConfigTarget};
 use tokio::time::Instant;
 
 use super::leader::{Assignment, Leader, Problem};
 use super::position::Accepted;
-use crate::delete_retention;
+use crate::delete_retention::{self, KEY};
 
 /// How long a value that a fetch task has read applies to later responses. It is below the interval of the sync task.
 const DESCRIBED_AGE_MAX: Duration = Duration::from_secs(1);
@@ -30,20 +32,20 @@ pub(super) async fn describe(
     if with_gap.is_empty() {
         return Ok(());
     }
-    let mut topics: Vec<&str> = with_gap.iter().map(|it| it.leader.topic()).collect();
-    topics.sort_unstable();
-    topics.dedup();
-    let response = broker.call(&delete_retention::request(&topics)).await?;
-    let values = delete_retention::values(&response);
+    let topics: BTreeSet<&str> = with_gap.iter().map(|it| it.leader.topic()).collect();
+    let topics: Vec<_> = topics.into_iter().map(|it| ConfigTarget::Topic(it.to_owned())).collect();
+    let described = configs::read(broker.call(&configs::request(&topics, Some(&[KEY]))).await?);
     for assignment in with_gap {
-        let value = values.get(assignment.leader.topic()).cloned();
-        match value.unwrap_or_else(|| Err(delete_retention::unreported())) {
-            Ok(ms) => assignment.leader.status.lock().described_retention = Some((now, ms)),
-            Err(error) => assignment.interrupt(Problem::Retriable(format!(
-                "cannot read {} on the source, which needs DescribeConfigs on the topic: {error}",
-                delete_retention::KEY
-            ))),
+        let result = described.get(assignment.leader.topic()).map(Result::as_ref);
+        if let Some(ms) = result.and_then(|it| delete_retention::value(it.ok()?)) {
+            assignment.leader.status.lock().described_retention = Some((now, ms));
+            continue;
         }
+        let error =
+            result.and_then(Result::err).map_or("it is missing".into(), ToString::to_string);
+        assignment.interrupt(Problem::Retriable(format!(
+            "cannot read {KEY} on the source, which needs DescribeConfigs on the topic: {error}"
+        )));
     }
     Ok(())
 }

@@ -6,23 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::fetch;
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
 use broker_client::topic::Topic;
 use broker_coordinator::runtime::partition_for;
 use bytes::Bytes;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::codes::offset_spec::LATEST;
-use protocol_codec::codes::replica::CONSUMER;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
-use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic};
 use protocol_codec::records::compression::decompress;
 use protocol_codec::records::{Batch, RecordIter, RecordView, split_batches};
 use protocol_codec::{ErrorCode, TopicPartition};
 use tokio::time::{Instant, timeout};
-
-/// The last Fetch version that identifies topics by name.
-const FETCH_VERSION: i16 = 12;
 
 /// A round skips the rest of a busier partition. A consumer that keeps committing appears in a later round.
 const PARTITION_BYTES_MAX: i32 = 256 << 10;
@@ -91,35 +87,21 @@ impl CommitLog {
         let Ok(count @ 1..) = i32::try_from(topic.leaders.len()) else { return Ok(()) };
         let watched: BTreeSet<i32> = groups.iter().map(|it| partition_for(it, count)).collect();
         let mut queries = OffsetQueries::new();
-        let mut fetches: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
+        let mut fetches: BTreeMap<i32, Vec<(i32, i64)>> = BTreeMap::new();
         for partition in watched {
             let Ok(leader) = topic.leader(partition) else { continue };
             if let Some(&fetch_offset) = previous.get(&partition) {
-                fetches.entry(leader).or_default().push(FetchPartition {
-                    partition,
-                    fetch_offset,
-                    partition_max_bytes: PARTITION_BYTES_MAX,
-                    ..Default::default()
-                });
+                fetches.entry(leader).or_default().push((partition, fetch_offset));
             } else {
                 let id = TopicPartition::new(OFFSETS_TOPIC, partition);
                 queries.entry(leader).or_default().push((id, LATEST));
             }
         }
         for (leader, partitions) in fetches {
-            let name = topic.name.clone();
-            let request = fetch::Request {
-                replica_id: CONSUMER,
-                max_wait_ms: 0,
-                min_bytes: 0,
-                max_bytes: RESPONSE_BYTES_MAX,
-                topics: vec![FetchTopic { topic: name, partitions, ..Default::default() }],
-                ..Default::default()
-            };
-            let response =
-                source.send_up_to(FETCH_VERSION, SendTo::Broker(leader), &request).await?;
-            for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
-                check(data.error_code, None)?;
+            let mut request = fetch::request(OFFSETS_TOPIC, &partitions, PARTITION_BYTES_MAX);
+            request.max_bytes = RESPONSE_BYTES_MAX;
+            let response = source.send_up_to(fetch::VERSION_MAX, SendTo::Broker(leader), &request);
+            for data in fetch::partitions(response.await?)? {
                 self.positions.insert(data.partition_index, data.high_watermark);
                 let records = data.records.as_ref().and_then(|it| it.in_memory().cloned());
                 for batch in split_batches(records.unwrap_or_default()).map_while(Result::ok) {

@@ -2,18 +2,15 @@
 
 use std::sync::Arc;
 
-use broker_client::cluster::{Cluster, SendTo, check};
-use broker_config::describe::ConfigSource;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::configs::{self, Config, ConfigTarget, ConfigValueSource};
 use controller::MetadataImage;
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
-use protocol_codec::messages::describe_configs::{
-    DescribeConfigsResource, DescribeConfigsResult, Request,
-};
 
 use crate::context::{Context, message};
 
-/// Limits the size of a response and of a metadata log entry.
+/// Limits the size of a metadata log entry.
 const GROUPS_PER_REQUEST: usize = 200;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -34,20 +31,14 @@ pub(crate) async fn sync(
     let mut errors = Vec::new();
     let mut has_changes = false;
     for chunk in groups.chunks(GROUPS_PER_REQUEST) {
-        let mut request = Request::default();
-        request.resources.extend(chunk.iter().map(|name| DescribeConfigsResource {
-            resource_type: ConfigResourceType::Group.code(),
-            resource_name: (*name).into(),
-            configuration_keys: None,
-        }));
-        let response = source.send(SendTo::Any, &request).await;
-        let response =
-            response.map_err(|error| format!("cannot read the source's group configs: {error}"))?;
+        let described = configs::describe(source, ConfigTarget::Group, chunk, None).await;
+        let described = described
+            .map_err(|error| format!("cannot read the source's group configs: {error}"))?;
         let mut changes = Vec::new();
-        for result in response.results.iter().filter(|it| chunk.contains(&&*it.resource_name)) {
-            match change(&context.node.image(), mirror, planned, result) {
+        for (group, result) in described.into_iter().filter(|it| chunk.contains(&it.0.as_str())) {
+            match change(&context.node.image(), mirror, planned, &group, result) {
                 Ok(change) => changes.extend(change),
-                Err(cause) => errors.push((result.resource_name.to_string(), cause)),
+                Err(cause) => errors.push((group, cause)),
             }
         }
         if changes.is_empty() {
@@ -74,17 +65,16 @@ fn change(
     image: &MetadataImage,
     mirror: &str,
     planned: &[&str],
-    result: &DescribeConfigsResult,
+    group: &str,
+    result: Result<Vec<Config>, ClusterError>,
 ) -> Result<Option<ConfigChange>, String> {
-    check(result.error_code, result.error_message.as_deref()).map_err(|error| {
-        format!("{error}; grant the mirror's user DescribeConfigs on the group")
-    })?;
-    let resource = ConfigResource::new(ConfigResourceType::Group, &*result.resource_name);
+    let advice = "grant the mirror's user DescribeConfigs on the group";
+    let resource = ConfigResource::new(ConfigResourceType::Group, group);
     let mut operations = Vec::new();
-    for config in &result.configs {
+    for config in &result.map_err(|error| format!("{error}; {advice}"))? {
         let name: &str = &config.name;
         let Some(value) = config.value.as_deref() else { continue };
-        if config.config_source != ConfigSource::Group.wire_id()
+        if config.source != ConfigValueSource::Group
             || image.configs.value(&resource, name).is_some_and(|local| &**local == value)
         {
             continue;

@@ -3,23 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::cluster::{Cluster, CoordinatorKeyType, SendTo};
+pub(super) use broker_client::group_offsets::GroupOffset as SourceOffset;
+use broker_client::group_offsets::{self, Topics};
+use broker_client::list_groups::{self, Gap, Listing};
 use futures_util::future::join_all;
-use protocol_codec::messages::describe_share_group_offsets::{
-    self, DescribeShareGroupOffsetsRequestGroup,
-};
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::list_groups::ListedGroup;
-use protocol_codec::messages::offset_fetch;
-use protocol_codec::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::SOURCE_TIMEOUT;
-use super::list::{self, Gap, Listing};
-use super::share_state::skip_completed;
+use super::share_state::start_offsets;
 
-/// The last OffsetFetch version for a single group. Kafka 2.8 has no later one, so the requests are pipelined instead.
-const FETCH_VERSION: i16 = 7;
-
+/// Kafka 2.8 takes only one group per request, so the requests are pipelined.
 const CONCURRENT_FETCHES_MAX: usize = 256;
 
 /// Limits the partitions that concurrent requests name, because each of them takes memory in a response.
@@ -29,9 +25,6 @@ const NAMED_PARTITIONS_MAX: usize = 100_000;
 const PENDING_TIMEOUT: Duration = Duration::from_millis(500);
 
 const PENDING_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The offsets of a group by topic.
-type Topics = BTreeMap<String, Vec<SourceOffset>>;
 
 /// The groups that had offsets when they were last read, and whether each is a share group.
 pub(super) type Known = BTreeMap<String, bool>;
@@ -64,19 +57,6 @@ impl SourceGroup {
     }
 }
 
-/// The position of a group in one partition.
-#[derive(Debug, Default)]
-pub(super) struct SourceOffset {
-    pub(super) partition: i32,
-    /// -1 if a share group has not read the partition yet.
-    pub(super) offset: i64,
-    pub(super) leader_epoch: i32,
-    pub(super) metadata: StrBytes,
-    /// The number of records that a share group has not completed, if the source reports it.
-    pub(super) lag: Option<i64>,
-    pub(super) error_code: i16,
-}
-
 /// Returns the selected groups that have or may have offsets. It stores a failure to list them in `error`, and the reason
 /// why others may exist in `gap`.
 ///
@@ -92,7 +72,7 @@ pub(super) async fn groups(
     gap: &mut Option<Gap>,
 ) -> BTreeMap<String, SourceGroup> {
     let (mut listing, mut listed) = (Listing::default(), BTreeMap::new());
-    let result = list::groups(source, &mut listing).await;
+    let result = list_groups::groups(source, &mut listing).await;
     *gap = listing.gap;
     for (name, (coordinator, group)) in listing.groups {
         listed.insert(name, SourceGroup::listed(coordinator, &group));
@@ -150,11 +130,14 @@ async fn fetch(
     let to = group.coordinator.map_or(unlisted, SendTo::Broker);
     let attempt = || async {
         if group.is_share_group {
-            return start_offsets(source, to, name).await;
+            return start_offsets(source, (to, name)).await;
         }
         let deadline = Instant::now() + PENDING_TIMEOUT;
         loop {
-            let topics = committed_offsets(source, to, name, stable).await?;
+            let named =
+                stable.iter().map(|(topic, count)| (&**topic, (0..*count).collect())).collect();
+            let topics =
+                group_offsets::committed(source, (to, name), named, !stable.is_empty()).await?;
             if !has_pending_commit(&topics) || Instant::now() >= deadline {
                 return Ok(topics);
             }
@@ -179,73 +162,4 @@ async fn fetch(
 
 fn has_pending_commit(topics: &Topics) -> bool {
     topics.values().flatten().any(|it| it.error_code == ErrorCode::UnstableOffsetCommit.code())
-}
-
-/// Returns a group's offsets for the `stable` topics, or for all topics if that is empty.
-async fn committed_offsets(
-    source: &Cluster,
-    to: SendTo<'_>,
-    group: &str,
-    stable: &BTreeMap<String, i32>,
-) -> Result<Topics, ClusterError> {
-    // A response omits a partition whose first commit is pending, unless the request names it.
-    let mut named = Vec::new();
-    for (name, count) in stable {
-        let partition_indexes = (0..*count).collect();
-        let name = name.as_str().into();
-        named.push(offset_fetch::OffsetFetchRequestTopic { name, partition_indexes });
-    }
-    let require_stable = !stable.is_empty();
-    let topics = require_stable.then_some(named);
-    let group_id = group.into();
-    let request = offset_fetch::Request { group_id, topics, require_stable, ..Default::default() };
-    let response = source.send_up_to(FETCH_VERSION, to, &request).await?;
-    check(response.error_code, None)?;
-    let mut topics = Topics::new();
-    for topic in &response.topics {
-        let present =
-            topic.partitions.iter().filter(|it| it.error_code != 0 || it.committed_offset >= 0);
-        let offsets: Vec<_> = present
-            .map(|entry| SourceOffset {
-                partition: entry.partition_index,
-                offset: entry.committed_offset,
-                leader_epoch: entry.committed_leader_epoch,
-                metadata: entry.metadata.clone().unwrap_or_default(),
-                lag: None,
-                error_code: entry.error_code,
-            })
-            .collect();
-        if !offsets.is_empty() {
-            topics.insert(topic.name.to_string(), offsets);
-        }
-    }
-    Ok(topics)
-}
-
-/// Returns the start offsets of a share group for all its topics.
-async fn start_offsets(
-    source: &Cluster,
-    to: SendTo<'_>,
-    group: &str,
-) -> Result<Topics, ClusterError> {
-    let groups =
-        vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
-    let response = source.send(to, &describe_share_group_offsets::Request { groups }).await?;
-    let mut topics = Topics::new();
-    for group in response.groups {
-        check(group.error_code, group.error_message.as_deref())?;
-        for mut topic in group.topics {
-            skip_completed(source, &group.group_id, &mut topic).await?;
-            let offsets = topic.partitions.iter().map(|entry| SourceOffset {
-                partition: entry.partition_index,
-                offset: entry.start_offset.max(-1),
-                leader_epoch: -1,
-                metadata: StrBytes::new(),
-                lag: (entry.lag >= 0 && entry.start_offset >= 0).then_some(entry.lag),
-                error_code: entry.error_code,
-            });
-            topics.insert(topic.topic_name.to_string(), offsets.collect());
-        }
-    }
-    Ok(topics)
 }

@@ -8,12 +8,12 @@ use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::json_api::mirror::groups::{
     CommitOutcome, GroupActivity, GroupCommit, GroupState, GroupStatus, LISTED_TOPICS_MAX,
 };
+use broker_client::list_groups::Gap;
 use controller::features::mirror::image::Mirror;
 use node_common::shell;
 use protocol_codec::{ErrorCode, Uuid};
 use tokio::time::{Instant, sleep};
 
-use super::list::Gap;
 use super::read::{self, Known, SourceGroup};
 use super::target::Target;
 use super::{OFFSETS_PER_COMMIT, write};

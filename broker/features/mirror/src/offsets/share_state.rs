@@ -5,13 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::group_offsets::{self, GroupOffset, Topics, at_coordinator};
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::RecordState;
 use protocol_codec::codes::coordinator_type;
-use protocol_codec::messages::describe_share_group_offsets::{
-    self, DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsResponseTopic,
-};
+use protocol_codec::messages::describe_share_group_offsets::DescribeShareGroupOffsetsResponseTopic;
 use protocol_codec::messages::find_coordinator;
 use protocol_codec::messages::read_share_group_state::{
     self, PartitionData, ReadStateData, StateBatch,
@@ -26,22 +25,14 @@ pub(crate) async fn correct_reported(
     topic: &str,
     offsets: &mut [(i32, i64)],
 ) -> Result<(), ClusterError> {
-    let groups =
-        vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
-    let to = SendTo::Coordinator(CoordinatorKeyType::Group, group);
     let mut corrected = BTreeMap::new();
-    for group in source.send(to, &describe_share_group_offsets::Request { groups }).await?.groups {
-        check(group.error_code, group.error_message.as_deref())?;
-        for mut described in group.topics.into_iter().filter(|it| *it.topic_name == *topic) {
-            let reported: Vec<_> = described
-                .partitions
-                .iter()
-                .map(|it| (it.partition_index, it.start_offset))
-                .collect();
-            skip_completed(source, &group.group_id, &mut described).await?;
-            let starts = described.partitions.iter().map(|it| it.start_offset);
-            corrected.extend(reported.into_iter().zip(starts));
-        }
+    let topics = group_offsets::share_starts(source, at_coordinator(group)).await?;
+    for mut described in topics.into_iter().filter(|it| *it.topic_name == *topic) {
+        let reported = described.partitions.iter().map(|it| (it.partition_index, it.start_offset));
+        let reported: Vec<_> = reported.collect();
+        skip_completed(source, &group.into(), &mut described).await?;
+        let starts = described.partitions.iter().map(|it| it.start_offset);
+        corrected.extend(reported.into_iter().zip(starts));
     }
     for entry in offsets {
         entry.1 = corrected.get(&*entry).copied().unwrap_or(entry.1);
@@ -49,19 +40,35 @@ pub(crate) async fn correct_reported(
     Ok(())
 }
 
+/// Returns the corrected start offsets of a share group for all its topics.
+pub(super) async fn start_offsets(
+    source: &Cluster,
+    group: (SendTo<'_>, &str),
+) -> Result<Topics, ClusterError> {
+    let mut topics = Topics::new();
+    for mut topic in group_offsets::share_starts(source, group).await? {
+        skip_completed(source, &group.1.into(), &mut topic).await?;
+        let offsets = topic.partitions.iter().map(|entry| GroupOffset {
+            partition: entry.partition_index,
+            offset: entry.start_offset.max(-1),
+            leader_epoch: -1,
+            metadata: StrBytes::new(),
+            lag: (entry.lag >= 0 && entry.start_offset >= 0).then_some(entry.lag),
+            error_code: entry.error_code,
+        });
+        topics.insert(topic.topic_name.to_string(), offsets.collect());
+    }
+    Ok(topics)
+}
+
 /// Advances each start offset of `topic` past the completed records that follow it. An offset stays as it is if the mirror's
 /// user lacks ClusterAction, or if the partition has a new leader. `wait --group` detects the remaining records by the lag.
-pub(super) async fn skip_completed(
+async fn skip_completed(
     source: &Cluster,
     group: &StrBytes,
     topic: &mut DescribeShareGroupOffsetsResponseTopic,
 ) -> Result<(), ClusterError> {
-    let mut positions = BTreeMap::new();
-    for (position, entry) in topic.partitions.iter().enumerate() {
-        if entry.error_code == 0 && entry.start_offset >= 0 {
-            positions.insert(entry.partition_index, position);
-        }
-    }
+    let mut starts = BTreeMap::new();
     for (coordinator, partitions) in by_coordinator(source, group, topic).await? {
         let request = read_share_group_state::Request {
             group_id: group.clone(),
@@ -70,13 +77,14 @@ pub(super) async fn skip_completed(
         };
         let response = source.send(SendTo::Broker(coordinator), &request).await?;
         for state in response.results.into_iter().flat_map(|result| result.partitions) {
-            if is_readable(state.error_code, state.error_message.as_deref())?
-                && let Some(position) = positions.get(&state.partition)
-                && let Some(entry) = topic.partitions.get_mut(*position)
-            {
-                entry.start_offset = first_incomplete(state.start_offset, &state.state_batches);
+            if is_readable(state.error_code, state.error_message.as_deref())? {
+                let start = first_incomplete(state.start_offset, &state.state_batches);
+                starts.insert(state.partition, start);
             }
         }
+    }
+    for entry in &mut topic.partitions {
+        entry.start_offset = starts.remove(&entry.partition_index).unwrap_or(entry.start_offset);
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Errors of the cluster-level client.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use node_common::address::Address;
 use protocol_codec::{ApiKey, ErrorCode};
@@ -27,6 +28,12 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
+    /// Returns the retriable error for a broker that has not responded within `timeout`.
+    pub(crate) fn timed_out(timeout: Duration) -> Self {
+        let message = Some(format!("no response within {timeout:?}"));
+        Self::Rejected { code: ErrorCode::RequestTimedOut, message }
+    }
+
     /// Returns the Kafka error code, if a broker returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

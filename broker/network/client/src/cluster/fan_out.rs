@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use node_common::sort::OrderBy as _;
 use node_common::task::TaskSet;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::Request;
 
 use super::{Cluster, ClusterError, RawResponse, SendTo};
@@ -54,10 +53,8 @@ impl Cluster {
         let cluster = self.clone();
         tasks.spawn(async move {
             let response = cluster.exchange(i16::MAX, SendTo::Broker(broker), &*request);
-            let result = tokio::time::timeout(timeout, response).await.unwrap_or_else(|_| {
-                let message = Some(format!("no response within {timeout:?}"));
-                Err(ClusterError::Rejected { code: ErrorCode::RequestTimedOut, message })
-            });
+            let result = tokio::time::timeout(timeout, response).await;
+            let result = result.unwrap_or_else(|_| Err(ClusterError::timed_out(timeout)));
             (broker, result)
         });
     }

@@ -3,14 +3,13 @@
 use std::collections::HashMap;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::configs::{self, ConfigTarget};
 use broker_client::json_api;
 use broker_client::json_api::registry::RegistryRequest;
 use broker_config::listed_principals;
-use controller::image::configs::ConfigResourceType;
 use node_common::internal_topics::{REGISTRY_GROUP, SCHEMAS_TOPIC};
 use node_common::java_text;
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 
 use super::{AccessCheck, AuthorizerState, any, find};
 use crate::schemas::is_disabled;
@@ -63,19 +62,8 @@ pub async fn belongs_to_registry(
 async fn authorizer_configs(
     cluster: &Cluster,
 ) -> Result<Option<HashMap<String, Option<String>>>, ClusterError> {
-    let resource = |id: i32| DescribeConfigsResource {
-        resource_type: ConfigResourceType::Broker.code(),
-        resource_name: id.to_string().into(),
-        configuration_keys: Some(KEYS.iter().map(|key| (*key).into()).collect()),
-    };
-    let resources = cluster.brokers().into_iter().map(resource).collect();
-    let request = describe_configs::Request { resources, ..Default::default() };
-    let response = cluster.send(SendTo::Any, &request).await?;
-    if response.results.iter().all(|entry| entry.error_code != 0) {
-        return Ok(None);
-    }
-    let text = |config: describe_configs::DescribeConfigsResourceResult| {
-        (config.name.to_string(), config.value.map(|value| value.to_string()))
-    };
-    Ok(Some(response.results.into_iter().flat_map(|entry| entry.configs).map(text).collect()))
+    let brokers: Vec<_> = cluster.brokers().into_iter().map(ConfigTarget::Broker).collect();
+    let response = cluster.send(SendTo::Any, &configs::request(&brokers, Some(&KEYS[..]))).await?;
+    let found = configs::read(response).into_values().find_map(Result::ok);
+    Ok(found.map(|configs| configs.into_iter().map(|it| (it.name, it.value)).collect()))
 }

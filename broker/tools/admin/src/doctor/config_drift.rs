@@ -4,12 +4,12 @@
 //! Dedicated controllers are not compared, because clients cannot reach them through a broker.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use broker_client::cluster::{self, Cluster, ClusterError};
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::configs;
 use controller::acl::{AclBindingFilter, DENY};
-use controller::image::configs::ConfigResourceType;
-use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::ErrorCode;
 
 use super::finding::{Check, Finding, Level, Report};
 use crate::acls;
@@ -89,38 +89,17 @@ pub(super) async fn describe(
     cluster: &Cluster,
     keys: &[&'static str],
 ) -> (BTreeMap<i32, BrokerConfigs>, Vec<String>) {
-    let requests = cluster.brokers().into_iter().map(|id| (id, request(id, keys))).collect();
     let (mut by_broker, mut errors) = (BTreeMap::new(), Vec::new());
-    for (id, response) in cluster.send_to_each(requests).await {
-        match response.and_then(read) {
+    for (id, result) in configs::describe_brokers(cluster, Some(keys), Duration::MAX).await {
+        match result {
             Ok(configs) => {
-                by_broker.insert(id, configs);
+                let values = configs.into_iter().filter_map(|it| Some((it.name, it.value?)));
+                by_broker.insert(id, values.filter(|(_, value)| !value.is_empty()).collect());
             }
             Err(error) => errors.push(format!("cannot read the configs of broker {id}: {error}")),
         }
     }
     (by_broker, errors)
-}
-
-fn request(broker: i32, keys: &[&'static str]) -> describe_configs::Request {
-    let resource = DescribeConfigsResource {
-        resource_type: ConfigResourceType::Broker.code(),
-        resource_name: broker.to_string().into(),
-        configuration_keys: Some(keys.iter().map(|key| StrBytes::from(*key)).collect()),
-    };
-    describe_configs::Request { resources: vec![resource], ..Default::default() }
-}
-
-fn read(response: describe_configs::Response) -> Result<BrokerConfigs, ClusterError> {
-    let mut configs = BrokerConfigs::new();
-    for result in response.results {
-        cluster::check(result.error_code, result.error_message.as_deref())?;
-        for entry in result.configs {
-            let value = entry.value.filter(|value| !value.is_empty());
-            configs.extend(value.map(|value| (entry.name.to_string(), value.to_string())));
-        }
-    }
-    Ok(configs)
 }
 
 fn evaluate(by_broker: &BTreeMap<i32, BrokerConfigs>) -> Vec<Finding> {

@@ -1,5 +1,6 @@
 //! Commits offsets for inactive groups and deletes groups and their offsets.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
@@ -16,12 +17,12 @@ use protocol_codec::messages::offset_delete::{
 use protocol_codec::messages::{
     delete_groups, delete_share_group_offsets, offset_commit, offset_delete,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 use tokio::time::timeout;
 
 use super::{GroupDescription, GroupKind, committed, share, with_group_context};
 use crate::configs::{self, ConfigTarget, ConfigValueSource};
-use broker_records::grouping::by_topic;
+use broker_client::grouping::by_topic;
 use broker_records::offsets::Offsets;
 
 /// Limits the wait for the source of a mirror, which may be gone after a cutover.
@@ -75,9 +76,20 @@ pub async fn commit(
     group: &GroupDescription,
     offsets: &Offsets,
 ) -> Result<(), ClusterError> {
+    let commits = offsets.iter().map(|(id, offset)| (id.clone(), (*offset, StrBytes::new())));
+    commit_with_metadata(cluster, group, &commits.collect()).await
+}
+
+/// Like [`commit`], with the metadata of each offset. A share group has none.
+pub(crate) async fn commit_with_metadata(
+    cluster: &Cluster,
+    group: &GroupDescription,
+    offsets: &BTreeMap<TopicPartition, (i64, StrBytes)>,
+) -> Result<(), ClusterError> {
     let (kind, group) = (group.kind, &*group.group);
     if kind == Some(GroupKind::Share) {
-        return share::alter_offsets(cluster, group, offsets).await;
+        let starts = offsets.iter().map(|(id, (offset, _))| (id.clone(), *offset));
+        return share::alter_offsets(cluster, group, &starts.collect()).await;
     }
     /// The last version that identifies topics by name.
     const BY_NAME: i16 = 9;
@@ -87,11 +99,12 @@ pub async fn commit(
         name: name.into(),
         partitions: (partitions.into_iter())
             .filter_map(|partition_index| {
-                let partition = protocol_codec::TopicPartition::new(name, partition_index);
+                let (offset, metadata) =
+                    offsets.get(&TopicPartition::new(name, partition_index))?;
                 Some(OffsetCommitRequestPartition {
                     partition_index,
-                    committed_offset: *offsets.get(&partition)?,
-                    committed_metadata: Some(StrBytes::new()),
+                    committed_offset: *offset,
+                    committed_metadata: Some(metadata.clone()),
                     ..Default::default()
                 })
             })

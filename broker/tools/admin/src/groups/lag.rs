@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_client::cluster::{
-    Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check,
-};
+use broker_client::cluster::{Cluster, ClusterError, ClusterFuture};
+use broker_client::group_offsets::{self, at_coordinator};
 use node_common::sort::CollectBTree as _;
 use node_common::task::TaskSet;
 use protocol_codec::TopicPartition;
-use protocol_codec::messages::offset_fetch;
 use serde::Serialize;
 
 use super::share::{self, GroupOffsets};
@@ -125,24 +123,10 @@ pub(super) async fn describe_with_offsets(
 }
 
 async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, ClusterError> {
-    /// The last single-group version, which all brokers support.
-    const SINGLE_GROUP_VERSION: i16 = 7;
-    let request =
-        offset_fetch::Request { group_id: group.into(), topics: None, ..Default::default() };
-    let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
-    let response = cluster.send_up_to(SINGLE_GROUP_VERSION, coordinator, &request).await?;
-    check(response.error_code, None).map_err(|error| with_group_context(error, group))?;
-    let mut offsets = Offsets::new();
-    for topic in &response.topics {
-        for entry in &topic.partitions {
-            check(entry.error_code, None).map_err(|error| with_group_context(error, group))?;
-            if entry.committed_offset >= 0 {
-                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                offsets.insert(partition, entry.committed_offset);
-            }
-        }
-    }
-    Ok(offsets)
+    let topics = group_offsets::committed(cluster, at_coordinator(group), BTreeMap::new(), false);
+    let offsets = topics.await.and_then(group_offsets::by_partition);
+    let offsets = offsets.map_err(|error| with_group_context(error, group))?;
+    Ok(offsets.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect())
 }
 
 /// Returns the lag of each group, in the order given.

@@ -1,18 +1,16 @@
 //! Describes share groups (KIP-932), and reads and alters their start offsets.
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::group_offsets::{self, at_coordinator};
 use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use protocol_codec::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
-use protocol_codec::messages::{
-    alter_share_group_offsets, describe_share_group_offsets, share_group_describe,
-};
+use protocol_codec::messages::{alter_share_group_offsets, share_group_describe};
 
 use super::{GroupDescription, GroupKind, MemberDescription, host, with_group_context};
-use broker_records::grouping::by_topic;
+use broker_client::grouping::by_topic;
 use broker_records::offsets::Offsets;
 
 /// A group's position in each partition.
@@ -56,17 +54,10 @@ pub(super) async fn fetch_offsets(
     cluster: &Cluster,
     group: &str,
 ) -> Result<GroupOffsets, ClusterError> {
-    let request_group =
-        DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
-    let request = describe_share_group_offsets::Request { groups: vec![request_group] };
     let attempt = || async {
-        let response =
-            cluster.send(SendTo::Coordinator(CoordinatorKeyType::Group, group), &request).await?;
-        let entry = response.groups.into_iter().next().unwrap_or_default();
-        check(entry.error_code, entry.error_message.as_deref())
-            .map_err(|e| with_group_context(e, group))?;
+        let topics = group_offsets::share_starts(cluster, at_coordinator(group)).await;
         let mut offsets = GroupOffsets::default();
-        for topic in entry.topics {
+        for topic in topics.map_err(|e| with_group_context(e, group))? {
             for item in topic.partitions {
                 check(item.error_code, item.error_message.as_deref())
                     .map_err(|e| with_group_context(e, group))?;

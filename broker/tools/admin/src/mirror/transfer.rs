@@ -11,13 +11,14 @@ mod returning;
 
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::access::allows;
+use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::json_api::mirror::transfer::{
     Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
 };
 use broker_client::json_api::mirror::{MirrorRequest, Selection};
 use broker_client::topic::Topic;
-use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
+use broker_security::Operation;
 use protocol_codec::records::Compression;
 use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 
@@ -30,10 +31,6 @@ use broker_records::producer::{Acks, ProduceError, ProducerConfig};
 
 /// The steps per request, which keeps it below the size limit of the Mirror API.
 const STEPS_PER_REQUEST: usize = 500;
-
-/// The bits of `Read` and `Write` in a set of authorized operations (KIP-430).
-const READ: i32 = 1 << 3;
-const WRITE: i32 = 1 << 4;
 
 /// The reason why a transfer has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -78,11 +75,6 @@ impl SourceTopic {
         let find = |offsets: &Offsets| offsets.get(&id).copied().unwrap_or(0);
         (find(&self.stable_ends), find(&self.ends))
     }
-}
-
-/// Returns whether a set of authorized operations has `operation`, or was not reported.
-fn allows(operations: i32, operation: i32) -> bool {
-    operations == i32::MIN || operations & operation != 0
 }
 
 /// Returns the selection of exactly one topic.
@@ -150,22 +142,16 @@ impl Transfer<'_> {
     async fn source_topic(&self, local: &TransferTopic) -> Result<SourceTopic, TransferError> {
         let name = &local.topic;
         let refuse = |reason: &str| Err(TransferError::Refused(format!("topic {name} {reason}")));
-        let named = MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
-        let request = metadata::Request {
-            topics: Some(vec![named]),
-            allow_auto_topic_creation: false,
-            include_topic_authorized_operations: true,
-            ..Default::default()
-        };
         let attempt = || async {
-            let entry = self.source.send(SendTo::Any, &request).await?.topics.pop();
+            let entry = self.source.topics_with_operations(Some(&[name])).await?.pop();
             Ok((Topic::read(name, entry.as_ref())?, entry.unwrap_or_default()))
         };
         let (topic, entry) = self.source.retry(attempt).await.map_err(TransferError::Source)?;
         if ![Uuid::ZERO.to_string(), topic.id.to_string()].contains(&local.source_topic_id) {
             return refuse("was recreated on the source; omit it with --exclude");
         }
-        if !allows(entry.topic_authorized_operations, READ) {
+        let may = |operation| allows(entry.topic_authorized_operations, operation) != Some(false);
+        if !may(Operation::Read) {
             return refuse("cannot be read on the source; grant this user Read on it");
         }
         let has_failed_back = entry.partitions.iter().any(|remote| {
@@ -187,7 +173,7 @@ impl Transfer<'_> {
         // In this order, a transaction that is open at either time separates the two offsets.
         let stable_ends = find(OffsetSpec::CommittedEnd).await.map_err(TransferError::Source)?;
         let ends = find(OffsetSpec::End).await.map_err(TransferError::Source)?;
-        let may_write = allows(entry.topic_authorized_operations, WRITE);
+        let may_write = may(Operation::Write);
         let source = SourceTopic { topic, may_write, ends, stable_ends };
         for TransferPartition { partition, repaired_to, .. } in &local.partitions {
             let (_, end) = source.ends(*partition);

@@ -7,18 +7,17 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::list_offsets::{self, Isolation};
+use broker_client::log_dirs;
 use node_common::sort::{CollectBTree as _, OrderBy as _};
 use node_common::task::TaskSet;
 use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
-use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata::{self, MetadataResponsePartition, MetadataResponseTopic};
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::{PartitionDescription, TopicListing, existing, listing, rates};
 use crate::{configs, placement, replicas};
-use broker_records::grouping::by_topic;
 
 /// How long [`usage`] waits for each broker.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -260,22 +259,8 @@ async fn leader_sizes(
     leader: i32,
     partitions: &[TopicPartition],
 ) -> HashMap<TopicPartition, i64> {
-    let topic = |(name, partitions): (&str, Vec<i32>)| DescribableLogDirTopic {
-        topic: name.into(),
-        partitions,
-    };
-    let topics = Some(by_topic(partitions).into_iter().map(topic).collect());
-    let request = describe_log_dirs::Request { topics };
-    let response = cluster.send(SendTo::Broker(leader), &request).await;
-    let directories = response.into_iter().flat_map(|response| response.results);
-    let mut sizes = HashMap::new();
-    for topic in directories.flat_map(|directory| directory.topics) {
-        for entry in topic.partitions.iter().filter(|entry| !entry.is_future_key) {
-            let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-            sizes.insert(partition, entry.partition_size);
-        }
-    }
-    sizes
+    let response = cluster.send(SendTo::Broker(leader), &log_dirs::request(partitions)).await;
+    response.and_then(log_dirs::sizes).unwrap_or_default().into_iter().collect()
 }
 
 /// Returns the offsets at `timestamp` of the partitions for which the leader reports no error.

@@ -5,13 +5,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::StatusCode;
-use broker_client::cluster::{Cluster, SendTo, check};
+use broker_client::access::allows;
+use broker_client::cluster::{Cluster, check};
 use broker_records::json::{JsonBytes, JsonHeader, JsonRecord, without_header_id};
 use broker_records::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use broker_security::Operation;
 use node_common::clock::Clock;
-use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::records::Compression;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
@@ -73,16 +73,10 @@ async fn encode(
 
 /// Fails unless the topic exists and the user has the Write permission on it.
 async fn authorize_large_body(cluster: &Cluster, topic: &str) -> Result<(), ApiError> {
-    let request = metadata::Request {
-        topics: Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]),
-        allow_auto_topic_creation: false,
-        include_topic_authorized_operations: true,
-        ..Default::default()
-    };
-    let described = cluster.send(SendTo::Any, &request).await?.topics.pop().unwrap_or_default();
+    let described = cluster.topics_with_operations(Some(&[topic])).await?.pop().unwrap_or_default();
     check(described.error_code, None)
         .map_err(|error| error.with_context(&format!("topic {topic}")))?;
-    if described.topic_authorized_operations & (1 << Operation::Write.code()) == 0 {
+    if allows(described.topic_authorized_operations, Operation::Write) != Some(true) {
         let message = format!("the user does not have the Write permission on topic {topic}");
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use broker_client::cluster::{Broker, Cluster, ClusterError, check};
+use broker_client::cluster::{Broker, Cluster, ClusterError};
+use broker_client::fetch;
+use broker_client::grouping::by_leader;
 use broker_client::list_offsets::Isolation;
 use broker_schema::{Decoded, SchemaRef};
-use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
+use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::records::BatchHeader;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::wire::Records;
@@ -14,7 +16,6 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use super::{PageQuery, Record, RecordField, threads};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::formats::{Formatted, RecordFormats};
-use crate::grouping::by_leader;
 use crate::json::schema_encoded;
 use crate::offsets::no_leader_error;
 
@@ -265,34 +266,12 @@ async fn fetch_once(
     max_wait_ms: i32,
     options: FetchOptions,
 ) -> Result<PartitionData, ClusterError> {
-    /// The last version that identifies topics by name, which older brokers also support.
-    const BY_NAME: i16 = 12;
-    let fetch_partition = FetchPartition {
-        partition: partition.partition,
-        fetch_offset: offset,
-        partition_max_bytes: options.bytes,
-        ..Default::default()
-    };
-    let topic = FetchTopic {
-        topic: (&*partition.topic).into(),
-        partitions: vec![fetch_partition],
-        ..Default::default()
-    };
-    let request = fetch::Request {
-        replica_id: -1,
-        max_wait_ms,
-        min_bytes: 1,
-        max_bytes: options.bytes,
-        isolation_level: options.isolation.level(),
-        topics: vec![topic],
-        ..Default::default()
-    };
-    let response = broker.call_up_to(BY_NAME, &request).await?;
-    check(response.error_code, None)?;
-    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let data = data.unwrap_or_default();
-    check(data.error_code, None)?;
-    Ok(data)
+    let mut request =
+        fetch::request(&partition.topic, &[(partition.partition, offset)], options.bytes);
+    request.max_wait_ms = max_wait_ms;
+    request.isolation_level = options.isolation.level();
+    let response = broker.call_up_to(fetch::VERSION_MAX, &request).await?;
+    Ok(fetch::partitions(response)?.pop().unwrap_or_default())
 }
 
 /// Collects the matching records of a fetch response and advances the scan past them.

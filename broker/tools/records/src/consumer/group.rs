@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::group_offsets::{self, at_coordinator};
+use broker_client::grouping::by_topic;
 use broker_client::topic::Topic;
 use bytes::Bytes;
 use node_common::sort::OrderBy as _;
@@ -25,7 +27,6 @@ use protocol_codec::messages::join_group::{
 use protocol_codec::messages::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use protocol_codec::messages::offset_fetch::{self, OffsetFetchRequestTopic};
 use protocol_codec::messages::sync_group::{self, SyncGroupRequestAssignment};
 use protocol_codec::messages::{heartbeat, leave_group};
 use protocol_codec::{ErrorCode, StrBytes, TopicPartition, Uuid};
@@ -50,8 +51,7 @@ const PROTOCOL: &str = "range";
 /// Version 0 has all required fields and is supported everywhere.
 const SUBSCRIPTION_VERSION: i16 = 0;
 
-/// The last versions that take a single group, a single member and topic names, respectively.
-const OFFSET_FETCH_VERSION: i16 = 7;
+/// The last versions that take a single member and topic names, respectively.
 const LEAVE_GROUP_VERSION: i16 = 2;
 const OFFSET_COMMIT_NAMES_VERSION: i16 = 9;
 
@@ -162,33 +162,17 @@ impl Member {
     /// # Errors
     /// The OffsetFetch request failed.
     pub async fn committed(&self) -> Result<BTreeMap<TopicPartition, i64>, ClusterError> {
-        let topic = |partitions: &[TopicPartition]| OffsetFetchRequestTopic {
-            name: partitions.first().map(|first| StrBytes::from(&*first.topic)).unwrap_or_default(),
-            partition_indexes: partitions.iter().map(|entry| entry.partition).collect(),
-        };
-        let topics = self.partitions.chunk_by(|a, b| a.topic == b.topic).map(topic).collect();
-        let request = offset_fetch::Request {
-            group_id: StrBytes::from(&*self.group),
-            topics: Some(topics),
-            ..Default::default()
-        };
+        if self.partitions.is_empty() {
+            return Ok(BTreeMap::new());
+        }
         let attempt = || async {
-            let to = SendTo::Coordinator(CoordinatorKeyType::Group, &self.group);
-            let response = self.cluster.send_up_to(OFFSET_FETCH_VERSION, to, &request).await?;
-            check(response.error_code, None)?;
-            let mut committed = BTreeMap::new();
-            for topic in response.topics {
-                for entry in topic.partitions {
-                    check(entry.error_code, None)?;
-                    if entry.committed_offset >= 0 {
-                        let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                        committed.insert(partition, entry.committed_offset);
-                    }
-                }
-            }
-            Ok(committed)
+            let group = at_coordinator(&self.group);
+            let topics =
+                group_offsets::committed(&self.cluster, group, by_topic(&self.partitions), false);
+            group_offsets::by_partition(topics.await?)
         };
-        self.cluster.retry(attempt).await
+        let offsets = self.cluster.retry(attempt).await?;
+        Ok(offsets.into_iter().map(|(partition, (offset, _))| (partition, offset)).collect())
     }
 
     /// Commits offsets by topic ID where possible, so that they never apply to a recreated topic. With a pattern, the

@@ -1,6 +1,7 @@
 //! The configs by which a topic of the source rejects records.
 
 use broker_client::cluster::Cluster;
+use broker_client::configs::value as find;
 use broker_client::json_api::mirror::MirrorStatus;
 use broker_client::topic::Topic;
 use node_common::clock::Clock;
@@ -8,7 +9,7 @@ use protocol_codec::records::header::NO_TIMESTAMP;
 use protocol_codec::records::{BuildError, Compression};
 
 use super::reader::Record;
-use crate::configs::{self, Config, ConfigTarget};
+use crate::configs::{self, ConfigTarget};
 
 /// The limit for both directions before Kafka 3.6, and the default of the others until Kafka 4.0 (KIP-937).
 const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
@@ -22,10 +23,6 @@ pub(super) struct Limits {
     /// The config and its value for how much older, and how much newer than `now_ms` a record may be.
     timestamps: [Option<(&'static str, i64)>; 2],
     now_ms: i64,
-}
-
-fn find<'a>(described: &'a [Config], key: &str) -> Option<&'a str> {
-    described.iter().find(|config| config.name == key)?.value.as_deref()
 }
 
 impl Limits {

@@ -2,33 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::access::allows;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::group_offsets::{self, at_coordinator};
+use broker_client::grouping::by_topic;
 use broker_client::json_api::mirror::groups::CommitOutcome;
 use broker_client::json_api::mirror::transfer::SourceOffsets;
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, TopicState, TopicStatus};
+use broker_security::Operation;
 use protocol_codec::messages::describe_groups;
-use protocol_codec::messages::offset_commit::{
-    self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use protocol_codec::messages::offset_fetch::{self, OffsetFetchRequestTopic};
 use protocol_codec::{ApiKey, ErrorCode, StrBytes, TopicPartition};
 use serde::Serialize;
 
-use super::{READ, Transfer, TransferError, allows};
+use super::{Transfer, TransferError};
 use crate::groups::{self, GroupDescription, GroupKind};
 use crate::mirror;
-use broker_records::grouping::by_topic;
 use broker_records::offsets::Offsets;
-
-/// The last versions that take one group, and that identify topics by name.
-const OFFSET_FETCH_VERSION: i16 = 7;
-const OFFSET_COMMIT_VERSION: i16 = 9;
 
 /// The last DescribeGroups version that reports the permissions for a group that does not exist.
 const DESCRIBE_GROUPS_VERSION: i16 = 5;
 
 /// The offset and the metadata for each partition.
-type Commits = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
+type Commits = BTreeMap<TopicPartition, (i64, StrBytes)>;
 
 /// The positions of one group.
 #[derive(Debug)]
@@ -95,76 +90,24 @@ impl Positions {
         named: &[TopicPartition],
     ) -> Result<Commits, ClusterError> {
         if self.is_share {
-            return match groups::committed(cluster, &self.description()).await {
-                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                    Ok(Commits::new())
-                }
-                result => {
-                    Ok(result?.into_iter().map(|(id, offset)| (id, (offset, None))).collect())
-                }
+            let starts = match groups::committed(cluster, &self.description()).await {
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Offsets::new(),
+                result => result?,
             };
+            return Ok(starts.into_iter().map(|(id, it)| (id, (it, StrBytes::new()))).collect());
         }
-        let topics = by_topic(named).into_iter().map(|(name, partition_indexes)| {
-            OffsetFetchRequestTopic { name: name.into(), partition_indexes }
-        });
-        let request = offset_fetch::Request {
-            group_id: self.group.as_str().into(),
-            topics: (!named.is_empty()).then(|| topics.collect()),
-            require_stable: true,
-            ..Default::default()
-        };
+        let group = at_coordinator(&self.group);
         let attempt = || async {
-            let response =
-                cluster.send_up_to(OFFSET_FETCH_VERSION, self.coordinator(), &request).await?;
-            self.check(response.error_code)?;
-            let mut commits = Commits::new();
-            for topic in response.topics {
-                for entry in topic.partitions {
-                    self.check(entry.error_code)?;
-                    if entry.committed_offset >= 0 {
-                        let id = TopicPartition::new(&*topic.name, entry.partition_index);
-                        commits.insert(id, (entry.committed_offset, entry.metadata));
-                    }
-                }
-            }
-            Ok(commits)
+            let topics = group_offsets::committed(cluster, group, by_topic(named), true).await?;
+            group_offsets::by_partition(topics)
         };
-        cluster.retry(attempt).await
+        let commits = cluster.retry(attempt).await;
+        commits.map_err(|error| error.with_context(&format!("group {}", self.group)))
     }
 
     /// Commits the positions without a leader epoch, because the source's epochs are lower than this cluster's.
     pub(super) async fn write(&self, source: &Cluster) -> Result<(), ClusterError> {
-        if self.is_share {
-            let offsets = self.commits.iter().map(|(id, (offset, _))| (id.clone(), *offset));
-            return groups::commit(source, &self.description(), &offsets.collect()).await;
-        }
-        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for (id, (offset, metadata)) in &self.commits {
-            topics.entry(&id.topic).or_default().push(OffsetCommitRequestPartition {
-                partition_index: id.partition,
-                committed_offset: *offset,
-                committed_leader_epoch: -1,
-                committed_metadata: metadata.clone(),
-            });
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
-            name: name.into(),
-            partitions,
-            ..Default::default()
-        });
-        let request = offset_commit::Request {
-            group_id: self.group.as_str().into(),
-            generation_id_or_member_epoch: -1,
-            topics: topics.collect(),
-            ..Default::default()
-        };
-        let attempt = || async {
-            let response =
-                source.send_up_to(OFFSET_COMMIT_VERSION, self.coordinator(), &request).await?;
-            let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-            results.try_for_each(|result| self.check(result.error_code))
-        };
-        source.retry(attempt).await
+        groups::commit_with_metadata(source, &self.description(), &self.commits).await
     }
 
     /// Deletes this cluster's offsets for those of `topics` that have a position here.
@@ -179,14 +122,6 @@ impl Positions {
             }
         }
         Ok(())
-    }
-
-    fn coordinator(&self) -> SendTo<'_> {
-        SendTo::Coordinator(CoordinatorKeyType::Group, &self.group)
-    }
-
-    fn check(&self, code: i16) -> Result<(), ClusterError> {
-        check(code, None).map_err(|error| error.with_context(&format!("group {}", self.group)))
     }
 }
 
@@ -317,9 +252,11 @@ impl Transfer<'_> {
     async fn may_commit(&self, group: &Positions) -> Result<bool, ClusterError> {
         let groups = vec![group.group.as_str().into()];
         let request = describe_groups::Request { groups, include_authorized_operations: true };
-        let attempt =
-            || self.source.send_up_to(DESCRIBE_GROUPS_VERSION, group.coordinator(), &request);
-        let described = self.source.retry(attempt).await?.groups;
-        Ok(described.iter().all(|it| it.error_code != 0 || allows(it.authorized_operations, READ)))
+        let (coordinator, _) = at_coordinator(&group.group);
+        let attempt = || self.source.send_up_to(DESCRIBE_GROUPS_VERSION, coordinator, &request);
+        let described = self.source.retry(attempt).await?.groups.pop();
+        let described = described.filter(|it| it.error_code == 0);
+        Ok(described.and_then(|it| allows(it.authorized_operations, Operation::Read))
+            != Some(false))
     }
 }

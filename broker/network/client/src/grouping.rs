@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use broker_client::cluster::{Cluster, ClusterFuture};
 use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
+
+use crate::cluster::{Cluster, ClusterFuture};
 
 /// Groups partitions by leader ID. Offline and unknown partitions are omitted.
 pub fn by_leader<'a>(

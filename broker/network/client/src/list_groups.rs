@@ -1,20 +1,23 @@
-//! Lists the groups of the source.
+//! Lists the groups of a cluster, and verifies that none is missing.
 //!
 //! Each broker lists the groups that it coordinates at that moment. A group whose coordinator is moving or offline can be
 //! missing from all responses, and none of them has an error. A listing is therefore complete only if the latest leader of
 //! each partition of `__consumer_offsets` has reported the same leader epoch before and after its groups.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use futures_util::future::join_all;
 use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::sort::OrderBy as _;
+use node_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::list_groups::{self, ListedGroup};
-use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use tokio::time::timeout;
 
-use super::SOURCE_TIMEOUT;
+use crate::cluster::{Cluster, ClusterError, SendTo, check, metadata_request};
+
+/// The time within which each broker must respond.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One broker's view of a partition of `__consumer_offsets`. Within an epoch, the leader's view is the greatest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,18 +29,18 @@ struct Leadership {
 /// By partition index.
 type Leaderships = BTreeMap<i32, Leadership>;
 
-/// The groups of the source.
+/// The groups of a cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Listing {
+pub struct Listing {
     /// The groups by name, each with the broker that has listed it.
-    pub(crate) groups: BTreeMap<String, (i32, ListedGroup)>,
+    pub groups: BTreeMap<String, (i32, ListedGroup)>,
     /// The reason why groups may be missing although all brokers have responded.
-    pub(crate) gap: Option<Gap>,
+    pub gap: Option<Gap>,
 }
 
-/// The reason why a listing may lack groups.
+/// The reason why a listing may lack groups. The messages are for the source of a mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Gap {
+pub enum Gap {
     #[error(
         "the leader of {OFFSETS_TOPIC}-{0} is offline or has just changed, so the groups of that partition cannot be \
          listed; if this persists, start the offline brokers of the source"
@@ -50,21 +53,24 @@ pub(crate) enum Gap {
     Unauthorized,
 }
 
-/// Adds the source's groups to `listing`.
+/// Adds the cluster's groups to `listing`.
 ///
 /// # Errors
 /// A broker has failed. The groups of the others are still added.
-pub(crate) async fn groups(source: &Cluster, listing: &mut Listing) -> Result<(), ClusterError> {
-    source.metadata(Some(&[])).await?;
-    let list = |id| async move {
-        let result = timeout(SOURCE_TIMEOUT, list_broker(source, id)).await.unwrap_or_else(|_| {
-            let message = Some(format!("no response within {SOURCE_TIMEOUT:?}"));
-            Err(ClusterError::Rejected { code: ErrorCode::RequestTimedOut, message })
+pub async fn groups(cluster: &Cluster, listing: &mut Listing) -> Result<(), ClusterError> {
+    cluster.metadata(Some(&[])).await?;
+    let mut tasks = TaskSet::default();
+    for id in cluster.brokers() {
+        let cluster = cluster.clone();
+        tasks.spawn(async move {
+            let listed = timeout(TIMEOUT, list_broker(&cluster, id)).await;
+            (id, listed.unwrap_or_else(|_| Err(ClusterError::timed_out(TIMEOUT))))
         });
-        (id, result)
-    };
+    }
+    let mut responses = tasks.join_all().await;
+    responses.order_by_key(|(id, _)| *id);
     let (mut brokers, mut result) = (Vec::new(), Ok(()));
-    for (id, listed) in join_all(source.brokers().into_iter().map(list)).await {
+    for (id, listed) in responses {
         match listed {
             Ok((groups, leaderships)) => {
                 let groups = groups.into_iter().map(|it| (it.group_id.to_string(), (id, it)));
@@ -84,28 +90,23 @@ pub(crate) async fn groups(source: &Cluster, listing: &mut Listing) -> Result<()
 
 /// Returns the groups of one broker, and its stable leaderships unless the user may not describe the topic.
 async fn list_broker(
-    source: &Cluster,
+    cluster: &Cluster,
     broker: i32,
 ) -> Result<(Vec<ListedGroup>, Option<Leaderships>), ClusterError> {
-    let before = leaderships(source, broker).await?;
-    let response = source.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
+    let before = leaderships(cluster, broker).await?;
+    let response = cluster.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
     check(response.error_code, None)?;
     let Some(before) = before else { return Ok((response.groups, None)) };
-    let after = leaderships(source, broker).await?;
+    let after = leaderships(cluster, broker).await?;
     Ok((response.groups, after.map(|after| stable_leaderships(&before, after))))
 }
 
 /// Returns an empty map if the topic does not exist, and `None` if the user may not describe it. Each broker must report its
 /// own view, because a new leader lists no group until it learns of its election.
-async fn leaderships(source: &Cluster, broker: i32) -> Result<Option<Leaderships>, ClusterError> {
-    let topic = MetadataRequestTopic { name: Some(OFFSETS_TOPIC.into()), ..Default::default() };
-    let request = metadata::Request {
-        topics: Some(vec![topic]),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
+async fn leaderships(cluster: &Cluster, broker: i32) -> Result<Option<Leaderships>, ClusterError> {
+    let request = metadata_request(Some(&[OFFSETS_TOPIC]));
     let mut leaderships = Leaderships::new();
-    for topic in source.send(SendTo::Broker(broker), &request).await?.topics {
+    for topic in cluster.send(SendTo::Broker(broker), &request).await?.topics {
         match ErrorCode::from_code(topic.error_code) {
             Some(ErrorCode::UnknownTopicOrPartition) => {}
             Some(ErrorCode::TopicAuthorizationFailed) => return Ok(None),
