@@ -1,6 +1,7 @@
 //! A TCP proxy for the Kafka protocol that records the requests of one API, so that a test can deliver
-//! them late or twice, or hold them.
+//! them late or twice, or hold them. It can also lose responses.
 
+use std::collections::HashSet;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +31,8 @@ struct State {
     recorded: Mutex<Vec<Vec<u8>>>,
     withhold_next: AtomicBool,
     holder: Mutex<Option<Sender<HeldRequest>>>,
+    /// The requests whose response was lost, without their correlation IDs. `None` if no responses are lost.
+    lost: Mutex<Option<HashSet<Vec<u8>>>>,
     is_stopped: AtomicBool,
 }
 
@@ -39,9 +42,10 @@ impl Proxy {
     pub fn start(upstream: String, api: ApiKey) -> Self {
         let address = format!("127.0.0.1:{}", crate::ports::free_port());
         let listener = TcpListener::bind(&address).expect("the port is free");
-        let (recorded, withhold_next, holder, is_stopped) = Default::default();
+        let (recorded, withhold_next, holder, lost, is_stopped) = Default::default();
         let upstream = Mutex::new(upstream);
-        let state = Arc::new(State { upstream, api, recorded, withhold_next, holder, is_stopped });
+        let state =
+            Arc::new(State { upstream, api, recorded, withhold_next, holder, lost, is_stopped });
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             let is_running = |_: &_| !shared.is_stopped.load(Ordering::SeqCst);
@@ -74,6 +78,11 @@ impl Proxy {
         self.state.withhold_next.store(true, Ordering::SeqCst);
     }
 
+    /// Makes the proxy close the connection instead of forwarding the first response to each distinct request of any API.
+    pub fn lose_first_responses(&self) {
+        *self.state.lost.lock().expect("no thread has panicked") = Some(HashSet::new());
+    }
+
     /// Holds each recorded request and passes it to the returned receiver, until that receiver is dropped.
     #[must_use]
     pub fn hold_requests(&self) -> Receiver<HeldRequest> {
@@ -102,18 +111,28 @@ impl State {
         let broker = TcpStream::connect(upstream)?;
         broker.set_nodelay(true)?;
         client.set_nodelay(true)?;
+        let is_muted = AtomicBool::new(false);
         thread::scope(|scope| {
             scope.spawn(|| {
-                let _ = io::copy(&mut &broker, &mut &*client);
+                let mut buffer = vec![0; 64 << 10];
+                while let Ok(length @ 1..) = (&broker).read(&mut buffer)
+                    && !is_muted.load(Ordering::SeqCst)
+                    && (&*client).write_all(&buffer[..length]).is_ok()
+                {}
                 let _ = client.shutdown(Shutdown::Both);
             });
-            let result = self.forward_requests(client, &broker);
+            let result = self.forward_requests(client, &broker, &is_muted);
             let _ = broker.shutdown(Shutdown::Both);
             result
         })
     }
 
-    fn forward_requests(&self, mut client: &TcpStream, mut broker: &TcpStream) -> io::Result<()> {
+    fn forward_requests(
+        &self,
+        mut client: &TcpStream,
+        mut broker: &TcpStream,
+        is_muted: &AtomicBool,
+    ) -> io::Result<()> {
         loop {
             let mut length = [0; 4];
             client.read_exact(&mut length)?;
@@ -126,8 +145,14 @@ impl State {
                 }
                 self.wait_for_release();
             }
+            is_muted.fetch_or(self.loses_response(&frame), Ordering::SeqCst);
             broker.write_all(&[&length[..], &frame].concat())?;
         }
+    }
+
+    fn loses_response(&self, frame: &[u8]) -> bool {
+        let mut lost = self.lost.lock().expect("no thread has panicked");
+        lost.as_mut().is_some_and(|lost| lost.insert([&frame[..4], &frame[8..]].concat()))
     }
 
     /// Blocks while a test holds the current request.

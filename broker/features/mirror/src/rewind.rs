@@ -225,7 +225,8 @@ fn check(code: i16) -> Result<(), ApiError> {
 }
 
 fn unavailable(code: ErrorCode) -> ApiError {
-    ApiError::invalid(format!(
+    let message = format!(
         "a coordinator of this cluster is not ready ({code}); retry, or run `barnabas doctor`"
-    ))
+    );
+    ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
 }

@@ -17,7 +17,7 @@ use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, Offset};
 
 use crate::context::{Context, LocalTopic, cutover_points, has_cutover, source_error};
-use crate::offsets::share_state::correct_reported;
+use crate::offsets::share_state::corrected_starts;
 use crate::selection::{Matcher, select};
 use crate::{offsets, rewind};
 
@@ -163,9 +163,15 @@ pub(crate) async fn compare(
     let since_ms = find(&context.node.image(), mirror, &topic)?.mirrored.since_ms;
     // The last copy is a corrected start offset, so the reported one would look like progress on the source.
     if is_share_group && Matcher::of(&mirror.groups)?.matches(&group) {
-        let source =
-            context.sources.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await?;
-        correct_reported(&source, &group, &topic, &mut offsets).await.map_err(source_error)?;
+        let source = context.sources.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await;
+        // The tool retries this code, because the source may only be restarting.
+        let retriable = |error| ApiError { code: ErrorCode::NetworkException, ..error };
+        let source = source.map_err(retriable)?;
+        let corrected = corrected_starts(&source, &group, &topic).await;
+        let corrected = corrected.map_err(source_error).map_err(retriable)?;
+        for entry in &mut offsets {
+            entry.1 = corrected.get(&*entry).copied().unwrap_or(entry.1);
+        }
     }
     let entry = |&(partition, offset): &(i32, i64)| PartitionCommit {
         partition,

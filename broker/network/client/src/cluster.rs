@@ -85,7 +85,11 @@ pub enum CoordinatorKeyType {
 
 /// A handle to a cluster. Clones share the connections, which close when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub struct Cluster(Arc<Shared>);
+pub struct Cluster(
+    Arc<Shared>,
+    /// Selects the errors that [`Self::retry`] retries.
+    fn(&ClusterError) -> bool,
+);
 
 #[derive(Debug)]
 struct Shared {
@@ -145,7 +149,7 @@ impl Cluster {
                     let cache = Mutex::default();
                     let monitoring = Some(OnceLock::new());
                     let shared = Shared { config, route, seed, brokers, cache, monitoring };
-                    let cluster = Self(Arc::new(shared));
+                    let cluster = Self(Arc::new(shared), ClusterError::is_retriable);
                     cluster.metadata(Some(&[])).await?;
                     return Ok(cluster);
                 }
@@ -169,14 +173,21 @@ impl Cluster {
 
     /// Returns a handle with the same credentials and its own connections, which it also uses for monitoring.
     pub fn with_new_connections(&self) -> Self {
-        Self(Arc::new(Shared {
+        let shared = Shared {
             config: self.0.config.clone(),
             route: self.0.route.clone(),
             seed: self.0.seed.clone(),
             brokers: Mutex::default(),
             cache: Mutex::default(),
             monitoring: None,
-        }))
+        };
+        Self(Arc::new(shared), self.1)
+    }
+
+    /// Returns a handle to the same connections whose [`Self::retry`] also waits for unreachable and offline brokers. Use it
+    /// for an operation that should outlast the restart of a broker.
+    pub fn waiting_for_brokers(&self) -> Self {
+        Self(self.0.clone(), ClusterError::is_transient)
     }
 
     /// Returns whether all brokers that this handle has contacted are unreachable.
@@ -392,7 +403,7 @@ impl Cluster {
         let mut backoff = RETRY_BACKOFF;
         loop {
             match attempt().await {
-                Err(error) if error.is_retriable() && backoff.ends_by(deadline) => {
+                Err(error) if self.1(&error) && backoff.ends_by(deadline) => {
                     // A failed refresh is repeated after the next attempt.
                     let _ignored = self.refresh_after(&mut backoff).await;
                 }

@@ -75,7 +75,7 @@ impl From<TransferError> for Failure {
 
 impl TransferArgs {
     /// Connects to the source, and fails if it is another cluster.
-    async fn connect(&self, local: &Cluster) -> Result<Cluster, Failure> {
+    async fn connect(&self, local: &Cluster) -> Result<Transfer<'_>, Failure> {
         let expected = mirror::describe(local, &self.target.name).await?.source_cluster_id;
         let configs = match &self.source_config {
             Some(file) => ClientConfigs::read(file).and_then(ClientConfigs::resolve_references),
@@ -96,21 +96,11 @@ impl TransferArgs {
                 "{servers} belongs to cluster {actual}, but the source of the mirror is {expected}; correct --source"
             )));
         }
-        Ok(source)
-    }
-
-    fn between<'a>(&'a self, local: &'a Cluster, source: &'a Cluster) -> Transfer<'a> {
-        Transfer {
-            mirror: &self.target.name,
-            local,
-            source,
-            timeout: self.target.cluster.timeout(),
-        }
+        Ok(Transfer::new(&self.target.name, local, &source, self.target.cluster.timeout()))
     }
 
     pub(super) async fn repair(&self, local: &Cluster) -> Result<(), Failure> {
-        let source = self.connect(local).await?;
-        let transfer = self.between(local, &source);
+        let transfer = self.connect(local).await?;
         let mut plan = transfer.plan_repair(&self.selected.selection()).await?;
         if plan.is_empty() {
             self.output.show(&plan.partitions())?;
@@ -187,8 +177,8 @@ impl ReturnArgs {
 
     pub(super) async fn run(&self, local: &Cluster) -> Result<(), Failure> {
         let args = &self.transfer;
-        let source = args.connect(local).await?;
-        let (transfer, selection) = (args.between(local, &source), args.selected.selection());
+        let transfer = args.connect(local).await?;
+        let selection = args.selected.selection();
         let plan = transfer.plan_return(&selection, self.skip_deleted).await?;
         self.check_groups(&plan)?;
         self.check_schemas(local, &plan).await?;

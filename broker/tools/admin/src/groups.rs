@@ -133,7 +133,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<GroupListing>, ClusterError> 
     cluster.retry(attempt).await
 }
 
-fn listing(entry: &list_groups::ListedGroup) -> GroupListing {
+pub(crate) fn listing(entry: &list_groups::ListedGroup) -> GroupListing {
     let non_empty = |text: &StrBytes| Some(text.to_string()).filter(|text| !text.is_empty());
     GroupListing {
         group: entry.group_id.to_string(),

@@ -1,5 +1,6 @@
 //! `mirror return` and `mirror repair`.
 
+mod faults;
 mod groups;
 
 use std::process::Command;

@@ -17,14 +17,12 @@ use protocol_codec::messages::read_share_group_state::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-/// Applies [`skip_completed`] to those `offsets` that equal the start offsets which the source reports for `topic`. Each
-/// entry has the index and the offset of a partition.
-pub(crate) async fn correct_reported(
+/// Maps each partition of `topic` and the start offset that the source reports for it to the corrected offset.
+pub(crate) async fn corrected_starts(
     source: &Cluster,
     group: &str,
     topic: &str,
-    offsets: &mut [(i32, i64)],
-) -> Result<(), ClusterError> {
+) -> Result<BTreeMap<(i32, i64), i64>, ClusterError> {
     let mut corrected = BTreeMap::new();
     let topics = group_offsets::share_starts(source, at_coordinator(group)).await?;
     for mut described in topics.into_iter().filter(|it| *it.topic_name == *topic) {
@@ -34,10 +32,7 @@ pub(crate) async fn correct_reported(
         let starts = described.partitions.iter().map(|it| it.start_offset);
         corrected.extend(reported.into_iter().zip(starts));
     }
-    for entry in offsets {
-        entry.1 = corrected.get(&*entry).copied().unwrap_or(entry.1);
-    }
-    Ok(())
+    Ok(corrected)
 }
 
 /// Returns the corrected start offsets of a share group for all its topics.

@@ -1,7 +1,7 @@
 //! Copies the records that one cluster has received after a cutover to the other. See docs/internals/mirroring.md.
 //!
 //! The progress is in the copied records, whose producer ID identifies them. An interrupted transfer can therefore be
-//! repeated from any machine.
+//! repeated from any machine. Every request is retried, so each one must also be safe after a lost response.
 
 mod limits;
 mod positions;
@@ -21,6 +21,7 @@ use broker_client::topic::Topic;
 use broker_security::Operation;
 use protocol_codec::records::Compression;
 use protocol_codec::{ErrorCode, TopicPartition, Uuid};
+use serde::de::DeserializeOwned;
 
 pub use self::positions::GroupMove;
 pub use self::repair::{PartitionRepair, RepairPlan};
@@ -49,14 +50,12 @@ pub enum TransferError {
 }
 
 /// A mirror and the connections to both of its clusters.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct Transfer<'a> {
-    pub mirror: &'a str,
-    pub local: &'a Cluster,
-    /// The caller must have verified its cluster ID.
-    pub source: &'a Cluster,
-    /// How long to retry a partition that makes no progress.
-    pub timeout: Duration,
+    mirror: &'a str,
+    local: Cluster,
+    source: Cluster,
+    timeout: Duration,
 }
 
 /// A topic of the source.
@@ -104,22 +103,36 @@ async fn find_all(
     cluster.retry(attempt).await
 }
 
-impl Transfer<'_> {
+impl<'a> Transfer<'a> {
+    /// Creates a transfer, which retries a partition without progress for `timeout`. The caller must have verified the
+    /// cluster ID of `source`.
+    pub fn new(mirror: &'a str, local: &Cluster, source: &Cluster, timeout: Duration) -> Self {
+        let [local, source] = [local, source].map(Cluster::waiting_for_brokers);
+        Self { mirror, local, source, timeout }
+    }
+
+    /// Sends a request of the Mirror API, which must be safe to repeat.
+    async fn call<T: DeserializeOwned>(&self, request: MirrorRequest) -> Result<T, ClusterError> {
+        self.local.retry(|| super::call(&self.local, &request)).await
+    }
+
     async fn topics(
         &self,
         selection: &Selection,
         direction: Direction,
     ) -> Result<Vec<TransferTopic>, ClusterError> {
         let (mirror, topics) = (self.mirror.to_owned(), selection.clone());
-        let request = MirrorRequest::DescribeTransfer { mirror, topics, direction };
-        self.local.retry(|| super::call(self.local, &request)).await
+        self.call(MirrorRequest::DescribeTransfer { mirror, topics, direction }).await
     }
 
+    fn advance_request(&self, steps: &[TopicStep]) -> MirrorRequest {
+        MirrorRequest::AdvanceTransfer { mirror: self.mirror.to_owned(), steps: steps.to_vec() }
+    }
+
+    /// Submits the steps of a return. The controller ignores a repeated one.
     async fn advance(&self, steps: &[TopicStep]) -> Result<(), ClusterError> {
         for steps in steps.chunks(STEPS_PER_REQUEST) {
-            let (mirror, steps) = (self.mirror.to_owned(), steps.to_vec());
-            super::call::<()>(self.local, &MirrorRequest::AdvanceTransfer { mirror, steps })
-                .await?;
+            self.call::<()>(self.advance_request(steps)).await?;
         }
         Ok(())
     }
@@ -135,7 +148,7 @@ impl Transfer<'_> {
     }
 
     async fn local_topic(&self, name: &str) -> Result<Topic, ClusterError> {
-        self.local.retry(|| Topic::find(self.local, name)).await
+        self.local.retry(|| Topic::find(&self.local, name)).await
     }
 
     /// Describes the source's topic, and fails unless it is the one that was mirrored and has all its records.
@@ -169,7 +182,7 @@ impl Transfer<'_> {
                  barnabas topic alter --partitions"
             ));
         }
-        let find = |spec| find_all(self.source, &topic, spec);
+        let find = |spec| find_all(&self.source, &topic, spec);
         // In this order, a transaction that is open at either time separates the two offsets.
         let stable_ends = find(OffsetSpec::CommittedEnd).await.map_err(TransferError::Source)?;
         let ends = find(OffsetSpec::End).await.map_err(TransferError::Source)?;

@@ -166,10 +166,9 @@ impl Transfers<'_> {
         direction: Direction,
         interruptions: &mut Vec<Duration>,
     ) -> Result<(), String> {
-        let Scenario { source, destination, injector, .. } = self.scenario;
-        injector.limit_network_faults();
+        let Scenario { source, destination, .. } = self.scenario;
         let (local, source) = (&connect(destination).await?, &connect(source).await?);
-        let transfer = Transfer { mirror: MIRROR, local, source, timeout: REQUEST_TIMEOUT };
+        let transfer = Transfer::new(MIRROR, local, source, REQUEST_TIMEOUT);
         let include = vec![TOPICS.map(Topic::name).join("|")];
         let selection = Selection { include, exclude: Vec::new() };
         let failed = |error: TransferError| format!("the {direction:?} fails: {error}");

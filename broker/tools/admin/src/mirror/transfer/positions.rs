@@ -9,14 +9,15 @@ use broker_client::grouping::by_topic;
 use broker_client::json_api::mirror::groups::CommitOutcome;
 use broker_client::json_api::mirror::transfer::SourceOffsets;
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, TopicState, TopicStatus};
+use broker_client::list_groups::{self, Gap, Listing};
 use broker_security::Operation;
+use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::messages::describe_groups;
 use protocol_codec::{ApiKey, ErrorCode, StrBytes, TopicPartition};
 use serde::Serialize;
 
-use super::{Transfer, TransferError};
+use super::{Transfer, TransferError, not_yet};
 use crate::groups::{self, GroupDescription, GroupKind};
-use crate::mirror;
 use broker_records::offsets::Offsets;
 
 /// The last DescribeGroups version that reports the permissions for a group that does not exist.
@@ -116,9 +117,13 @@ impl Positions {
         local: &Cluster,
         topics: &BTreeSet<&str>,
     ) -> Result<(), ClusterError> {
-        for (topic, _) in by_topic(self.commits.keys()) {
-            if topics.contains(topic) {
-                groups::delete_offsets(local, &self.description(), topic).await?;
+        let group = self.description();
+        for topic in by_topic(self.commits.keys()).into_keys().filter(|it| topics.contains(it)) {
+            match local.retry(|| groups::delete_offsets(local, &group, topic)).await {
+                // An attempt whose response was lost has deleted them.
+                Err(error) if error.is_unknown_topic() => {}
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+                result => result?,
             }
         }
         Ok(())
@@ -132,12 +137,23 @@ impl Transfer<'_> {
         partitions: &[TopicPartition],
     ) -> Result<Vec<Positions>, ClusterError> {
         let (selected, mut all): (BTreeSet<_>, _) = (partitions.iter().collect(), Vec::new());
-        for listing in groups::list(self.local).await? {
-            if listing.reads_partitions() {
-                let is_share = listing.protocol == "share";
-                let (local, commits) = (Offsets::new(), Commits::new());
-                let mut group = Positions { group: listing.group, is_share, local, commits };
-                group.commits = group.read(self.local, partitions).await?;
+        let list = || async {
+            let mut listing = Listing::default();
+            list_groups::groups(&self.local, &mut listing).await?;
+            match listing.gap {
+                Some(Gap::NoCoordinator(partition)) => Err(not_yet(format!(
+                    "the groups of {OFFSETS_TOPIC}-{partition} have no coordinator; run barnabas doctor"
+                ))),
+                // The user's listing cannot be verified, and has only the groups that it may describe.
+                Some(Gap::Unauthorized) | None => Ok(listing.groups),
+            }
+        };
+        for (group, (_, listed)) in self.local.retry(list).await? {
+            if groups::listing(&listed).reads_partitions() {
+                let is_share = &*listed.protocol_type == "share";
+                let (local, commits) = Default::default();
+                let mut group = Positions { group, is_share, local, commits };
+                group.commits = group.read(&self.local, partitions).await?;
                 group.commits.retain(|id, _| selected.contains(id));
                 group.local = group.commits.iter().map(|(id, it)| (id.clone(), it.0)).collect();
                 all.extend((!group.commits.is_empty()).then_some(group));
@@ -157,7 +173,7 @@ impl Transfer<'_> {
     ) -> Result<bool, TransferError> {
         let refuse =
             |reason: &str| TransferError::Refused(format!("group {} {reason}", group.group));
-        let remote = match group.read(self.source, &[]).await {
+        let remote = match group.read(&self.source, &[]).await {
             Err(ClusterError::Unsupported { api: ApiKey::DescribeShareGroupOffsets, .. }) => {
                 return Err(refuse(
                     "is a share group, which the source does not support; delete it",
@@ -172,7 +188,7 @@ impl Transfer<'_> {
             ahead.retain(|id, _| !owned.contains(&*id.topic));
         }
         if !ahead.is_empty() {
-            let described = groups::describe(self.source, &group.group).await;
+            let described = groups::describe(&self.source, &group.group).await;
             if !described.map_err(TransferError::Source)?.members.is_empty() {
                 return Err(refuse(
                     "has members on the source, but is further in this cluster or lacks offsets for added partitions \
@@ -225,8 +241,7 @@ impl Transfer<'_> {
                 topic: topic.topic.clone(),
                 offsets,
             });
-            let outcome: CommitOutcome =
-                self.local.retry(|| mirror::call(self.local, &request)).await?;
+            let outcome: CommitOutcome = self.call(request).await?;
             // Kafka reports a start offset from before the last acknowledgement, so even its copy seems to be ahead.
             let is_share_copy = group.is_share && !outcome.is_in_use;
             if !outcome.has_source_progress && !is_share_copy {

@@ -6,17 +6,20 @@
 //! producer between the last comparison and the last copy, so a copy cannot follow a newer record with its key.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_client::json_api::mirror::transfer::{
-    Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
+    Direction, TransferPartition, TransferStep, TransferTopic,
 };
 use broker_client::json_api::mirror::{Selection, TopicState};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
+use protocol_codec::ErrorCode::InvalidUpdateVersion;
 use serde::Serialize;
 
 use super::reader::{Reader, Record};
 use super::{SourceTopic, Transfer, TransferError, find_all, only, step};
+use crate::mirror;
 use broker_records::offsets::OffsetSpec;
 use broker_records::producer::Producer;
 
@@ -145,7 +148,7 @@ impl Transfer<'_> {
         topic: &TransferTopic,
         source: &SourceTopic,
     ) -> Result<(), TransferError> {
-        let stable = find_all(self.source, &source.topic, OffsetSpec::CommittedEnd).await;
+        let stable = find_all(&self.source, &source.topic, OffsetSpec::CommittedEnd).await;
         for ((id, offset), offsets) in
             stable.map_err(TransferError::Source)?.iter().zip(&topic.partitions)
         {
@@ -166,37 +169,58 @@ impl Transfer<'_> {
     /// A request fails, or another command has changed the state of a topic.
     pub async fn run_repair(&self, plan: &mut RepairPlan) -> Result<(), TransferError> {
         for repair in &mut plan.0 {
-            let begin = step(&repair.topic, TransferStep::Begin(Direction::Repair));
-            let (topic, state_epoch) = (begin.topic.clone(), begin.state_epoch + 1);
-            self.advance(&[begin]).await?;
-            let result = self.repair_held(repair, state_epoch).await;
-            let step = match &result {
-                Ok(()) => TransferStep::FinishRepair(
-                    repair.scans.iter().map(|it| it.late.until).collect(),
-                ),
-                Err(_) => TransferStep::Cancel,
+            let begin = TransferStep::Begin(Direction::Repair);
+            let is_held = |topic: &TransferTopic| topic.state == TopicState::Repairing;
+            repair.topic = self.advance_repair(&repair.topic, begin, &is_held).await?;
+            if let Err(error) = self.repair_held(repair).await {
+                // The first error explains more, and the next repair also releases the topic.
+                let _released = self.advance(&[step(&repair.topic, TransferStep::Cancel)]).await;
+                return Err(error);
+            }
+            let ends: Vec<i64> = repair.scans.iter().map(|it| it.late.until).collect();
+            let is_recorded = |topic: &TransferTopic| {
+                topic.partitions.iter().zip(&ends).all(|(it, end)| it.repaired_to == *end)
             };
-            let released = self.advance(&[TopicStep { topic, state_epoch, step }]).await;
-            result?;
-            released?;
+            let finish = TransferStep::FinishRepair(ends.clone());
+            self.advance_repair(&repair.topic, finish, &is_recorded).await?;
         }
         Ok(())
     }
 
-    async fn repair_held(
+    /// Submits a step, and returns the topic in its next state epoch. The controller rejects a step that it has already
+    /// applied, so after a lost response only `is_applied` shows the outcome.
+    async fn advance_repair(
         &self,
-        repair: &mut TopicRepair,
-        state_epoch: u64,
-    ) -> Result<(), TransferError> {
-        let name = repair.topic.topic.clone();
-        let held = self.topics(&only(&name), Direction::Repair).await?.pop();
-        repair.topic = held.filter(|topic| topic.state_epoch == state_epoch).ok_or_else(|| {
-            TransferError::Refused(format!("another command has changed the state of topic {name}"))
-        })?;
+        topic: &TransferTopic,
+        next: TransferStep,
+        is_applied: &(dyn Fn(&TransferTopic) -> bool + Sync),
+    ) -> Result<TransferTopic, TransferError> {
+        let request = self.advance_request(&[step(topic, next)]);
+        let was_sent = AtomicBool::new(false);
+        let attempt = || async {
+            let is_repeated = was_sent.swap(true, Ordering::Relaxed);
+            match mirror::call(&self.local, &request).await {
+                Err(error) if is_repeated && error.code() == Some(InvalidUpdateVersion) => Ok(()),
+                result => result,
+            }
+        };
+        self.local.retry(attempt).await?;
+        let name = &topic.topic;
+        let found = self.topics(&only(name), Direction::Repair).await?.pop();
+        found.filter(|it| it.state_epoch == topic.state_epoch + 1 && is_applied(it)).ok_or_else(
+            || {
+                TransferError::Refused(format!(
+                    "another command has changed the state of topic {name}"
+                ))
+            },
+        )
+    }
+
+    async fn repair_held(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
         self.compare(repair).await?;
         let (id, epoch) = repair.topic.repair_producer;
         let mut producer = Producer::resume(
-            self.local,
+            &self.local,
             repair.local.clone(),
             self.producer_config(),
             (id, epoch, 0),
@@ -205,13 +229,13 @@ impl Transfer<'_> {
         // No request may be in flight when other producers can write again.
         let finished = producer.finish().await;
         sent?;
-        finished.map_err(|error| TransferError::Produce(name, error))?;
+        finished.map_err(|error| TransferError::Produce(repair.topic.topic.clone(), error))?;
         Ok(())
     }
 
     fn read_late(&self, source: &Topic, late: &PartitionRepair) -> Reader {
         let (partition, offsets) = ((source, late.partition), late.from..late.until);
-        Reader::new(self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
+        Reader::new(&self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
     }
 
     async fn collect_keys(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
@@ -240,8 +264,13 @@ impl Transfer<'_> {
                 continue;
             }
             let (partition, range) = ((&*local, offsets.partition), scan.local_offset..offsets.end);
-            let mut records =
-                Reader::new(self.local, partition, range, Isolation::ReadUncommitted, self.timeout);
+            let mut records = Reader::new(
+                &self.local,
+                partition,
+                range,
+                Isolation::ReadUncommitted,
+                self.timeout,
+            );
             while let Some(record) = records.next().await? {
                 if record.producer_id == topic.repair_producer.0 {
                     let next = source_offset(&record).map_or(0, |offset| offset.saturating_add(1));

@@ -14,6 +14,7 @@ use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Selection, To
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use node_common::shell;
+use protocol_codec::ErrorCode::InvalidPartitions;
 use protocol_codec::TopicPartition;
 use serde::Serialize;
 
@@ -126,8 +127,8 @@ impl Transfer<'_> {
             return Ok(plan);
         }
         let names: Vec<&str> = topics.iter().map(|topic| topic.topic.as_str()).collect();
-        let mut groups = self.positions(&topics::partitions(self.local, &names).await?).await?;
-        let status = mirror::describe(self.local, self.mirror).await?;
+        let mut groups = self.positions(&topics::partitions(&self.local, &names).await?).await?;
+        let status = mirror::describe(&self.local, self.mirror).await?;
         for topic in &topics {
             plan.partitions
                 .extend(self.survey_topic(topic, &status, &mut groups, skips_deleted).await?);
@@ -180,9 +181,9 @@ impl Transfer<'_> {
         let mirrored = copied.topics.iter().filter(|topic| topic.state == TopicState::Mirroring);
         let mirrored: BTreeSet<&str> = mirrored.map(|topic| topic.topic.as_str()).collect();
         for group in &copied.positions {
-            group.write(self.source).await.map_err(TransferError::Source)?;
+            group.write(&self.source).await.map_err(TransferError::Source)?;
             // The mirror syncs a group again once it has no progress in this cluster.
-            group.forget(self.local, &mirrored).await?;
+            group.forget(&self.local, &mirrored).await?;
         }
         // It fails if a group has started in this cluster since its positions were read.
         self.topics(selection, Direction::Return).await?;
@@ -219,8 +220,8 @@ impl Transfer<'_> {
         let source = self.source_topic(topic).await?;
         let local = self.local_topic(name).await?;
         self.wait_until_stable(topic, &local).await?;
-        self.add_partitions(topic, &source, true).await?;
-        let limits = &Limits::read(self.source, &source.topic, status).await;
+        self.add_partitions(topic, true).await?;
+        let limits = &Limits::read(&self.source, &source.topic, status).await;
         for offsets in &topic.partitions {
             let sides = Sides { topic, offsets, local: &local, source: &source, limits };
             let id = TopicPartition::new(name.as_str(), offsets.partition);
@@ -254,7 +255,7 @@ impl Transfer<'_> {
         local: &Topic,
     ) -> Result<(), TransferError> {
         let attempt = || async {
-            let stable = find_all(self.local, local, OffsetSpec::CommittedEnd).await?;
+            let stable = find_all(&self.local, local, OffsetSpec::CommittedEnd).await?;
             match stable.iter().zip(&topic.partitions).find(|((_, offset), it)| **offset < it.end) {
                 Some(((id, offset), _)) => Err(not_yet(format!(
                     "partition {id} has an open transaction or unreplicated records at offset {offset}; run \
@@ -266,18 +267,27 @@ impl Transfer<'_> {
         Ok(self.local.retry(attempt).await?)
     }
 
+    /// Gives the source as many partitions as this cluster has, and returns its topic. A dry run only validates that.
     async fn add_partitions(
         &self,
         topic: &TransferTopic,
-        source: &SourceTopic,
         is_dry_run: bool,
-    ) -> Result<(), TransferError> {
-        if source.topic.leaders.len() < topic.partitions.len() {
-            let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-            let added = topics::set_partitions(self.source, &topic.topic, count, is_dry_run).await;
-            added.map_err(TransferError::Source)?;
-        }
-        Ok(())
+    ) -> Result<Topic, TransferError> {
+        let name = &topic.topic;
+        let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        let attempt = || async {
+            let found = Topic::find(&self.source, name).await?;
+            if found.leaders.len() >= topic.partitions.len() {
+                return Ok(found);
+            }
+            match topics::set_partitions(&self.source, name, count, is_dry_run).await {
+                Ok(()) if is_dry_run => Ok(found),
+                // That code means that the metadata does not show the result of an earlier attempt yet.
+                Err(error) if is_dry_run || error.code() != Some(InvalidPartitions) => Err(error),
+                _ => Err(not_yet(format!("topic {name} lacks its new partitions"))),
+            }
+        };
+        self.source.retry(attempt).await.map_err(TransferError::Source)
     }
 
     /// Returns the number of records that were copied before the last repair, and fails if their ranks have changed.
@@ -383,12 +393,12 @@ impl Transfer<'_> {
 
     fn read_local(&self, sides: &Sides<'_>, offsets: Range<i64>) -> Reader {
         let partition = (sides.local, sides.offsets.partition);
-        Reader::new(self.local, partition, offsets, Isolation::ReadCommitted, self.timeout)
+        Reader::new(&self.local, partition, offsets, Isolation::ReadCommitted, self.timeout)
     }
 
     fn read_source(&self, sides: &Sides<'_>, offsets: Range<i64>) -> Reader {
         let partition = (&sides.source.topic, sides.offsets.partition);
-        Reader::new(self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
+        Reader::new(&self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
     }
 
     /// Prepares the source's topic, and copies the records that it lacks.
@@ -399,20 +409,13 @@ impl Transfer<'_> {
         report: &dyn Fn(&PartitionReturn),
     ) -> Result<(), TransferError> {
         let name = &topic.topic;
-        self.add_partitions(topic, &self.source_topic(topic).await?, false).await?;
-        let with_all_partitions = || async {
-            let found = Topic::find(self.source, name).await?;
-            if found.leaders.len() < topic.partitions.len() {
-                return Err(not_yet(format!("topic {name} lacks its new partitions")));
-            }
-            Ok(found)
-        };
-        let source = self.source.retry(with_all_partitions).await.map_err(TransferError::Source)?;
+        // It fails if the topic was recreated since the plan.
+        self.source_topic(topic).await?;
+        let source = self.add_partitions(topic, false).await?;
         let local = self.local_topic(name).await?;
         if topic.is_source_fenced {
-            let request =
-                MirrorRequest::Unfence { mirror: self.mirror.to_owned(), topics: only(name) };
-            self.local.retry(|| mirror::call::<Vec<String>>(self.local, &request)).await?;
+            let mirror = self.mirror.to_owned();
+            self.call::<Vec<String>>(MirrorRequest::Unfence { mirror, topics: only(name) }).await?;
         }
         let entries = plan.partitions.iter().filter(|entry| entry.topic == *name);
         for (entry, offsets) in
@@ -422,10 +425,10 @@ impl Transfer<'_> {
             let failed = |error| TransferError::Produce(name.clone(), error);
             let identity = (topic.return_producer_id, 0, sequence_of(entry.copied));
             let mut producer =
-                Producer::resume(self.source, source.clone(), self.producer_config(), identity);
+                Producer::resume(&self.source, source.clone(), self.producer_config(), identity);
             let (partition, range) = ((&local, entry.partition), entry.next_offset..offsets.end);
             let mut originals =
-                Reader::new(self.local, partition, range, Isolation::ReadCommitted, self.timeout);
+                Reader::new(&self.local, partition, range, Isolation::ReadCommitted, self.timeout);
             while let Some(record) = originals.next().await? {
                 if record.producer_id != topic.repair_producer.0 {
                     record.send(&mut producer, entry.partition).await.map_err(failed)?;
