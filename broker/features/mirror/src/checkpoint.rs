@@ -25,7 +25,8 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Runs the rounds that are due. `ends` must have been requested at or after `at_ms`.
+    /// Runs the rounds that are due. `ends` must have been requested at or after `at_ms`, which must be an
+    /// [`earliest_ms`](storage::ClockReading::earliest_ms), because a time that is ahead would hide a missed tombstone.
     pub(crate) async fn advance(
         &mut self,
         context: &Context,
@@ -59,13 +60,17 @@ impl Checkpoints {
             return;
         }
         let progress = context.progress(mirror).await;
+        let latest_ms = context.node.clock.read().latest_ms;
         let mut changes = Vec::new();
         for local in due {
             let id = local.topic.id;
             let progress = progress.get(local.name()).map_or(&[][..], Vec::as_slice);
             let mut target = self.pending.remove(&id);
             changes.extend(target.take_if(|it| is_copied(&it.0, progress)).map(|it| it.1));
-            let change = local.change(MirrorTopicChange::Checkpoint(at_ms));
+            // A clock that is behind must not age the checkpoint, but one in the future is replaced.
+            let known_ms = Some(local.mirrored.complete_at_ms).filter(|ms| *ms <= latest_ms);
+            let change =
+                local.change(MirrorTopicChange::Checkpoint(at_ms.max(known_ms.unwrap_or(0))));
             let target = target.or_else(|| Some((ends.get(&id)?.clone(), change)));
             self.pending.extend(target.map(|target| (id, target)));
         }

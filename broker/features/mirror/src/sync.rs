@@ -130,7 +130,7 @@ impl Task {
 
     async fn round(&mut self, mirror: &Mirror, mut pending: Vec<Pending>) {
         pending.retain(|(_, sender)| !sender.is_closed());
-        let began_ms = self.context.node.clock.wall_ms();
+        let began_ms = self.context.node.clock.read().earliest_ms;
         self.reader.read(mirror, &pending.iter().map(|(query, _)| query).collect::<Vec<_>>()).await;
         let snapshot = self.publish(&mirror.name);
         for (query, sender) in pending.into_iter().filter(|(_, sender)| !sender.is_closed()) {

@@ -100,13 +100,8 @@ impl Topic {
     pub(super) fn configs(self, plan: &Plan) -> Vec<(&'static str, String)> {
         let mut configs = Vec::new();
         if self.is_compacted() {
-            // A mirror topic fails if it is interrupted for this long. A new leader must take a jump of its clock for
-            // an interruption.
-            let retention_ms = match (plan.has(Feature::Mirroring), plan.has(Feature::ClockJump)) {
-                (true, true) => "100000000000",
-                (true, false) => "3600000",
-                (false, _) => "6000",
-            };
+            // A mirror topic fails if it is interrupted for this long.
+            let retention_ms = if plan.has(Feature::Mirroring) { "3600000" } else { "6000" };
             configs.extend([
                 ("cleanup.policy", "compact".into()),
                 ("delete.retention.ms", retention_ms.into()),

@@ -3,9 +3,10 @@
 use protocol_codec::messages::produce;
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
+use tests::clock::Clock;
 use tests::cluster::wait_until;
 use tests::coordinator::retry_transient;
-use tests::mirror::Mirror;
+use tests::mirror::{Mirror, wait_until_identical};
 use tests::schedule::{now_ms, produce_request};
 use tests::transactions::Producer;
 
@@ -23,7 +24,11 @@ fn append(site: &Site, time_ms: i64, key: &str, value: Option<&str>) {
 
 /// Starts a mirror with these options, which has copied one record of a compacted topic.
 fn compacted(delete_retention_ms: i64, skew_ms: i64, options: &str) -> Pair {
-    let pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
+    compacted_on(Node::new(), delete_retention_ms, skew_ms, options)
+}
+
+fn compacted_on(destination: Node, delete_retention_ms: i64, skew_ms: i64, options: &str) -> Pair {
+    let pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), destination);
     pair.source.run(&format!(
         "topic create events --set cleanup.policy=compact --set segment.ms=1 \
          --set min.cleanable.dirty.ratio=0 --set delete.retention.ms={delete_retention_ms}"
@@ -156,6 +161,49 @@ fn a_topic_that_may_have_missed_a_tombstone_fails_despite_future_timestamps() {
 fn a_short_pause_of_a_compacted_topic_is_harmless_despite_old_timestamps() {
     let pair = compact_during_a_pause(HOUR_MS, -48 * HOUR_MS, true);
     wait_until_complete(&pair);
+}
+
+fn node_with(clock: &Clock) -> Node {
+    Node::new().run_by(&clock.runner().iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn a_source_that_has_removed_no_tombstone_makes_the_clock_irrelevant() {
+    let clock = Clock::new();
+    let mut pair = compacted_on(node_with(&clock), HOUR_MS, 0, "");
+    pair.pause();
+    delete(&pair.source, 0, true);
+    clock.set(86_400);
+    pair.destination.restart();
+    pair.mirror.run("resume");
+    wait_until_complete(&pair);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn a_clock_jump_before_a_restart_stalls_a_compacted_topic_until_the_clock_is_corrected() {
+    // Like Kafka, a mirror topic does not rule out removed tombstones, so it serves as the source.
+    let mut pair = compacted(HOUR_MS, 0, "");
+    let clock = Clock::new();
+    let mut third = Site::start(node_with(&clock), &pair.sources);
+    pair.sources.set("chain", &pair.destination.address, &[]);
+    let chain = Mirror::new("chain", &third.address);
+    chain.run("create");
+    wait_until_identical(&pair.destination.address, &third.address, ("events", 0), 0);
+    third.kill();
+    pair.pause();
+    delete(&pair.source, 0, true);
+    pair.mirror.run("resume");
+    wait_until_complete(&pair);
+
+    clock.set(86_400);
+    third.restart();
+    chain.wait_for("the partition stalls", |it| it.to_string().contains("a suspect clock hides"));
+    assert_eq!(third.log("events").high_watermark, 1);
+    clock.set(0);
+    let end = pair.source.log("events").high_watermark;
+    wait_until("the copy continues", || (third.log("events").high_watermark == end).then_some(()));
 }
 
 #[test]

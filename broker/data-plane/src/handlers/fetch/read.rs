@@ -207,8 +207,11 @@ fn add_tags(
             (read.error, read.data) = (ErrorCode::OffsetOutOfRange, PartitionData::default());
         }
     } else if entry.position.tags.removal_offset.is_some() && read.error == ErrorCode::None {
-        read.tags.removal_offset =
-            partition.log().map(|log| log.removal_offset()).filter(|end| *end > offset);
+        read.tags.removal_offset = partition.log().and_then(|log| {
+            // Neither remote compaction nor the compaction of a copied log's origin raises the offset.
+            let is_complete = !log.is_tiered() && !partition.is_read_only();
+            Some(log.removal_offset()).filter(|end| is_complete || *end > offset)
+        });
     }
 }
 

@@ -59,7 +59,8 @@ pub(super) struct Accepted {
     pub(super) skipped: i64,
     /// Whether compaction has removed some of the records.
     pub(super) has_gap: bool,
-    /// The offset below which a Barnabas source has removed tombstones or markers, if it is above the fetch offset.
+    /// The offset below which a Barnabas source has removed tombstones or markers. It is at most the fetch offset only if
+    /// the source rules out that any later ones were removed.
     pub(super) removal_offset: Option<Offset>,
     /// The source's log start offset and high watermark.
     pub(super) source: Range<Offset>,

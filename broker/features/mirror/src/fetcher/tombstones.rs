@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use broker_client::cluster::{Broker, ClusterError};
 use broker_client::configs::{self, ConfigTarget};
+use node_common::clock::trust::agree;
+use storage::ClockReading;
 use tokio::time::Instant;
 
 use super::leader::{Assignment, Leader, Problem};
@@ -54,34 +56,66 @@ pub(super) async fn describe(
 pub(super) fn recorded_retention_ms(leader: &Leader, behind_ms: i64) -> Option<i64> {
     let node = &leader.shared.node;
     let retention = node.image().mirrors.topic(&leader.partition.topic_id())?.delete_retention?;
-    Some(retention.lowest_since(node.clock.wall_ms().saturating_sub(behind_ms)))
+    Some(retention.lowest_since(node.clock.read().earliest_ms.saturating_sub(behind_ms)))
+}
+
+/// Returns the least and the greatest possible age of a checkpoint that a leader has had for `led_ms`. They differ only if
+/// the local clock is suspect, or if the checkpoint is from a clock that was ahead of it.
+fn checkpoint_ages_ms(checkpoint_ms: i64, led_ms: i64, now: ClockReading) -> [i64; 2] {
+    let [least, most] = [now.earliest_ms, now.latest_ms].map(|it| it.saturating_sub(checkpoint_ms));
+    let most = if most < led_ms && !agree(most, led_ms) { i64::MAX } else { most };
+    [least, most].map(|age_ms| age_ms.max(led_ms))
 }
 
 /// Fails if the response may lack a tombstone or a marker that the local log needs. [`describe`] must precede it.
 pub(super) fn check(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
-    if !accepted.has_gap {
+    let offset = accepted.offsets.start;
+    if !accepted.has_gap || accepted.removal_offset.is_some_and(|end| end <= offset) {
         return Ok(());
     }
     let status = leader.status.lock();
     let (complete_at, is_initial_copy) = (status.complete_at, status.is_initial_copy);
     let described_ms = status.described_retention.map_or(0, |(_, ms)| ms);
     drop(status);
-    let observed_ms = complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
-    let recorded_ms = leader.shared.node.clock.wall_ms().saturating_sub(leader.complete_at_ms);
-    let behind_ms = observed_ms.min(recorded_ms);
-    let retention_ms =
-        recorded_retention_ms(leader, behind_ms).unwrap_or(i64::MAX).min(described_ms);
-    let offset = accepted.offsets.start;
-    if behind_ms > retention_ms {
-        return Err(Problem::Fatal(format!(
-            "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={retention_ms}, which is the source's lowest value in that time, and the source has compacted its log after offset {offset}, so tombstones or transaction markers may be missing. Raise that config on the source before you copy the topic again"
-        )));
-    }
+    let elapsed_ms = |at: Instant| at.elapsed().as_millis() as i64;
+    let observed_ms = complete_at.map_or(i64::MAX, elapsed_ms);
+    let now = leader.shared.node.clock.read();
+    let ages_ms = checkpoint_ages_ms(leader.complete_at_ms, elapsed_ms(leader.elected_at), now);
+    let [certain, possible] = ages_ms.map(|age_ms| {
+        let behind_ms = observed_ms.min(age_ms);
+        let retention_ms =
+            recorded_retention_ms(leader, behind_ms).unwrap_or(i64::MAX).min(described_ms);
+        (behind_ms > retention_ms).then_some((behind_ms, retention_ms))
+    });
     // The initial copy also passes old tombstones, whose keys were gone before it began.
-    match accepted.removal_offset.filter(|end| *end > offset && !is_initial_copy) {
-        Some(end) => Err(Problem::Fatal(format!(
+    let removed_to = accepted.removal_offset.filter(|_| !is_initial_copy);
+    Err(match (certain, removed_to, possible) {
+        (Some((behind_ms, retention_ms)), ..) => Problem::Fatal(format!(
+            "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={retention_ms}, which is the source's lowest value in that time, and the source has compacted its log after offset {offset}, so tombstones or transaction markers may be missing. Raise that config on the source before you copy the topic again"
+        )),
+        (_, Some(end), _) => Problem::Fatal(format!(
             "the source has removed tombstones or transaction markers between offsets {offset} and {end} before they were mirrored"
-        ))),
-        None => Ok(()),
+        )),
+        (.., Some((_, retention_ms))) => Problem::Retriable(format!(
+            "the source has compacted its log after offset {offset}, and a suspect clock hides whether the mirror is more than delete.retention.ms={retention_ms} behind; run barnabas doctor, and correct any wrong clock"
+        )),
+        (None, None, None) => return Ok(()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_suspect_clock_or_a_checkpoint_in_the_future_widens_the_age() {
+        let hour_ms = 3_600_000;
+        let now = ClockReading::from(10 * hour_ms);
+        let ages = |checkpoint, now| checkpoint_ages_ms(checkpoint * hour_ms, 5, now);
+        assert_eq!(ages(9, now), [hour_ms; 2]);
+        assert_eq!(ages(10, now), [5; 2]);
+        assert_eq!(ages(8, ClockReading { earliest_ms: 8 * hour_ms, ..now }), [5, 2 * hour_ms]);
+        assert_eq!(ages(11, ClockReading { latest_ms: 12 * hour_ms, ..now }), [5, hour_ms]);
+        assert_eq!(ages(11, now), [5, i64::MAX]);
     }
 }
