@@ -141,15 +141,12 @@ async fn plan(
         for chunk in topic.partitions.chunks(OFFSETS_PER_COMMIT) {
             let partitions = chunk.iter().map(|old| {
                 let end = end_of(target, old.partition_index);
-                let keeps_epoch = old.committed_offset < end;
+                let epoch =
+                    if old.committed_offset < end { old.committed_leader_epoch } else { -1 };
                 OffsetCommitRequestPartition {
                     partition_index: old.partition_index,
                     committed_offset: old.committed_offset.min(end),
-                    committed_leader_epoch: if keeps_epoch {
-                        old.committed_leader_epoch
-                    } else {
-                        -1
-                    },
+                    committed_leader_epoch: epoch,
                     committed_metadata: old.metadata.clone(),
                 }
             });

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use broker_admin::mirror::transfer::{
-    PartitionRepair, PartitionReturn, ReturnPlan, Transfer, TransferError,
+    GroupMove, PartitionRepair, PartitionReturn, ReturnPlan, Transfer, TransferError,
 };
 use broker_admin::schemas::ClusterSource;
 use broker_admin::{mirror, schemas};
@@ -227,14 +227,9 @@ impl Printable for ReturnPlan {
         }
         if !self.groups.is_empty() {
             let mut rows = vec![heading(&["GROUP", "TOPIC", "PARTITION", "NEW SOURCE OFFSET"])];
-            rows.extend(self.groups.iter().map(|it| {
-                vec![
-                    it.group.clone(),
-                    it.topic.clone(),
-                    it.partition.to_string(),
-                    it.offset.to_string(),
-                ]
-            }));
+            for GroupMove { group, topic, partition, offset } in self.groups.iter().cloned() {
+                rows.push(vec![group, topic, partition.to_string(), offset.to_string()]);
+            }
             out.push('\n');
             table(&mut out, &rows);
         }

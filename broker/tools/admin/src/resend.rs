@@ -17,7 +17,7 @@ use broker_client::topic::Topic;
 use controller::state::topic_name::{TOPIC_NAME_LENGTH_MAX, invalid_reason};
 use node_common::clock::Clock;
 use node_common::internal_topics;
-use protocol_codec::records::{Compression, Header};
+use protocol_codec::records::Compression;
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 
@@ -25,7 +25,7 @@ use self::origin::Origin;
 pub use self::selection::{Selection, SelectionError};
 use broker_records::browse::{ExactReader, ExactRecord};
 use broker_records::producer::partitioner::{Partitioner, random_seed};
-use broker_records::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
+use broker_records::producer::{Acks, ProduceError, Producer, ProducerConfig};
 
 /// An original whose timestamp exceeds that of its dead letter by more than this clock skew is taken for another record.
 const CLOCK_SKEW_MS: i64 = 60_000;
@@ -314,7 +314,8 @@ impl Plan {
                 let (record, _) = resolver.resolve(position).await.map_err(|problem| {
                     format!("partition {} at offset {}: {problem}", position.0, position.1)
                 })?;
-                queue(&mut producer, partition, &record).await.map_err(failed)?;
+                let record = ExactRecord { timestamp_ms: Clock::new().wall_ms(), ..record };
+                record.send(&mut producer, partition).await.map_err(failed)?;
                 last_queued = Some(position);
             }
             Ok(())
@@ -337,24 +338,6 @@ impl Plan {
         }
         finished.map_err(failed).and(queued)
     }
-}
-
-async fn queue(
-    producer: &mut Producer,
-    partition: i32,
-    record: &ExactRecord,
-) -> Result<(), ProduceError> {
-    let headers = record.headers.iter();
-    let headers: Vec<_> =
-        headers.map(|(key, value)| Header { key, value: value.as_deref() }).collect();
-    let record = ProducerRecord {
-        partition: Some(partition),
-        timestamp_ms: Clock::new().wall_ms(),
-        key: record.key.as_deref(),
-        value: record.value.as_deref(),
-        headers: &headers,
-    };
-    producer.send(&record).await
 }
 
 /// Returns whether the leader of `partition` has certainly not written the unacknowledged records. It has rejected their

@@ -4,12 +4,14 @@ use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use protocol_codec::messages::fetch::PartitionData;
+use protocol_codec::records::Header;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::{ErrorCode, TopicPartition};
 
 use super::partition::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES_MAX, FetchOptions, fetch};
 use super::threads;
-use crate::consumer::{Fetched, UnreadableRecords};
+use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
+use crate::producer::{ProduceError, Producer, ProducerRecord};
 
 /// A reader keeps the records of a fetch until they take this much memory.
 const WINDOW_BYTES: usize = 8 << 20;
@@ -128,14 +130,7 @@ impl Window {
                 }
                 Err(error) => return Err(self.unreadable(&error.to_string())),
             };
-            let owned = |data: Option<&[u8]>| data.map(<[u8]>::to_vec);
-            let record = ExactRecord {
-                offset: record.offset,
-                timestamp_ms: record.timestamp_ms,
-                key: owned(record.key),
-                value: owned(record.value),
-                headers: record.headers.map(|it| (it.key.to_vec(), owned(it.value))).collect(),
-            };
+            let record = ExactRecord::from(record);
             (self.to, bytes) = (record.offset + 1, bytes + record.memory());
             self.records.push(record);
         }
@@ -148,7 +143,40 @@ impl Window {
     }
 }
 
+impl From<ConsumerRecord<'_>> for ExactRecord {
+    fn from(record: ConsumerRecord<'_>) -> Self {
+        let owned = |data: Option<&[u8]>| data.map(<[u8]>::to_vec);
+        Self {
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: owned(record.key),
+            value: owned(record.value),
+            headers: record.headers.map(|it| (it.key.to_vec(), owned(it.value))).collect(),
+        }
+    }
+}
+
 impl ExactRecord {
+    /// Returns the headers in the form that a producer takes.
+    pub fn borrowed_headers(&self) -> Vec<Header<'_>> {
+        self.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect()
+    }
+
+    /// Queues a copy of this record for `partition`.
+    ///
+    /// # Errors
+    /// See [`Producer::send`].
+    pub async fn send(&self, producer: &mut Producer, partition: i32) -> Result<(), ProduceError> {
+        let record = ProducerRecord {
+            partition: Some(partition),
+            timestamp_ms: self.timestamp_ms,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &self.borrowed_headers(),
+        };
+        producer.send(&record).await
+    }
+
     /// Returns the approximate memory in bytes.
     fn memory(&self) -> usize {
         let length = |data: &Option<Vec<u8>>| data.as_ref().map_or(0, Vec::len);

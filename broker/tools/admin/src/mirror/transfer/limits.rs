@@ -6,7 +6,7 @@ use broker_client::json_api::mirror::MirrorStatus;
 use broker_client::topic::Topic;
 use node_common::clock::Clock;
 use protocol_codec::records::header::NO_TIMESTAMP;
-use protocol_codec::records::{BuildError, Compression};
+use protocol_codec::records::{BatchBuilder, BuildError, Compression};
 
 use super::reader::Record;
 use crate::configs::{self, ConfigTarget};
@@ -77,10 +77,10 @@ impl Limits {
         }
         let Some(limit) = self.bytes else { return Ok(None) };
         // Compression is slow, and never doubles the size.
-        if record.batch_size(Compression::None)? <= limit / 2 {
+        if batch_size(record, Compression::None)? <= limit / 2 {
             return Ok(None);
         }
-        let size = record.batch_size(self.compression)?;
+        let size = batch_size(record, self.compression)?;
         Ok((size > limit).then(|| {
             format!(
                 "has a record of {size} bytes at offset {offset}, but the source accepts only {limit}; lift any fence \
@@ -88,4 +88,12 @@ impl Limits {
             )
         }))
     }
+}
+
+/// Returns the size in bytes of a batch that has only `record`.
+fn batch_size(record: &Record, compression: Compression) -> Result<usize, BuildError> {
+    let mut batch = BatchBuilder::new().compression(compression, None);
+    let headers = record.borrowed_headers();
+    batch.append(record.timestamp_ms, record.key.as_deref(), record.value.as_deref(), &headers)?;
+    Ok(batch.build()?.len())
 }

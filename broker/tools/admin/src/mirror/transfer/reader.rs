@@ -1,29 +1,33 @@
 //! Reads a range of one partition record by record, so that two clusters can be read side by side.
 
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::time::Duration;
 
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use protocol_codec::TopicPartition;
+use protocol_codec::records::TimestampType;
 use protocol_codec::records::header::increment_sequence;
-use protocol_codec::records::{BatchBuilder, BuildError, Compression, Header, TimestampType};
 
+use broker_records::browse::ExactRecord;
 use broker_records::consumer::{ConsumeError, Consumer, FetchRange, Fetched, UnreadableRecords};
-use broker_records::producer::{ProduceError, Producer, ProducerRecord};
 
 /// A record with the producer of its batch.
 pub(super) struct Record {
-    pub(super) offset: i64,
+    pub(super) data: ExactRecord,
     pub(super) producer_id: i64,
     pub(super) sequence: i32,
-    pub(super) timestamp_ms: i64,
     has_log_append_time: bool,
-    pub(super) key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+impl Deref for Record {
+    type Target = ExactRecord;
+
+    fn deref(&self) -> &ExactRecord {
+        &self.data
+    }
 }
 
 impl Record {
@@ -32,38 +36,6 @@ impl Record {
         (&self.key, &self.value, &self.headers)
             == (&original.key, &original.value, &original.headers)
             && (self.has_log_append_time || self.timestamp_ms == original.timestamp_ms)
-    }
-
-    fn borrowed_headers(&self) -> Vec<Header<'_>> {
-        self.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect()
-    }
-
-    /// Returns the size in bytes of a batch that has only this record.
-    pub(super) fn batch_size(&self, compression: Compression) -> Result<usize, BuildError> {
-        let mut batch = BatchBuilder::new().compression(compression, None);
-        batch.append(
-            self.timestamp_ms,
-            self.key.as_deref(),
-            self.value.as_deref(),
-            &self.borrowed_headers(),
-        )?;
-        Ok(batch.build()?.len())
-    }
-
-    pub(super) async fn send(
-        &self,
-        producer: &mut Producer,
-        partition: i32,
-    ) -> Result<(), ProduceError> {
-        let headers = self.borrowed_headers();
-        let record = ProducerRecord {
-            partition: Some(partition),
-            timestamp_ms: self.timestamp_ms,
-            key: self.key.as_deref(),
-            value: self.value.as_deref(),
-            headers: &headers,
-        };
-        producer.send(&record).await
     }
 }
 
@@ -107,23 +79,15 @@ impl Reader {
     fn buffer(&mut self, fetched: &Fetched) -> Result<(), UnreadableRecords> {
         self.deleted += fetched.deleted;
         let mut records = fetched.records();
-        while let Some(view) = records.next_record()? {
-            let headers = view.headers.map(|it| (it.key.to_vec(), it.value.map(<[u8]>::to_vec)));
-            let headers = headers.collect();
-            let (offset, timestamp_ms) = (view.offset, view.timestamp_ms);
-            let [key, value] = [view.key, view.value].map(|bytes| bytes.map(<[u8]>::to_vec));
+        while let Some(data) = records.next_record()?.map(ExactRecord::from) {
             let Some(batch) = records.batch() else { continue };
-            let delta = i32::try_from(offset.saturating_sub(batch.base_offset)).unwrap_or(0);
+            let delta = i32::try_from(data.offset.saturating_sub(batch.base_offset)).unwrap_or(0);
             self.buffered.push_back(Record {
-                offset,
+                data,
                 producer_id: batch.producer_id,
                 sequence: increment_sequence(batch.base_sequence.max(0), delta),
-                timestamp_ms,
                 has_log_append_time: batch.attributes.timestamp_type()
                     == TimestampType::LogAppendTime,
-                key,
-                value,
-                headers,
             });
         }
         Ok(())

@@ -245,11 +245,11 @@ impl Transfer<'_> {
             let mut records = self.read_late(&repair.source, late);
             while let Some(record) = records.next().await? {
                 let is_late = is_late(&record, offsets);
-                let Some(key) = record.key else { continue };
+                let Some(key) = record.data.key else { continue };
                 if is_late {
                     keys.entry(key).or_insert(-1);
                 } else if let Some(replaced_at) = keys.get_mut(&key) {
-                    *replaced_at = record.offset;
+                    *replaced_at = record.data.offset;
                 }
             }
         }
@@ -312,7 +312,7 @@ impl Transfer<'_> {
                 scan.late.records += 1;
                 if let Some(producer) = producer.as_deref_mut() {
                     let offset = record.offset.to_string().into_bytes();
-                    record.headers.push((SOURCE_OFFSET_HEADER.to_vec(), Some(offset)));
+                    record.data.headers.push((SOURCE_OFFSET_HEADER.to_vec(), Some(offset)));
                     let sent = record.send(producer, scan.late.partition).await;
                     sent.map_err(|error| TransferError::Produce(scan.late.topic.clone(), error))?;
                 }

@@ -293,8 +293,9 @@ impl Transfer<'_> {
     /// Returns the number of records that were copied before the last repair, and fails if their ranks have changed.
     async fn copied_before_repair(&self, sides: &Sides<'_>) -> Result<i64, TransferError> {
         let TransferPartition { cutover, repaired_to, .. } = *sides.offsets;
-        let (mut earlier, mut count) = (self.read_source(sides, cutover..repaired_to), 0);
+        let mut earlier = self.read_source(sides, cutover..repaired_to);
         let mut originals = self.read_local(sides, cutover..sides.offsets.end);
+        let mut count = 0;
         while let Some(copy) = earlier.next().await? {
             while copy.producer_id == sides.topic.return_producer_id
                 && count <= i64::from(copy.sequence)
@@ -370,15 +371,13 @@ impl Transfer<'_> {
             check_complete(sides, &originals)?;
         }
         restrict(translation, sides.offsets, reordered_to);
-        let topic = sides.topic.topic.clone();
-        let max_message_bytes = sides.limits.bytes;
         Ok(PartitionReturn {
-            topic,
+            topic: sides.topic.topic.clone(),
             partition,
             cutover,
             records: rank,
             copied,
-            max_message_bytes,
+            max_message_bytes: sides.limits.bytes,
             next_offset,
         })
     }
