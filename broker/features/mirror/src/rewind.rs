@@ -62,11 +62,12 @@ pub(crate) async fn ask_coordinators(
             context.call::<()>(*broker, request).await?;
         }
         if check_only {
-            return Ok(());
+            break;
         }
     }
-    // No broker may have listed the groups or the transactions of a coordinator that has moved.
-    let latest = context.node.image();
+    // No broker may have listed the groups or the transactions of a coordinator that has moved. The coordinators may have
+    // seen that before this broker.
+    let latest = context.latest_image().await?;
     let has_changed = |name: &str| latest.topics.by_name(name) != image.topics.by_name(name);
     if has_changed(OFFSETS_TOPIC) || has_changed(TRANSACTION_STATE_TOPIC) {
         return Err(unavailable(ErrorCode::NotCoordinator));
