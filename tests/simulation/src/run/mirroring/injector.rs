@@ -21,9 +21,6 @@ use crate::run::report::count;
 use crate::run::world::World;
 use crate::run::{faults, health};
 
-/// The time of a step after which [`Injector::limit_network_faults`] takes effect.
-const NETWORK_FAULTS_MAX: Duration = Duration::from_secs(75);
-
 pub(in crate::run) struct Injector {
     /// The number of faults so far.
     pub(super) injected: Cell<usize>,
@@ -32,14 +29,12 @@ pub(in crate::run) struct Injector {
     at_random: Cell<usize>,
     /// The remaining faults of this step that follow a step of a mirror or a restore in the metadata.
     at_changes: Cell<usize>,
-    /// The start of this step.
-    armed_at: Cell<Duration>,
 }
 
 impl Injector {
     pub(in crate::run) fn start(worlds: [&'static World; 2]) -> Rc<Self> {
-        let (injected, at_random, at_changes, armed_at) = Default::default();
-        let injector = Rc::new(Self { injected, worlds, at_random, at_changes, armed_at });
+        let (injected, at_random, at_changes) = Default::default();
+        let injector = Rc::new(Self { injected, worlds, at_random, at_changes });
         spawn_local(injector.clone().disturb_at_random());
         spawn_local(injector.clone().disturb_changes());
         injector
@@ -52,16 +47,6 @@ impl Injector {
         kernel::set_conditions(Conditions { delay_probability: 0.0, ..conditions });
         self.at_random.set(pick(&[0, 1, 1, 2]));
         self.at_changes.set(pick(&[1, 1, 2]));
-        self.armed_at.set(kernel::now());
-    }
-
-    /// Makes the network reliable if this step has taken long. A command that stops at a lost connection and needs
-    /// hundreds of requests might otherwise never succeed.
-    pub(super) fn limit_network_faults(&self) {
-        if kernel::now() > self.armed_at.get() + NETWORK_FAULTS_MAX {
-            let latency = self.worlds[0].plan.latency;
-            kernel::set_conditions(Conditions { latency, ..Conditions::default() });
-        }
     }
 
     /// Ends all faults, and waits until both clusters have recovered.
