@@ -7,6 +7,7 @@ use broker_client::json_api::mirror::{CutoverPlan, Obstacles, PromotionOptions, 
 use controller::ApiError;
 use controller::command::MirrorChange;
 use controller::features::mirror::image::MirrorState;
+use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::Context;
@@ -121,7 +122,7 @@ pub(crate) async fn cancel(
 ) -> Result<Vec<String>, ApiError> {
     select(&*context.latest_image().await?, mirror, topics, |it| *it == MirrorState::Draining)?;
     let changes = promotion::cancel(&context.local_facts(mirror, None)?, &Matcher::of(topics)?);
-    lift(context, mirror, topics, changes).await
+    lift(context, mirror, topics, changes, ErrorCode::InvalidRequest).await
 }
 
 /// Lifts the fences of the selected topics, and returns the names of those that had one.
@@ -132,16 +133,19 @@ pub(crate) async fn unfence(
 ) -> Result<Vec<String>, ApiError> {
     select(&*context.latest_image().await?, mirror, topics, |_| false)?;
     let changes = promotion::unfence(&context.local_facts(mirror, None)?, &Matcher::of(topics)?);
-    lift(context, mirror, topics, changes.map_err(ApiError::invalid)?).await
+    // The request can be repeated, unlike the others that lift a fence.
+    lift(context, mirror, topics, changes.map_err(ApiError::invalid)?, ErrorCode::RequestTimedOut)
+        .await
 }
 
 /// Submits the changes, and waits until the sync task has lifted those fences of the selected topics that are no longer
-/// wanted. Returns the names of the changed topics.
+/// wanted. Returns the names of the changed topics, or `timeout_code` if a fence remains.
 pub(crate) async fn lift(
     context: &Context,
     mirror: &str,
     topics: &Selection,
     changes: Vec<(String, MirrorChange)>,
+    timeout_code: ErrorCode,
 ) -> Result<Vec<String>, ApiError> {
     let (names, changes) = changes.into_iter().unzip();
     context.submit_all(changes).await?;
@@ -155,7 +159,7 @@ pub(crate) async fn lift(
                 "the change has taken effect in this cluster, but the source fence of topic {topic} is not lifted yet; \
                  the brokers keep trying, and `barnabas mirror describe {mirror}` shows the reason"
             );
-            return Err(ApiError::invalid(message));
+            return Err(ApiError::new(timeout_code, message));
         }
         sleep(POLL_INTERVAL).await;
         snapshot = context.snapshot(mirror, None).await;

@@ -12,7 +12,7 @@ use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, Tr
 use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState};
 use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
-use protocol_codec::{LeaderEpoch, Offset, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::context::{Context, LocalTopic, cutover_points, has_cutover, source_error};
 use crate::selection::{Matcher, check_schedules};
@@ -118,7 +118,7 @@ pub(crate) async fn resync(
     cancel(context, &ids).await?;
     let started = result?;
     fail_cycles(context, mirror, source).await?;
-    cutover::lift(context, &mirror.name, selection, Vec::new()).await?;
+    cutover::lift(context, &mirror.name, selection, Vec::new(), ErrorCode::InvalidRequest).await?;
     Ok(started)
 }
 
