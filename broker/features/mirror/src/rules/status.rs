@@ -77,8 +77,12 @@ pub(super) fn of_topic(facts: &Facts, topic: &TopicFacts) -> TopicStatus {
 fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
     topic.mirrored.promotion?;
     let fence_error = topic.view().and_then(|view| view.error.clone());
-    let reason =
-        promotion::waiting_for(facts, topic).or(topic.source.step_error.clone()).or(fence_error);
+    let (step_error, obstacle) =
+        (topic.source.step_error.clone(), promotion::waiting_for(facts, topic));
+    // Writes continue while the fence cannot be set, so the error is the cause of any other obstacle.
+    let is_fence_due = topic.wants_fence() && !topic.is_fenced();
+    let reason = if is_fence_due { step_error.or(obstacle) } else { obstacle.or(step_error) };
+    let reason = reason.or(fence_error);
     Some(reason.unwrap_or_else(|| {
         "the other topics, the fence or the final sync are not complete yet".to_owned()
     }))
