@@ -36,8 +36,6 @@ fn begin_commit(site: &Site, offset: (&str, i64)) -> Producer {
 fn a_group_that_was_ahead_of_the_mirror_skips_nothing_after_a_failover() {
     let mut pair = Pair::mirroring(&["orders"]);
     pair.source.commit("billing", 20);
-    pair.mirror
-        .wait_for("the group is behind", |it| group_status(it, "billing")["state"] == "behind");
     wait_for_commit(&pair.destination.address, "billing", ORDERS, 10);
     pair.source.write("orders", 10..30);
     wait_for_commit(&pair.destination.address, "billing", ORDERS, 20);

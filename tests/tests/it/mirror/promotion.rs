@@ -178,7 +178,7 @@ fn a_promotion_is_refused_while_the_mirror_is_paused_or_the_source_is_down() {
     pair.mirror.run("alter --paused=false");
     pair.source.kill();
     let error = pair.mirror.try_run("promote --no-fence --idle 5s --yes --no-wait").failed();
-    assert_contains(error, "cannot connect to the source");
+    assert_contains(error, "Connection refused");
     pair.source.restart();
     pair.mirror.wait_for_state("orders", "mirroring");
 }

@@ -176,7 +176,7 @@ fn a_source_that_has_removed_no_tombstone_makes_the_clock_irrelevant() {
     delete(&pair.source, 0, true);
     clock.set(86_400);
     pair.destination.restart();
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     wait_until_complete(&pair);
 }
 
@@ -194,7 +194,7 @@ fn a_clock_jump_before_a_restart_stalls_a_compacted_topic_until_the_clock_is_cor
     third.kill();
     pair.pause();
     delete(&pair.source, 0, true);
-    pair.mirror.run("resume");
+    pair.mirror.run("alter --paused=false");
     wait_until_complete(&pair);
 
     clock.set(86_400);

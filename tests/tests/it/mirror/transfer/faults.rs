@@ -27,7 +27,7 @@ fn a_repair_and_a_return_survive_the_loss_of_every_first_response() {
     let Pair { source, destination, mirror, .. } = &pair;
     source.commit("billing", 2);
     wait_for_commit(&destination.address, "billing", ORDERS, 2);
-    mirror.run("promote --fence --topics orders");
+    mirror.run("promote --idle 0s --yes --topics orders");
     mirror.run("unfence");
     put(source, "late=1");
     put(destination, "new=2");
@@ -60,7 +60,7 @@ fn a_repair_and_a_return_survive_the_loss_of_every_first_response() {
 fn a_return_waits_for_a_source_that_restarts() {
     let (local, proxy) = proxied(ApiKey::Mirror);
     let mut pair = Pair::of(Node::new(), local).with_mirrored(&["orders"]);
-    pair.mirror.run("promote --fence");
+    pair.mirror.run("promote --idle 0s --yes");
     put(&pair.destination, "new=1");
     pair.destination.commit("billing", 11);
     let held = proxy.hold_requests();
