@@ -344,7 +344,7 @@ impl Feature for Mirroring {
     }
 }
 
-/// Excludes the stopped topics that `out` deletes from their mirrors, which would otherwise create them again. A
+/// Excludes the promoted topics that `out` deletes from their mirrors, which would otherwise create them again. A
 /// mirror that loses its last topic is paused, because it would sync topics and ACLs like a new one.
 fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
     let mut changed: BTreeMap<&Arc<str>, (Arc<Mirror>, usize)> = BTreeMap::new();

@@ -140,7 +140,7 @@ impl UnsafeRecovery {
         records
     }
 
-    /// Cancels the pending failbacks. They may have completed, and would then remove the records written since.
+    /// Cancels the pending resyncs. They may have completed, and would then remove the records written since.
     fn cancelled_truncations(&self) -> Vec<MetadataRecord> {
         let (mirrors, mut records) = (&self.image.mirrors, Vec::new());
         for (id, topic) in mirrors.topics.iter().filter(|(_, it)| it.state.is_copying()) {

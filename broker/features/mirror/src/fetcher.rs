@@ -73,7 +73,7 @@ impl Fetchers {
         Arc::new_cyclic(|this| Self { this: this.clone(), context, updates, mirrors })
     }
 
-    /// Returns the progress of the partitions that this broker leads, except for stopped topics. It performs no I/O.
+    /// Returns the progress of the partitions that this broker leads, except after their cutover. It performs no I/O.
     pub(crate) fn progress(&self, mirror: &str) -> Vec<TopicProgress> {
         let leaders = self.mirrors.lock().get(mirror).map(LocalMirror::leaders);
         progress::of_topics(&leaders.unwrap_or_default())

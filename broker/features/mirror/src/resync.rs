@@ -215,7 +215,7 @@ fn check_confirmed(
     )))
 }
 
-/// Fails the topics that both clusters have started at the same time. They would raise each other's epochs forever.
+/// Fails the topics that both clusters have resynced at the same time. They would raise each other's epochs forever.
 async fn fail_cycles(context: &Context, mirror: &Mirror, source: &Cluster) -> Result<(), ApiError> {
     let remote = remote_cutovers(source, &context.node.image()).await?;
     let (image, mut changes) = (context.node.image(), Vec::new());

@@ -1,6 +1,6 @@
-//! Prepares the coordinators for a failback, after which the offsets beyond the cutover point belong to other records.
+//! Prepares the coordinators for a resync, after which the offsets beyond the cutover point belong to other records.
 //!
-//! It runs before the truncation. If the failback then fails, groups repeat records, but skip none.
+//! It runs before the truncation. If the resync then fails, groups repeat records, but skip none.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -114,7 +114,7 @@ impl TopicState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum MirrorState {
-    /// A failback checks what it would discard, and can still be cancelled. Clients can neither write nor read.
+    /// A resync checks what it would discard, and can still be cancelled. Clients can neither write nor read.
     Blocked,
     /// The leaders remove the records that the source does not have. `Mirroring` follows the last report.
     Truncating,
@@ -304,7 +304,7 @@ impl SourceFence {
     }
 }
 
-/// The progress of one partition through a cutover or a failback.
+/// The progress of one partition through a cutover or a resync.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MirrorPartition {
@@ -329,7 +329,7 @@ pub struct CutoverPoint {
     pub last_epoch: Option<LeaderEpoch>,
 }
 
-/// The result of stopping one partition.
+/// The result of the cutover of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cutover {
@@ -379,7 +379,7 @@ pub struct MirrorsImage {
 }
 
 impl MirrorsImage {
-    /// Returns whether any topic of the mirror is draining, or is no longer copied because of a cutover or a failback.
+    /// Returns whether any topic of the mirror is draining, or is no longer copied because of a cutover or a resync.
     pub fn has_begun_cutover(&self, mirror: &str) -> bool {
         self.topics_of(mirror)
             .any(|(_, it)| it.state == MirrorState::Draining || !it.state.is_copying())
@@ -408,7 +408,7 @@ impl MirrorsImage {
     /// Returns the state that a topic gets when this image is restored from a backup, or `None` for an ordinary topic.
     ///
     /// A mirror topic cannot resume, because it may have been promoted after the backup, and because a restore aborts
-    /// incomplete transactions. A stopped topic becomes an ordinary one, because its log may end before its cutover point.
+    /// incomplete transactions. A writable topic becomes an ordinary one, because its log may end before its cutover point.
     pub fn restored(&self, topic_id: &Uuid) -> Option<MirrorTopic> {
         let previous = self.read_only(topic_id)?;
         let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \

@@ -146,7 +146,7 @@ fn a_failover_aborts_and_lists_open_transactions() {
     assert_eq!(pair.destination.run("consume orders"), lines(2..3));
 }
 
-/// A leader sends this request if it has not seen the fence of a failback yet.
+/// A leader sends this request if it has not seen the block of a resync yet.
 #[test]
 fn a_late_request_adds_no_read_only_topic_to_a_transaction() {
     let pair = Pair::mirroring(&["orders"]);

@@ -86,7 +86,7 @@ fn a_higher_retention_or_rate_limit_ends_the_warning_about_the_sources_retention
     mirror.run("wait");
 }
 
-/// Kills and restarts the destination during a failback, after the fence and before the truncation. The broker sends a
+/// Kills and restarts the destination during a resync, after the block and before the truncation. The broker sends a
 /// request to the source between these steps, which the proxy holds.
 fn interrupt_failback(pair: &mut Pair, proxy: &Proxy) {
     let mut command = Command::new(barnabas_binary());

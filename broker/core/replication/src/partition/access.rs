@@ -48,7 +48,7 @@ impl Partition {
         self.is_hung() && (is_replaced || state.role().is_suspended())
     }
 
-    /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended or its topic is fenced.
+    /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended or a resync blocks its topic.
     ///
     /// # Errors
     /// This broker is not the leader, the epoch differs, or the log is offline.

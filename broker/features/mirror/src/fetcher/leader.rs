@@ -62,7 +62,7 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    /// Returns `None` for a topic that is neither copied nor stopping.
+    /// Returns `None` for a topic that is neither copied nor in `CuttingOver`.
     pub(super) fn of(
         mirror: &Mirror,
         topic: &MirrorTopic,

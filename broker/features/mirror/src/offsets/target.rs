@@ -46,7 +46,7 @@ impl Target {
             let is_promoted = !local.mirrored.state.is_fetching();
             let first = image.mirrors.partition((id, 0)).filter(|_| is_promoted);
             let first_local_epoch = first.and_then(|it| Some(it.first_local_epoch?.0));
-            // A stopped topic that joined the mirror through a cancelled failback has no cutover.
+            // A writable topic that joined the mirror through a cancelled resync has no cutover.
             if !is_synced(local.mirrored) || (is_promoted && first_local_epoch.is_none()) {
                 continue;
             }
@@ -81,7 +81,7 @@ impl Target {
         self.first_local_epoch.is_some()
     }
 
-    /// Returns whether the source's topic now mirrors this one. Only a failback raises its epoch that far.
+    /// Returns whether the source's topic now mirrors this one. Only a resync raises its epoch that far.
     pub(super) fn is_mirrored_by(&self, source: &MetadataResponseTopic) -> bool {
         let epochs = self.first_local_epoch.zip(source.partitions.first());
         epochs.is_some_and(|(local, partition)| partition.leader_epoch > local)

@@ -128,7 +128,7 @@ pub struct AclsStatus {
 pub struct GroupCommit {
     pub group: String,
     pub topic: String,
-    /// When the mirroring of the topic began. It fences a request from before a failback or a recreation of the topic.
+    /// When the mirroring of the topic began. It fences a request from before a resync or a recreation of the topic.
     pub since_ms: i64,
     /// Whether the offsets are the start offsets of a share group.
     pub is_share_group: bool,
@@ -147,7 +147,7 @@ pub struct CommitOutcome {
     pub activity: GroupActivity,
 }
 
-/// A topic that a failback is about to truncate.
+/// A topic that a resync is about to truncate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailbackTopic {
     /// Fences a delayed request. `None` if the topic has no mirror state.
