@@ -8,7 +8,7 @@
 //! | `fetcher.rs` | copying the partitions that this broker leads |
 //! | `sync.rs` | the task that one broker runs for each mirror |
 //! | `reader.rs` | how that task reads the source into a snapshot |
-//! | `rules.rs` | all decisions, as pure functions of the snapshot and the metadata |
+//! | `rules.rs` | the status and the decisions of a cutover, as pure functions of the snapshot and the metadata |
 //! | `topics.rs`, `configs.rs`, `offsets.rs`, `acls.rs` | the sync of topics, their configs, committed offsets and ACLs |
 //! | `ends.rs`, `producers.rs`, `writes.rs` | the end offsets and the producers of the source |
 //! | `delete_retention.rs`, `checkpoint.rs` | how long the source keeps tombstones, and when each topic was last complete |

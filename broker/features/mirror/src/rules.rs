@@ -1,7 +1,7 @@
-//! The decisions of mirroring, as pure functions of the metadata and a snapshot of the source.
+//! The decisions of a cutover, as pure functions of the metadata and a snapshot of the source.
 //!
-//! Every command, dry run and status uses the same [`Facts`], so they cannot disagree. The files in `rules/scenarios` show
-//! the rules by example.
+//! The status, `wait`, `promote` and `failover` use the same [`Facts`], so they cannot disagree. The files in
+//! `rules/scenarios` show the rules by example.
 //!
 //! | file | decides |
 //! |---|---|
@@ -40,7 +40,7 @@ use crate::selection::Matcher;
 /// A client counts as active for this long after its last write or commit, unless the operator chooses another time.
 const ACTIVE_MS: i64 = 5 * 60_000;
 
-/// An older snapshot says nothing about the present. A round is shorter even if several requests time out.
+/// An older snapshot counts as a failed read. A round is shorter even if several requests time out.
 const SNAPSHOT_AGE_MAX_MS: i64 = 60_000;
 
 /// A producer counts as stopped after this many times its longest pause.
@@ -269,7 +269,7 @@ impl TopicFacts {
     }
 }
 
-/// Returns the name by which an operator can find a producer, with its rhythm.
+/// Returns the name by which an operator can find a producer, with its last write and its longest pause.
 fn describe(Producer { name, writes, has_open_transaction }: &Producer) -> String {
     let mut details = vec![format!("{} ago", age(writes.idle_ms))];
     details

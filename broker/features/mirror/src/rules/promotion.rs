@@ -326,7 +326,7 @@ pub(super) fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
             return Some("the previous fence is still being lifted".to_owned());
         }
     }
-    // The silence before the instruction does not count, because the producers were not asked to move then.
+    // Idle time before the promotion does not count, because the producers only begin to move afterwards.
     let draining_ms =
         if source.state_epoch == topic.mirrored.state_epoch { source.state_ms } else { 0 };
     let quiet_ms = source.writes.map_or(draining_ms, |writes| writes.idle_ms.min(draining_ms));

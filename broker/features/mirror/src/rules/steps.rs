@@ -44,7 +44,7 @@ pub(crate) fn next(facts: &Facts) -> Vec<(&TopicFacts, Step)> {
         Some(it) if !waiting.contains(&it.id) && !unfenced.contains(&it.id) => {
             Some(Step::Promote(it.id))
         }
-        // The source keeps accepting writes until nothing else delays the promotion, unless the operator is impatient.
+        // The source keeps accepting writes until nothing else delays the promotion, unless the idle time is zero.
         Some(it) => fence_step(
             topic,
             !facts.mirror.is_paused && (it.idle_ms == 0 || !waiting.contains(&it.id)),

@@ -1,4 +1,4 @@
-//! What the syncing broker has read from a source. All decisions are functions of a snapshot and the metadata.
+//! The state of a source as the syncing broker has read it, on which the status and each promotion are based.
 //!
 //! Durations are in milliseconds of the syncing broker's monotonic clock, and end at the last successful read.
 
@@ -50,7 +50,7 @@ pub struct SourceTopic {
     /// The state epoch of the mirror topic at the last read, and for how long the source has been observed in it.
     pub state_epoch: u64,
     pub state_ms: i64,
-    /// Those with an open transaction come first, and then the latest.
+    /// At most 20, ordered by an open transaction, then by being within their usual pause, and then by the last write.
     pub producers: Vec<Producer>,
     /// `None` unless the metadata has a source fence.
     pub fence: Option<FenceView>,
@@ -66,7 +66,7 @@ pub struct End {
     pub leader_epoch: i32,
 }
 
-/// The rhythm of a producer or a topic.
+/// The timing of the writes of a producer or a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writes {
     /// The time since the last write.

@@ -74,7 +74,7 @@ pub struct TopicStatus {
     /// The number of offsets that the source has after the cutover, and that no repair has copied.
     pub late_offsets: i64,
     pub source: SourceUse,
-    /// Describes at most 20 producers that have written to the source in the last day, the latest first.
+    /// Describes at most 20 producers that have written to the source in the last day, the active ones first.
     pub producers: Vec<String>,
 }
 
