@@ -76,10 +76,10 @@ async fn plan(
                 return select(&context.node.image(), mirror, topics, MirrorState::is_copying)
                     .map(|_| planned);
             }
-            Err(Obstacles { lasting, passing })
-                if !lasting.is_empty() || Instant::now() >= deadline =>
+            Err(Obstacles { permanent, transient })
+                if !permanent.is_empty() || Instant::now() >= deadline =>
             {
-                return Err(refusal([lasting, passing].concat()));
+                return Err(refusal([permanent, transient].concat()));
             }
             Err(_) => sleep(POLL_INTERVAL).await,
         }

@@ -96,12 +96,12 @@ impl Reader {
     /// Reads the parts of the source that are due, or that the `queries` need.
     pub(crate) async fn read(&mut self, mirror: &Mirror, queries: &[&Query]) {
         let (began, source) = (Instant::now(), self.connect().await);
-        let is_asked = queries.iter().any(|query| !matches!(query, Query::Group(_)));
-        let reads_all = is_asked || began >= self.metadata_due;
+        let has_query = queries.iter().any(|query| !matches!(query, Query::Group(_)));
+        let reads_all = has_query || began >= self.metadata_due;
         if reads_all {
             self.sync_metadata(mirror, &source, queries.contains(&&Query::NewTopics)).await;
         }
-        if is_asked {
+        if has_query {
             self.topics.producers_due = began;
         }
         let offsets = async {

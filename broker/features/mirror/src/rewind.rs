@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::json_api::mirror::PeerRequest;
-use broker_client::json_api::mirror::groups::FailbackTopic;
+use broker_client::json_api::mirror::groups::TruncatedTopic;
 use broker_coordinator::group::event::OffsetFetch;
 use broker_coordinator::group::offsets::copy::CopyMode;
 use broker_coordinator::share::key::ShareKey;
@@ -22,7 +22,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::context::Context;
 use crate::offsets::{OFFSETS_PER_COMMIT, share};
 
-type Topics = BTreeMap<String, FailbackTopic>;
+type Topics = BTreeMap<String, TruncatedTopic>;
 
 /// Checks the truncations in `changes` with all coordinators, and then rewinds the committed offsets unless
 /// `check_only` is set.
@@ -35,14 +35,14 @@ pub(crate) async fn prepare(
     for change in changes {
         if let Some(topic) = image.topics.by_id(&change.topic_id) {
             let offsets = change.partitions.iter().map(|it| it.point.end_offset.0).collect();
-            let entry = FailbackTopic { state_epoch: change.state_epoch, offsets };
+            let entry = TruncatedTopic { state_epoch: change.state_epoch, offsets };
             topics.insert(topic.name.to_string(), entry);
         }
     }
     ask_coordinators(context, topics, check_only).await
 }
 
-/// Sends [`PeerRequest::PrepareFailback`] to all coordinators. A return uses only its checks.
+/// Sends [`PeerRequest::PrepareTruncation`] to all coordinators. A return uses only its checks.
 pub(crate) async fn ask_coordinators(
     context: &Context,
     topics: Topics,
@@ -58,7 +58,7 @@ pub(crate) async fn ask_coordinators(
     }
     for validate_only in [true, false] {
         for broker in &coordinators {
-            let request = PeerRequest::PrepareFailback { topics: topics.clone(), validate_only };
+            let request = PeerRequest::PrepareTruncation { topics: topics.clone(), validate_only };
             context.call::<()>(*broker, request).await?;
         }
         if check_only {
@@ -75,7 +75,7 @@ pub(crate) async fn ask_coordinators(
     Ok(())
 }
 
-/// Handles [`PeerRequest::PrepareFailback`].
+/// Handles [`PeerRequest::PrepareTruncation`].
 pub(crate) async fn handle(
     context: &Context,
     topics: &Topics,
@@ -211,7 +211,7 @@ async fn check_transactions(
 }
 
 /// Returns the truncation offset of a partition. One that was added since has nothing in common with the source.
-fn end_of(topic: &FailbackTopic, index: i32) -> i64 {
+fn end_of(topic: &TruncatedTopic, index: i32) -> i64 {
     usize::try_from(index).ok().and_then(|index| topic.offsets.get(index)).copied().unwrap_or(0)
 }
 

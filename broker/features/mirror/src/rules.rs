@@ -121,7 +121,7 @@ impl Facts {
     }
 
     /// Returns the reason why a paused mirror makes no progress.
-    fn pause(&self) -> Option<String> {
+    fn paused_reason(&self) -> Option<String> {
         let name = node_common::shell::operand_with(&self.mirror.name, "--paused=false");
         self.mirror.is_paused.then(|| {
             format!("the mirror is paused, so it cannot catch up; run barnabas mirror alter {name}")

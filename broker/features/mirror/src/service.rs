@@ -225,7 +225,7 @@ impl Mirroring {
             PeerRequest::PlanTruncations { topics } => {
                 encode_body(&resync::plan_truncations(&self.context, &topics).await?)
             }
-            PeerRequest::PrepareFailback { topics, validate_only } => {
+            PeerRequest::PrepareTruncation { topics, validate_only } => {
                 rewind::handle(&self.context, &topics, validate_only).await?;
                 encode_body(&())
             }

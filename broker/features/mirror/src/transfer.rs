@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use broker_client::json_api::mirror::groups::{
-    CommitOutcome, FailbackTopic, GroupCommit, PartitionCommit,
+    CommitOutcome, GroupCommit, PartitionCommit, TruncatedTopic,
 };
 use broker_client::json_api::mirror::transfer::{
     Direction, SourceOffsets, TopicStep, TransferPartition, TransferStep, TransferTopic,
@@ -44,7 +44,7 @@ pub(crate) async fn describe(
     for (local, state) in &topics {
         let offsets = vec![i64::MAX; local.topic.partitions().len()];
         let state_epoch = Some(local.mirrored.state_epoch);
-        unchanged.insert(local.name().to_owned(), FailbackTopic { state_epoch, offsets });
+        unchanged.insert(local.name().to_owned(), TruncatedTopic { state_epoch, offsets });
         if *state != TopicState::Mirroring {
             points.insert(local.name().to_owned(), cutover_points(&image, local.topic.id));
         }

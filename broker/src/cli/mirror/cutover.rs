@@ -184,9 +184,9 @@ impl ChangeArgs {
                     .unwrap_or("the cutover needs all partitions in this cluster");
                 format!("topic {}: {reason}", it.topic)
             });
-            Ok(Obstacles { lasting: Vec::new(), passing: reasons.collect() })
+            Ok(Obstacles { permanent: Vec::new(), transient: reasons.collect() })
         };
-        if let Some(reason) = until_settled(Some(limit), assess).await?.passing.first() {
+        if let Some(reason) = until_settled(Some(limit), assess).await?.transient.first() {
             // A cancellation would fail the writes that producers have buffered.
             return Err(Failure::new(format!(
                 "the cutover is still waiting: {reason}; it continues unless you run barnabas mirror cancel {}",

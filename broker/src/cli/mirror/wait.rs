@@ -74,7 +74,7 @@ impl WaitArgs {
         if obstacles != Obstacles::default() {
             return Err(Failure::of_kind(
                 FailureKind::Unhealthy,
-                [obstacles.lasting, obstacles.passing].concat().join("\n"),
+                [obstacles.permanent, obstacles.transient].concat().join("\n"),
             ));
         }
         print_done(&done);
@@ -82,7 +82,7 @@ impl WaitArgs {
     }
 }
 
-/// Calls `assess` until it finds no obstacle or a lasting one, or until `limit` has passed. Returns the last result.
+/// Calls `assess` until it finds no obstacle or a permanent one, or until `limit` has passed. Returns the last result.
 pub(super) async fn until_settled(
     limit: Option<Duration>,
     mut assess: impl AsyncFnMut() -> Result<Obstacles, Failure>,
@@ -90,8 +90,8 @@ pub(super) async fn until_settled(
     let (started, mut reported) = (Instant::now(), Instant::now());
     loop {
         let obstacles = assess().await?;
-        if obstacles.passing.is_empty()
-            || !obstacles.lasting.is_empty()
+        if obstacles.transient.is_empty()
+            || !obstacles.permanent.is_empty()
             || limit.is_some_and(|it| started.elapsed() >= it)
         {
             return Ok(obstacles);
@@ -99,7 +99,7 @@ pub(super) async fn until_settled(
         if reported.elapsed() >= REPORT_INTERVAL {
             reported = Instant::now();
             obstacles
-                .passing
+                .transient
                 .iter()
                 .take(REPORTED_MAX)
                 .for_each(|reason| print_stderr(&format!("waiting: {reason}")));

@@ -37,7 +37,7 @@ fn new_topic(name: &str) -> NewMirrorTopic {
     }
 }
 
-fn stopped() -> MirrorReport {
+fn cut_over() -> MirrorReport {
     MirrorReport::CutOver(Cutover { point: POINT, aborted: Vec::new() })
 }
 
@@ -146,13 +146,13 @@ fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
     }
     assert_eq!(cluster.change_mirrored(1, Change::Promote), ErrorCode::InvalidUpdateVersion);
     assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
-    assert_eq!(cluster.report_mirrored((ID, 1), 1000, stopped()), ErrorCode::FencedLeaderEpoch);
-    assert_eq!(cluster.report_mirrored((ID, 1), 1001, stopped()), OK);
+    assert_eq!(cluster.report_mirrored((ID, 1), 1000, cut_over()), ErrorCode::FencedLeaderEpoch);
+    assert_eq!(cluster.report_mirrored((ID, 1), 1001, cut_over()), OK);
     assert_eq!(cluster.mirrored(ID), ("promoting", vec![1051, 1001]));
     assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), ErrorCode::InvalidRequest);
 
     let before = Arc::new(cluster.image.clone());
-    assert_eq!(cluster.report_mirrored((ID, 0), 1051, stopped()), OK);
+    assert_eq!(cluster.report_mirrored((ID, 0), 1051, cut_over()), OK);
     assert_eq!(cluster.mirrored(ID), ("writable", vec![1051, 1001]));
     assert_eq!(MetadataDelta::between(&before, &cluster.image).partitions_changed[&ID].len(), 2);
     assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), OK);
@@ -195,12 +195,12 @@ fn a_failed_topic_can_only_fail_over() {
 }
 
 #[test]
-fn only_a_stopped_topic_is_excluded_when_it_is_deleted() {
+fn only_a_writable_topic_is_excluded_when_it_is_deleted() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.mirror(MirrorChange::CreateTopic(new_topic("u"))), OK);
     assert_eq!(cluster.change_mirrored(0, Change::Failover), OK);
-    assert_eq!(cluster.report_mirrored((ID, 0), 1051, stopped()), OK);
-    assert_eq!(cluster.report_mirrored((ID, 1), 1001, stopped()), OK);
+    assert_eq!(cluster.report_mirrored((ID, 0), 1051, cut_over()), OK);
+    assert_eq!(cluster.report_mirrored((ID, 1), 1001, cut_over()), OK);
     cluster.run("delete u");
     assert!(!cluster.image.mirrors.get("m").unwrap().is_paused);
     cluster.run("delete t");

@@ -21,7 +21,7 @@ impl Partition {
         let state = self.state.load();
         state.check_not_suspended()?;
         let found = self.led_log(state, current_leader_epoch)?;
-        state.check_not_fenced()?;
+        state.check_not_blocked()?;
         Ok(found)
     }
 
@@ -37,7 +37,7 @@ impl Partition {
             return Err(self.not_leader(state.leadership()));
         }
         let found = self.online_log(state)?;
-        state.check_not_fenced()?;
+        state.check_not_blocked()?;
         Ok(found)
     }
 
@@ -71,7 +71,7 @@ impl Partition {
         let state = self.state.load();
         state.check_not_suspended()?;
         self.check_request(state, current_leader_epoch)?;
-        state.check_not_fenced()?;
+        state.check_not_blocked()?;
         if !state.replicas().is_in_sync_here && !state.is_led_by(self.shared.node_id) {
             return Err(self.not_leader(state.leadership()));
         }

@@ -194,7 +194,7 @@ impl ReplicaState {
 
     /// Returns a retriable error if clients must not use the log.
     #[inline]
-    pub(super) fn check_not_fenced(self) -> Result<(), PartitionError> {
+    pub(super) fn check_not_blocked(self) -> Result<(), PartitionError> {
         if self.access() == ClientAccess::Blocked {
             return Err(PartitionError::NotLeader(None));
         }

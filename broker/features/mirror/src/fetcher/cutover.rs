@@ -27,7 +27,7 @@ const DURABLE_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the task of a leader that has entered `phase`, if that phase ends with a report.
 pub(super) fn start(leader: &Arc<Leader>, phase: Phase) {
-    if matches!(phase, Phase::Stop(_) | Phase::Truncate) {
+    if matches!(phase, Phase::CutOver(_) | Phase::Truncate) {
         let assignment = leader.assign(&mut leader.status.lock());
         spawn(run(assignment, phase));
     }
@@ -37,7 +37,7 @@ async fn run(assignment: Assignment, phase: Phase) {
     let mut backoff = RETRY_BACKOFF;
     while assignment.is_current() {
         let result = match phase {
-            Phase::Stop(first_local_epoch) => stop(&assignment, first_local_epoch).await,
+            Phase::CutOver(first_local_epoch) => cut_over(&assignment, first_local_epoch).await,
             _ => check_truncation(&assignment),
         };
         match result {
@@ -54,7 +54,7 @@ async fn run(assignment: Assignment, phase: Phase) {
 }
 
 /// Aborts the open transactions, and waits until the log is durable. Returns `None` if the assignment ends first.
-async fn stop(
+async fn cut_over(
     assignment: &Assignment,
     first_local_epoch: LeaderEpoch,
 ) -> Result<Option<MirrorReport>, CopyError> {

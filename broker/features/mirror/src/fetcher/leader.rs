@@ -58,7 +58,7 @@ pub(super) enum Phase {
     Fetch,
     Truncate,
     /// Holds the first local epoch.
-    Stop(LeaderEpoch),
+    CutOver(LeaderEpoch),
 }
 
 impl Phase {
@@ -71,7 +71,7 @@ impl Phase {
         Some(match (&topic.state, partition) {
             (state, _) if !state.is_copying() && *state != MirrorState::CuttingOver => return None,
             (MirrorState::CuttingOver, Some(partition)) if partition.cutover.is_none() => {
-                partition.first_local_epoch.map_or(Self::Idle, Self::Stop)
+                partition.first_local_epoch.map_or(Self::Idle, Self::CutOver)
             }
             (MirrorState::Truncating, Some(partition)) if partition.truncate_to.is_some() => {
                 Self::Truncate

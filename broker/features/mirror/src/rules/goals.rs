@@ -17,7 +17,7 @@ const STANDALONE_IDLE_MS: i64 = 6_000;
 
 /// Checks that all selected topics exist, that at most `max_lag` offsets remain, and that the groups are synced.
 pub(crate) fn caught_up(facts: &Facts, max_lag: i64) -> Obstacles {
-    let mut lasting =
+    let mut permanent =
         Vec::from_iter(facts.topics.values().find_map(|topic| match &topic.mirrored.state {
             MirrorState::Failed { reason } => {
                 Some(format!("mirroring of topic {} has failed: {reason}", topic.name))
@@ -27,13 +27,13 @@ pub(crate) fn caught_up(facts: &Facts, max_lag: i64) -> Obstacles {
     if !facts.topics.is_empty()
         && facts.topics.values().all(|it| it.mirrored.state.shown().is_cut_over())
     {
-        lasting.push(
+        permanent.push(
             "all topics have had their cutover, so the mirror no longer copies records".to_owned(),
         );
     }
-    lasting.extend(facts.pause());
+    permanent.extend(facts.paused_reason());
     let progress = status::progress(&facts.topics.values().collect::<Vec<_>>());
-    let mut passing = match progress.lag {
+    let mut transient = match progress.lag {
         Some(lag) if lag <= max_lag => Vec::new(),
         lag => {
             let left = progress
@@ -47,13 +47,13 @@ pub(crate) fn caught_up(facts: &Facts, max_lag: i64) -> Obstacles {
             .concat()
         }
     };
-    passing.extend(facts.sync_errors(&Matcher::ALL));
-    passing.extend(facts.topics.is_empty().then(|| status::NOTHING_SELECTED.to_owned()));
-    passing.extend(unread_groups(facts));
+    transient.extend(facts.sync_errors(&Matcher::ALL));
+    transient.extend(facts.topics.is_empty().then(|| status::NOTHING_SELECTED.to_owned()));
+    transient.extend(unread_groups(facts));
     let groups = facts.sync.iter().flat_map(|sync| &sync.offsets.listed);
     let mut behind = groups.filter(|group| group.state == GroupState::Behind && max_lag == 0);
-    passing.extend(behind.next().and_then(|group| group.reason.clone()));
-    Obstacles { lasting, passing }
+    transient.extend(behind.next().and_then(|group| group.reason.clone()));
+    Obstacles { permanent, transient }
 }
 
 /// Returns the reason why the last sync has not compared all groups.
@@ -65,19 +65,19 @@ fn unread_groups(facts: &Facts) -> Option<String> {
 
 /// Checks that the group of the query can move without losing or repeating a record.
 pub(crate) fn group_synced(facts: &Facts, name: &str) -> Obstacles {
-    let lasting = |reason: String| Obstacles { lasting: vec![reason], passing: Vec::new() };
-    let passing = |reason: String| Obstacles { lasting: Vec::new(), passing: vec![reason] };
+    let permanent = |reason: String| Obstacles { permanent: vec![reason], transient: Vec::new() };
+    let transient = |reason: String| Obstacles { permanent: Vec::new(), transient: vec![reason] };
     // The source of a finished mirror may never respond again.
     let has_failed =
         |topic: &TopicFacts| matches!(topic.mirrored.state, MirrorState::Failed { .. });
     let is_final = facts.may_retire_source || facts.topics.values().any(has_failed);
-    let unknown = |reason| if is_final { lasting(reason) } else { passing(reason) };
+    let unknown = |reason| if is_final { permanent(reason) } else { transient(reason) };
     let Some(group) = facts.answer.groups.first().filter(|_| facts.answer.error.is_none()) else {
         return match facts.answer.error.clone() {
             Some(error) => unknown(error),
-            None if facts.sync.is_none() => passing(NO_SYNC.to_owned()),
+            None if facts.sync.is_none() => transient(NO_SYNC.to_owned()),
             // The members of a misspelled or hidden group would reset their offsets.
-            None => lasting(format!(
+            None => permanent(format!(
                 "the source shows no offsets of group {name} for the mirrored topics; check the name, and that the \
                  mirror's user has Describe on the group"
             )),
@@ -85,15 +85,15 @@ pub(crate) fn group_synced(facts: &Facts, name: &str) -> Obstacles {
     };
     let reason = group.reason.clone().unwrap_or_default();
     match group.state {
-        GroupState::Diverged => lasting(reason),
-        GroupState::Moved => lasting(format!(
+        GroupState::Diverged => permanent(reason),
+        GroupState::Moved => permanent(format!(
             "the offsets of group {name} are not synced, because it has already used this cluster; if that was a \
              rehearsal, stop it and run `barnabas group delete {}` here",
             shell::operand(name)
         )),
         GroupState::Unknown => unknown(reason),
         _ if group.source.has_members => {
-            passing(format!("group {name} still has members on the source; stop them"))
+            transient(format!("group {name} still has members on the source; stop them"))
         }
         GroupState::Synced
             if !group.is_standalone || group.source_idle_ms >= STANDALONE_IDLE_MS =>
@@ -101,10 +101,10 @@ pub(crate) fn group_synced(facts: &Facts, name: &str) -> Obstacles {
             Obstacles::default()
         }
         _ if facts.mirror.is_paused => {
-            Obstacles { lasting: Vec::from_iter(facts.pause()), passing: Vec::new() }
+            Obstacles { permanent: Vec::from_iter(facts.paused_reason()), transient: Vec::new() }
         }
-        GroupState::Behind => passing(reason),
-        GroupState::Synced => passing(format!(
+        GroupState::Behind => transient(reason),
+        GroupState::Synced => transient(format!(
             "group {name} commits without members, and has not been idle on the source for {}",
             age(STANDALONE_IDLE_MS)
         )),
@@ -113,24 +113,24 @@ pub(crate) fn group_synced(facts: &Facts, name: &str) -> Obstacles {
 
 /// Checks that the selected topics are copied, and have had neither a producer nor a group on the source for `idle_ms`.
 pub(crate) fn source_unused(facts: &Facts, matcher: &Matcher, idle_ms: i64) -> Obstacles {
-    let (mut lasting, mut passing) = (Reasons::default(), Reasons::default());
+    let (mut permanent, mut transient) = (Reasons::default(), Reasons::default());
     let topics = facts.selected(matcher);
     for topic in &topics {
-        passing_reason(topic, idle_ms)
+        transient_reason(topic, idle_ms)
             .into_iter()
-            .for_each(|it| passing.add("topic", &topic.name, it));
-        lasting_reason(topic).into_iter().for_each(|it| lasting.add("topic", &topic.name, it));
+            .for_each(|it| transient.add("topic", &topic.name, it));
+        permanent_reason(topic).into_iter().for_each(|it| permanent.add("topic", &topic.name, it));
     }
     let mut others = facts.sync_errors(matcher);
     if let Some(sync) = &facts.sync {
         for topic in sync.unmirrored.iter().filter(|topic| matcher.matches(topic)) {
-            lasting.add("topic", topic, status::unmirrored_advice(facts));
+            permanent.add("topic", topic, status::unmirrored_advice(facts));
         }
         let offsets = &sync.offsets;
         for group in offsets.listed.iter().filter(|group| uses(group, matcher)) {
             group_reason(group, idle_ms)
                 .into_iter()
-                .for_each(|it| passing.add("group", &group.group, it));
+                .for_each(|it| transient.add("group", &group.group, it));
         }
         others.extend(sync.error.iter().filter(|_| facts.may_retire_source).cloned());
         others.extend(unread_groups(facts));
@@ -148,15 +148,15 @@ pub(crate) fn source_unused(facts: &Facts, matcher: &Matcher, idle_ms: i64) -> O
             ));
         }
     }
-    let mut lasting = lasting.into_messages();
-    lasting.extend(
+    let mut permanent = permanent.into_messages();
+    permanent.extend(
         topics.is_empty().then(|| "no mirror topic is selected; check the patterns".to_owned()),
     );
-    lasting.extend(facts.pause());
-    Obstacles { lasting, passing: [passing.into_messages(), others].concat() }
+    permanent.extend(facts.paused_reason());
+    Obstacles { permanent, transient: [transient.into_messages(), others].concat() }
 }
 
-fn passing_reason(topic: &TopicFacts, idle_ms: i64) -> Option<String> {
+fn transient_reason(topic: &TopicFacts, idle_ms: i64) -> Option<String> {
     match (topic.source_use(idle_ms), &topic.source.error) {
         (SourceUse::Fenced, _) => None,
         (SourceUse::Active, _) => Some(match &topic.active_producers(idle_ms)[..] {
@@ -175,7 +175,7 @@ fn passing_reason(topic: &TopicFacts, idle_ms: i64) -> Option<String> {
     }
 }
 
-fn lasting_reason(topic: &TopicFacts) -> Option<&'static str> {
+fn permanent_reason(topic: &TopicFacts) -> Option<&'static str> {
     Some(if topic.may_reject() {
         "the source is fenced, and its rejected writes cannot be seen; check the logs of its producers for errors"
     } else if topic.late_offsets() > 0 {

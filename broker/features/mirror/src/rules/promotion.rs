@@ -35,7 +35,7 @@ const NAMED_MAX: usize = 100;
 /// Returns the plan of a promotion, and the changes that begin it.
 ///
 /// # Errors
-/// The reasons to refuse it. The passing ones may end if the caller repeats the call with the same end offsets.
+/// The reasons to refuse it. The transient ones may end if the caller repeats the call with the same end offsets.
 pub(crate) fn begin(
     facts: &Facts,
     matcher: &Matcher,
@@ -45,14 +45,14 @@ pub(crate) fn begin(
         .partition(|topic| {
             matches!(topic.mirrored.state, MirrorState::CuttingOver | MirrorState::Writable)
         });
-    let mut lasting = refusals(facts, &topics, if options.no_fence { &[] } else { &done });
-    lasting.extend(facts.sync_errors(matcher).into_iter().filter(|_| !facts.mirror.is_paused));
+    let mut permanent = refusals(facts, &topics, if options.no_fence { &[] } else { &done });
+    permanent.extend(facts.sync_errors(matcher).into_iter().filter(|_| !facts.mirror.is_paused));
     let mut plan = plan(facts, matcher);
-    let Some(first) = topics.first().filter(|_| lasting.is_empty()) else {
-        return if lasting.is_empty() {
+    let Some(first) = topics.first().filter(|_| permanent.is_empty()) else {
+        return if permanent.is_empty() {
             Ok((plan, Vec::new()))
         } else {
-            Err(Obstacles { lasting, passing: Vec::new() })
+            Err(Obstacles { permanent, transient: Vec::new() })
         };
     };
     // Promotions that share a topic become one.
@@ -67,14 +67,14 @@ pub(crate) fn begin(
     if topics.iter().any(|topic| topic.mirrored.promotion.is_none()) {
         let all = topics.iter().copied().chain(members.clone());
         obstacles = group_obstacles(facts, Some(&options.moved));
-        obstacles.passing.extend(all.filter_map(|topic| first_reason(topic, &lacks_old_records)));
+        obstacles.transient.extend(all.filter_map(|topic| first_reason(topic, &lacks_old_records)));
     }
     plan.idle_ms =
-        options.idle_ms.unwrap_or_else(|| default_idle_ms(&topics, &mut obstacles.lasting));
+        options.idle_ms.unwrap_or_else(|| default_idle_ms(&topics, &mut obstacles.permanent));
     let fences = facts.answer.fences.as_ref();
     if let Some(Err(reason)) = fences {
         let advice = "correct that, or stop all producers and pass --no-fence";
-        obstacles.lasting.push(format!("cannot fence the source: {reason}; {advice}"));
+        obstacles.permanent.push(format!("cannot fence the source: {reason}; {advice}"));
     }
     // A delayed change of the mirror, such as a pause, must not take effect after the promotion has begun.
     let mirror = Arc::new(Mirror { version: facts.mirror.version + 1, ..facts.mirror.clone() });
@@ -89,7 +89,7 @@ pub(crate) fn begin(
         let configs = fences.and_then(|it| it.as_ref().ok()?.get(&topic.name)).cloned();
         if configs.is_none() && !options.no_fence && obstacles == Obstacles::default() {
             obstacles
-                .passing
+                .transient
                 .push(format!("the configs of topic {} have not been read yet", topic.name));
         }
         changes.push(topic.change(MirrorTopicChange::Drain(promotion, configs)));
@@ -125,7 +125,7 @@ fn refusals(facts: &Facts, topics: &[&TopicFacts], done: &[&TopicFacts]) -> Vec<
     reasons
         .into_messages()
         .into_iter()
-        .chain(facts.pause().filter(|_| !topics.is_empty()))
+        .chain(facts.paused_reason().filter(|_| !topics.is_empty()))
         .collect()
 }
 
@@ -199,11 +199,11 @@ fn warnings(facts: &Facts, topics: &[&TopicFacts], no_fence: bool) -> Vec<String
 /// members are evidence, so at the start the operator must have `confirmed` each moved group that has none.
 fn group_obstacles(facts: &Facts, confirmed: Option<&[String]>) -> Obstacles {
     let mut obstacles =
-        Obstacles { lasting: Vec::new(), passing: Vec::from_iter(facts.answer.error.clone()) };
+        Obstacles { permanent: Vec::new(), transient: Vec::from_iter(facts.answer.error.clone()) };
     let (mut on_source, mut unconfirmed) = (Vec::new(), Vec::new());
     for group in &facts.answer.groups {
         match (group.state, confirmed) {
-            (GroupState::Diverged, _) => obstacles.lasting.extend(group.reason.clone()),
+            (GroupState::Diverged, _) => obstacles.permanent.extend(group.reason.clone()),
             (GroupState::Moved, Some(confirmed)) if facts.answer.moved.contains(&group.group) => {
                 if group.source.has_members {
                     on_source.push(shell::quote(&group.group));
@@ -211,18 +211,18 @@ fn group_obstacles(facts: &Facts, confirmed: Option<&[String]>) -> Obstacles {
                     unconfirmed.push(shell::option("--moved", &group.group));
                 }
             }
-            _ => obstacles.passing.extend(group.reason.clone()),
+            _ => obstacles.transient.extend(group.reason.clone()),
         }
     }
     if !on_source.is_empty() {
-        obstacles.lasting.push(format!(
+        obstacles.permanent.push(format!(
             "these groups have used this cluster, but still have members on the source: {}; after a rehearsal, stop \
              them here and run `barnabas group delete`, and otherwise stop their members on the source",
             list(on_source, ", ")
         ));
     }
     if !unconfirmed.is_empty() {
-        obstacles.lasting.push(format!(
+        obstacles.permanent.push(format!(
             "{} group(s) have consumed records in this cluster but have no members, so their applications would skip \
              those records if that was a rehearsal; run `barnabas group delete` here for each rehearsed group, and \
              confirm those that have moved: {}",
@@ -306,7 +306,7 @@ fn differs(end: i64, progress: &PartitionProgress) -> Option<String> {
 /// Returns the unmet condition of a draining topic, apart from its fence and the final sync.
 pub(super) fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
     let (promotion, source) = (topic.mirrored.promotion?, &topic.source);
-    if let Some(reason) = facts.pause() {
+    if let Some(reason) = facts.paused_reason() {
         return Some(reason);
     }
     if let Some(fence) = topic.fence() {
@@ -355,9 +355,11 @@ pub(crate) fn complete(
     topics: &[&TopicFacts],
 ) -> Result<Vec<MirrorChange>, String> {
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-    let Obstacles { lasting, passing } = group_obstacles(after, None);
-    if let Some(reason) =
-        [after.sync_errors(&Matcher::exactly(&names)), lasting, passing].concat().into_iter().next()
+    let Obstacles { permanent, transient } = group_obstacles(after, None);
+    if let Some(reason) = [after.sync_errors(&Matcher::exactly(&names)), permanent, transient]
+        .concat()
+        .into_iter()
+        .next()
     {
         return Err(reason);
     }

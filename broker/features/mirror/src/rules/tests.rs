@@ -104,8 +104,8 @@ fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> Vec<String>
     lines.into_iter().map(|line| format!("{label}: {line}")).collect()
 }
 
-fn obstacles(Obstacles { lasting, passing }: Obstacles) -> Vec<String> {
-    let lines = [labelled("lasting", lasting), labelled("passing", passing)].concat();
+fn obstacles(Obstacles { permanent, transient }: Obstacles) -> Vec<String> {
+    let lines = [labelled("permanent", permanent), labelled("transient", transient)].concat();
     if lines.is_empty() { vec!["ok".to_owned()] } else { lines }
 }
 

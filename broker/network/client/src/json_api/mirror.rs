@@ -13,7 +13,7 @@ pub use controller::features::mirror::image::{Selection, TopicState};
 use protocol_codec::messages::mirror;
 use serde::{Deserialize, Serialize};
 
-use self::groups::{FailbackTopic, GroupCommit};
+use self::groups::{GroupCommit, TruncatedTopic};
 pub use self::status::{MirrorStatus, TopicStatus};
 use self::transfer::{Direction, SourceOffsets, TopicStep};
 use super::JsonRequest;
@@ -85,9 +85,9 @@ pub enum Goal {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Obstacles {
     /// The reasons that only an operator can remove.
-    pub lasting: Vec<String>,
+    pub permanent: Vec<String>,
     /// The reasons that can end by themselves, or when an application stops.
-    pub passing: Vec<String>,
+    pub transient: Vec<String>,
 }
 
 /// The choices of the operator for a promotion.
@@ -146,7 +146,7 @@ pub enum PeerRequest {
     CommitOffsets(Vec<GroupCommit>),
     /// Fails if a group or a transaction that the broker coordinates prevents the truncation of these topics. Unless
     /// `validate_only` is set, it also rewinds their committed offsets.
-    PrepareFailback { topics: BTreeMap<String, FailbackTopic>, validate_only: bool },
+    PrepareTruncation { topics: BTreeMap<String, TruncatedTopic>, validate_only: bool },
 }
 
 impl JsonRequest for MirrorRequest {

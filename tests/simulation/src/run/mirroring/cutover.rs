@@ -18,8 +18,7 @@ use crate::run::report::{count, fail};
 use crate::run::topics::PartitionId;
 use crate::run::world::{World, eventually};
 
-const SAFEGUARDS: [Safeguard; 3] =
-    [Safeguard::Fence, Safeguard::FenceWhenIdle, Safeguard::SourceStopped];
+const SAFEGUARDS: [Safeguard; 3] = [Safeguard::Fence, Safeguard::FenceWhenIdle, Safeguard::NoFence];
 
 pub(super) type Points = BTreeMap<PartitionId, PartitionCutover>;
 
@@ -108,7 +107,7 @@ async fn promote(
 ) -> (Required, MirrorStatus) {
     let source = scenario.source;
     let safeguard = match kind {
-        Kind::EarlyPromotion => Safeguard::SourceStopped,
+        Kind::EarlyPromotion => Safeguard::NoFence,
         Kind::FencedPromotion => pick(&[Safeguard::Fence, Safeguard::FenceWhenIdle]),
         _ => pick(&SAFEGUARDS),
     };

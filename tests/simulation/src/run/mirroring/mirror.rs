@@ -31,7 +31,7 @@ pub(super) enum Safeguard {
     Fence,
     FenceWhenIdle,
     /// The operator confirms that all producers have stopped.
-    SourceStopped,
+    NoFence,
 }
 
 pub(super) struct Mirror {
@@ -96,10 +96,10 @@ impl Mirror {
     }
 
     pub(super) async fn begin_promotion(&mut self, safeguard: Safeguard) -> Result<(), String> {
-        self.begin_stop(Selection::default(), Some(safeguard)).await
+        self.begin_cutover(Selection::default(), Some(safeguard)).await
     }
 
-    async fn begin_stop(
+    async fn begin_cutover(
         &mut self,
         topics: Selection,
         safeguard: Option<Safeguard>,
@@ -108,7 +108,7 @@ impl Mirror {
         let request = match safeguard {
             Some(safeguard) => {
                 let idle_ms = Some(if safeguard == Safeguard::Fence { 0 } else { 5_000 });
-                let no_fence = safeguard == Safeguard::SourceStopped;
+                let no_fence = safeguard == Safeguard::NoFence;
                 let options = PromotionOptions { no_fence, idle_ms, moved: Vec::new() };
                 MirrorRequest::Promote { mirror, topics, options, dry_run: false }
             }
@@ -174,15 +174,16 @@ impl Mirror {
 
     /// Promotes all topics, and returns the status once they are writable.
     pub(super) async fn promote(&mut self, safeguard: Safeguard) -> MirrorStatus {
-        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(Some(safeguard)).await).await
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_cut_over(Some(safeguard)).await)
+            .await
     }
 
     /// Fails over all topics, and returns the status once they are writable.
     pub(super) async fn fail_over(&mut self) -> MirrorStatus {
-        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(None).await).await
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_cut_over(None).await).await
     }
 
-    async fn try_stop(&mut self, safeguard: Option<Safeguard>) -> Result<MirrorStatus, String> {
+    async fn try_cut_over(&mut self, safeguard: Option<Safeguard>) -> Result<MirrorStatus, String> {
         let force = safeguard.is_none();
         let status = self.describe().await?;
         if status.settings.is_paused && !force {
@@ -192,7 +193,7 @@ impl Mirror {
         begun.extend((!force).then_some(TopicState::Promoting));
         let topics = self.topics_outside(&status, &begun);
         if !topics.include.is_empty() {
-            self.begin_stop(topics, safeguard).await?;
+            self.begin_cutover(topics, safeguard).await?;
         }
         self.check_state(&status, TopicState::Writable).map(|()| status)
     }

@@ -149,7 +149,7 @@ pub struct CommitOutcome {
 
 /// A topic that a resync is about to truncate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FailbackTopic {
+pub struct TruncatedTopic {
     /// Fences a delayed request. `None` if the topic has no mirror state.
     pub state_epoch: Option<u64>,
     /// The truncation offset of each partition, in index order.
