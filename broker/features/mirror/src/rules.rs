@@ -36,15 +36,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::{LocalTopic, cutover_points, may_retire_source};
 use crate::selection::Matcher;
+use crate::writes::PAUSE_FACTOR;
 
 /// A client counts as active for this long after its last write or commit, unless the operator chooses another time.
 const ACTIVE_MS: i64 = 5 * 60_000;
 
 /// An older snapshot counts as a failed read. A round is shorter even if several requests time out.
 const SNAPSHOT_AGE_MAX_MS: i64 = 60_000;
-
-/// A producer counts as stopped after this many times its longest pause.
-const PAUSE_FACTOR: i64 = 2;
 
 const NO_SYNC: &str = "the broker that syncs the mirror has not reported; if this persists, run barnabas cluster status";
 

@@ -10,6 +10,9 @@ use broker_client::json_api::mirror::snapshot::{End, Producer, SourceTopic, Writ
 use controller::features::mirror::image::{FenceState, MirrorTopic};
 use node_common::sort::OrderBy as _;
 
+/// A producer counts as stopped after this many times its longest pause.
+pub(crate) const PAUSE_FACTOR: i64 = 2;
+
 /// The writes to a topic with more producers are not attributed to them.
 const TRACKED_MAX: usize = 10_000;
 
@@ -155,7 +158,7 @@ impl History {
         self.producers = is_tracked.then_some(producers);
     }
 
-    /// Returns the producers for a snapshot, with their IDs.
+    /// Returns the recent producers with their IDs, in the order of a snapshot.
     fn listed(&self) -> Vec<(Option<i64>, Producer)> {
         let unidentified = self.unidentified.until(self.read_ms);
         let mut listed = Vec::from_iter(
@@ -172,11 +175,10 @@ impl History {
         }
         listed.retain(|(_, it)| it.has_open_transaction || it.writes.idle_ms < LISTED_AGE_MAX_MS);
         // A slow producer that will write again matters more than a fast one that has just ended.
-        let is_due = |it: &Writes| it.idle_ms < 2 * it.pause_ms;
+        let is_due = |it: &Writes| it.idle_ms < PAUSE_FACTOR * it.pause_ms;
         listed.order_by_key(|(_, it)| {
             (Reverse((it.has_open_transaction, is_due(&it.writes))), it.writes.idle_ms)
         });
-        listed.truncate(LISTED_MAX);
         listed
     }
 
@@ -185,7 +187,12 @@ impl History {
         let is_unnamed = |id: &i64| {
             self.producers.iter().any(|it| it.get(id).is_some_and(|it| it.name.is_none()))
         };
-        self.listed().into_iter().filter_map(|(id, _)| id).filter(is_unnamed).collect()
+        self.listed()
+            .into_iter()
+            .take(LISTED_MAX)
+            .filter_map(|(id, _)| id)
+            .filter(is_unnamed)
+            .collect()
     }
 
     /// Stores the transactional IDs that were found for [`Self::unnamed`].
@@ -201,6 +208,7 @@ impl History {
     /// Returns the topic for a snapshot, without its fence.
     pub(crate) fn report(&self) -> SourceTopic {
         let (state_epoch, state_since_ms) = self.state.unwrap_or((0, self.read_ms));
+        let listed = self.listed();
         SourceTopic {
             error: self.error.clone(),
             ends: self.ends.clone(),
@@ -208,7 +216,8 @@ impl History {
             observed_ms: (self.read_ms - self.unfenced_since_ms).max(0),
             state_epoch,
             state_ms: (self.read_ms - state_since_ms).max(0),
-            producers: self.listed().into_iter().map(|(_, producer)| producer).collect(),
+            producer_count: listed.len(),
+            producers: listed.into_iter().take(LISTED_MAX).map(|(_, producer)| producer).collect(),
             ..SourceTopic::default()
         }
     }

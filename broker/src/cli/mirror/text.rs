@@ -110,10 +110,9 @@ fn topics_table(topics: &[TopicStatus]) -> String {
 /// Returns a table with the first `limit` producers of each topic, or nothing if there are none.
 fn producers_table(topics: &[TopicStatus], limit: usize) -> String {
     let mut rows = vec![heading(&["TOPIC", "PRODUCER ON THE SOURCE (LAST WRITE)"])];
-    for TopicStatus { topic, producers, .. } in topics {
-        let more = producers
-            .len()
-            .checked_sub(limit)
+    for TopicStatus { topic, producers, producer_count, .. } in topics {
+        let more = producer_count
+            .checked_sub(limit.min(producers.len()))
             .filter(|more| *more > 0)
             .map(|more| format!("and {more} more"));
         rows.extend(

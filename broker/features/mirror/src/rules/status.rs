@@ -71,6 +71,7 @@ pub(super) fn of_topic(facts: &Facts, topic: &TopicFacts) -> TopicStatus {
         late_offsets: topic.late_offsets(),
         source: topic.source_use(ACTIVE_MS),
         producers: topic.source.producers.iter().map(super::describe).collect(),
+        producer_count: topic.source.producer_count,
     }
 }
 

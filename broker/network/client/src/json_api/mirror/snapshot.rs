@@ -52,6 +52,8 @@ pub struct SourceTopic {
     pub state_ms: i64,
     /// At most 20, ordered by an open transaction, then by being within their usual pause, and then by the last write.
     pub producers: Vec<Producer>,
+    /// The number of recent producers, including those that `producers` omits.
+    pub producer_count: usize,
     /// `None` unless the metadata has a source fence.
     pub fence: Option<FenceView>,
     /// The reason why the last step for the topic has failed.

@@ -76,6 +76,8 @@ pub struct TopicStatus {
     pub source: SourceUse,
     /// Describes at most 20 producers that have written to the source in the last day, the active ones first.
     pub producers: Vec<String>,
+    /// The number of those producers, including the omitted ones.
+    pub producer_count: usize,
 }
 
 /// Whether producers use a topic on the source. Those that need attention come first.
