@@ -53,6 +53,12 @@ fn a_fast_producer_does_not_hide_the_pause_of_a_slow_one() {
 }
 
 #[test]
+fn the_omitted_producers_are_counted() {
+    let topic = Source::default().run(2, &Vec::from_iter((1..=25).map(|id| (id, 1))));
+    assert_eq!((topic.producers.len(), topic.producer_count), (20, 25));
+}
+
+#[test]
 fn a_write_that_no_producer_explains_is_unidentified() {
     assert_eq!(producers(&Source::default().run(21, &[(0, 10)])), [(None, 1_000, 10_000)]);
 }
