@@ -14,7 +14,7 @@ const SELF_EXPLANATORY: [&str; 10] = [
     "barnabas.read.only",
     "serves no applications",
     "belongs to mirror",
-    "cutover of mirror",
+    "read-only while mirror",
     "source of mirror",
     "barnabas mirror",
     "schema registry",

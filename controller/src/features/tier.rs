@@ -223,7 +223,7 @@ fn check_leader(
     }
     if image.mirrors.partition((topic_id, partition_id)).is_some_and(|it| it.truncate_to.is_some())
     {
-        return Err(invalid("A failback has yet to truncate the partition."));
+        return Err(invalid("A resync has yet to truncate the partition."));
     }
     if !image.is_tiered(&topic.name) {
         let message = format!("Tiered storage is disabled for topic {}.", topic.name);

@@ -147,7 +147,7 @@ impl UnsafeRecovery {
             let pending = mirrors.partitions_of(*id).map(|(index, _)| (*id, index));
             records.extend(pending.map(|it| MirrorRecord::Partition(it, Default::default())));
             if topic.state == MirrorState::Truncating {
-                let reason = "the quorum was lost during a failback; fail the topic over, or delete it to mirror it again";
+                let reason = "the quorum was lost during a resync; fail the topic over, or delete it to mirror it again";
                 let state = MirrorState::Failed { reason: reason.into() };
                 let failed =
                     MirrorTopic { state, state_epoch: topic.state_epoch + 1, ..topic.clone() };

@@ -22,12 +22,10 @@ pub(super) fn read_only(image: &MetadataImage, topic_id: Uuid) -> Option<ReadOnl
             MirrorState::Blocked | MirrorState::Draining | MirrorState::CuttingOver
         );
     let mirror = &topic.mirror;
-    let message = if topic.state.is_transfer() {
+    let message = if is_temporary {
         format!("The topic is read-only while mirror {mirror} is {} it", topic.state.name())
     } else if topic.state == MirrorState::Returned {
         format!("The topic has returned to the source of mirror {mirror}: write to that cluster")
-    } else if is_temporary {
-        format!("The topic is read-only until the cutover of mirror {mirror} is complete")
     } else if matches!(topic.state, MirrorState::Failed { .. }) {
         format!(
             "The topic is read-only, and mirror {mirror} has failed to copy it: write to the source \

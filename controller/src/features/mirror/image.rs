@@ -411,8 +411,8 @@ impl MirrorsImage {
     /// incomplete transactions. A writable topic becomes an ordinary one, because its log may end before its cutover point.
     pub fn restored(&self, topic_id: &Uuid) -> Option<MirrorTopic> {
         let previous = self.read_only(topic_id)?;
-        let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
-                      mirror to copy it again.";
+        let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and run \
+                      `barnabas mirror alter` with --paused=false to copy it again.";
         let state = MirrorState::Failed { reason: reason.into() };
         Some(MirrorTopic { state, is_forced: false, promotion: None, ..previous.clone() })
     }

@@ -179,11 +179,11 @@ fn permanent_reason(topic: &TopicFacts) -> Option<&'static str> {
     Some(if topic.may_reject() {
         "the source is fenced, and its rejected writes cannot be seen; check the logs of its producers for errors"
     } else if topic.late_offsets() > 0 {
-        "the source has records that this cluster lacks; run barnabas mirror repair"
+        "the source has records that this cluster lacks; run barnabas mirror repair NAME --source HOST:PORT"
     } else if topic.mirrored.is_forced {
         "the groups are not observed after a failover; run barnabas group list on the source"
     } else if topic.mirrored.state.is_transfer() || topic.mirrored.state == MirrorState::Returned {
-        "a repair or a return uses the source; run barnabas mirror describe"
+        "a repair or a return uses the source; run barnabas mirror describe NAME"
     } else {
         return None;
     })
@@ -210,10 +210,12 @@ pub(super) fn runs_on_source(group: &GroupStatus, idle_ms: i64) -> bool {
 
 fn group_reason(group: &GroupStatus, idle_ms: i64) -> Option<&'static str> {
     match group.state {
-        GroupState::Diverged => Some("both clusters have progress; run barnabas mirror describe"),
+        GroupState::Diverged => {
+            Some("both clusters have progress; run barnabas mirror describe NAME")
+        }
         _ if runs_on_source(group, idle_ms) => Some("consumers use the source; stop or move them"),
         GroupState::Behind | GroupState::Unknown => {
-            Some("the offsets are not synced; run barnabas mirror wait --group")
+            Some("the offsets are not synced; run barnabas mirror wait NAME --group GROUP")
         }
         GroupState::Synced | GroupState::Moved => None,
     }

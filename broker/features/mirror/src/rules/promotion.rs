@@ -148,10 +148,10 @@ fn default_idle_ms(topics: &[&TopicFacts], refusals: &mut Vec<String>) -> u64 {
             .fold(idle_ms, i64::max);
         if !slow.is_empty() {
             refusals.push(format!(
-                "the writes to topic {} are too rare to see within {} that they have ended: {}; stop or move these \
-                 producers first, and confirm that with --idle 30s",
+                "topic {} has producers that pause for more than {}, so the promotion cannot verify that they have \
+                 stopped: {}; stop or move them, and pass --idle 30s",
                 topic.name,
-                age(IDLE_MAX_MS),
+                age(IDLE_MAX_MS / PAUSE_FACTOR),
                 describe_all(&slow)
             ));
         }
@@ -275,7 +275,7 @@ fn lacks_old_records(end: i64, progress: &PartitionProgress) -> Option<String> {
     let (copied, stable) = (progress.high_watermark, progress.last_stable_offset);
     if copied < end {
         Some(format!(
-            "is still {} offset(s) behind; run `barnabas mirror wait`",
+            "is still {} offset(s) behind; run `barnabas mirror wait NAME --max-lag 10000`",
             end.saturating_sub(copied)
         ))
     } else if progress.source_end_offset.is_none() {

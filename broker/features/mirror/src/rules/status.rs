@@ -78,8 +78,8 @@ pub(super) fn of_topic(facts: &Facts, topic: &TopicFacts) -> TopicStatus {
 fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
     topic.mirrored.promotion?;
     let fence_error = topic.view().and_then(|view| view.error.clone());
-    let (step_error, obstacle) =
-        (topic.source.step_error.clone(), promotion::waiting_for(facts, topic));
+    let step_error = topic.source.step_error.clone();
+    let obstacle = promotion::waiting_for(facts, topic);
     // Writes continue while the fence cannot be set, so the error is the cause of any other obstacle.
     let is_fence_due = topic.wants_fence() && !topic.is_fenced();
     let reason = if is_fence_due { step_error.or(obstacle) } else { obstacle.or(step_error) };
@@ -127,7 +127,7 @@ pub(super) fn copy_problems(facts: &Facts) -> Vec<String> {
         }
         if partitions.iter().any(|entry| entry.is_near_retention) {
             let fix = if facts.mirror.is_paused {
-                ", or resume the mirror"
+                ", or run barnabas mirror alter with --paused=false"
             } else {
                 " or the mirror's rate limit"
             };
