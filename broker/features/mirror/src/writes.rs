@@ -25,6 +25,9 @@ const LISTED_AGE_MAX_MS: i64 = 25 * 3_600_000;
 /// The usual time between two reads.
 const READ_INTERVAL_MS: i64 = 1_000;
 
+/// At most this much of the time between two successful reads counts. Producers cannot write during an outage either.
+const READ_GAP_MAX_MS: i64 = 5_000;
+
 /// A pause is remembered for this many times its duration.
 const MEMORY_FACTOR: i64 = 10;
 
@@ -78,6 +81,8 @@ struct Tracked {
 pub(crate) struct History {
     error: Option<String>,
     ends: Vec<End>,
+    /// The total duration of the outages. It is subtracted from the monotonic clock for all other times.
+    outages_ms: i64,
     /// When the last successful request was sent.
     read_ms: i64,
     unfenced_since_ms: i64,
@@ -101,13 +106,17 @@ impl History {
         sent_ms: i64,
         received_ms: i64,
     ) {
+        self.error = ends.as_ref().err().cloned();
+        let Ok(ends) = ends else { return };
+        if !self.ends.is_empty() {
+            self.outages_ms = self.outages_ms.max(sent_ms - self.read_ms - READ_GAP_MAX_MS);
+        }
+        let (sent_ms, received_ms) = (sent_ms - self.outages_ms, received_ms - self.outages_ms);
         let is_fenced =
             topic.source_fence.as_ref().is_some_and(|it| it.state != FenceState::Lifted);
         if is_fenced || self.ends.is_empty() {
             self.unfenced_since_ms = received_ms;
         }
-        self.error = ends.as_ref().err().cloned();
-        let Ok(ends) = ends else { return };
         if self.state.is_none_or(|(epoch, _)| epoch != topic.state_epoch) {
             self.state = Some((topic.state_epoch, received_ms));
         }
@@ -142,7 +151,9 @@ impl History {
                     sample.position > old.position
                         || (old.has_open_transaction && !sample.has_open_transaction)
                 });
-            let dated_ms = known.as_ref().map_or(sample.dated_ms, |it| it.sample.dated_ms);
+            let dated_ms = known
+                .as_ref()
+                .map_or(sample.dated_ms.saturating_sub(self.outages_ms), |it| it.sample.dated_ms);
             let mut producer =
                 Tracked { sample: Sample { dated_ms, ..sample }, ..known.unwrap_or_default() };
             if has_written {

@@ -82,6 +82,16 @@ fn an_outage_is_neither_a_pause_nor_idle_time() {
 }
 
 #[test]
+fn a_producer_that_reconnects_after_the_mirror_does_not_look_stopped() {
+    let mut source = Source::default();
+    source.run(5, &[(1, 1)]);
+    source.now_ms += 600_000;
+    let topic = source.run(1, &[]);
+    assert_eq!((topic.writes.unwrap().idle_ms, topic.state_ms), (5_000, 9_000));
+    assert_eq!(source.run(1, &[(1, 1)]).writes, Some(Writes { idle_ms: 0, pause_ms: 6_000 }));
+}
+
+#[test]
 fn a_single_long_pause_is_forgotten() {
     let mut source = Source::default();
     source.run(120, &[(1, 60)]);
