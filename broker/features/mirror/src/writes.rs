@@ -72,6 +72,9 @@ impl Series {
 struct Tracked {
     sample: Sample,
     series: Series,
+    /// The pause before the first observed write, according to the timestamp of the previous record. A producer can
+    /// choose any timestamp, so it counts only until a pause has been observed.
+    dated_pause_ms: i64,
     /// `None` until it has been looked up.
     name: Option<String>,
 }
@@ -154,10 +157,14 @@ impl History {
             let dated_ms = known
                 .as_ref()
                 .map_or(sample.dated_ms.saturating_sub(self.outages_ms), |it| it.sample.dated_ms);
+            let is_first_write = known.as_ref().is_some_and(|it| it.series.last_ms.is_none());
             let mut producer =
                 Tracked { sample: Sample { dated_ms, ..sample }, ..known.unwrap_or_default() };
             if has_written {
                 producer.series.record(absent_ms, seen_ms);
+                let pause_ms = seen_ms.saturating_sub(dated_ms);
+                let is_plausible = is_first_write && (0..LISTED_AGE_MAX_MS).contains(&pause_ms);
+                producer.dated_pause_ms = if is_plausible { pause_ms } else { 0 };
             }
             is_explained |= has_written;
             producers.insert(id, producer);
@@ -175,11 +182,14 @@ impl History {
         let mut listed = Vec::from_iter(
             unidentified.map(|writes| (None, Producer { writes, ..Default::default() })),
         );
-        for (id, Tracked { sample, series, name }) in self.producers.iter().flatten() {
+        for (id, Tracked { sample, series, dated_pause_ms, name }) in
+            self.producers.iter().flatten()
+        {
             let idle_ms = self.read_ms.saturating_sub(sample.dated_ms).max(0);
+            let writes = series.until(self.read_ms).unwrap_or(Writes { idle_ms, pause_ms: 0 });
             let producer = Producer {
                 name: name.clone().or_else(|| Some(format!("producer {id}"))),
-                writes: series.until(self.read_ms).unwrap_or(Writes { idle_ms, pause_ms: 0 }),
+                writes: Writes { pause_ms: writes.pause_ms.max(*dated_pause_ms), ..writes },
                 has_open_transaction: sample.has_open_transaction,
             };
             listed.push((Some(*id), producer));

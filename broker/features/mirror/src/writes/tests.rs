@@ -72,6 +72,14 @@ fn a_producer_from_before_the_observation_is_dated_by_its_timestamp() {
 }
 
 #[test]
+fn a_timestamp_gives_the_pause_until_one_is_observed() {
+    let samples = [(1, Sample { dated_ms: -30_000, ..Sample::default() })].into();
+    let mut source = Source { samples, ..Source::default() };
+    assert_eq!(producers(&source.run(10, &[(1, 10)])), [(Some("producer 1"), 0, 40_000)]);
+    assert_eq!(producers(&source.run(1, &[(1, 1)])), [(Some("producer 1"), 0, 1_000)]);
+}
+
+#[test]
 fn an_outage_is_neither_a_pause_nor_idle_time() {
     let mut source = Source::default();
     source.run(5, &[(1, 1)]);
