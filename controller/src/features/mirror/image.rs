@@ -259,6 +259,8 @@ pub struct Promotion {
     pub id: (Uuid, u64),
     /// For how long after the start the source must receive no write before it is fenced and the promotion completes.
     pub idle_ms: u64,
+    /// Whether the operator has left `idle_ms` to the broker. A producer with a longer pause then extends it.
+    pub is_idle_estimated: bool,
 }
 
 /// Values of topic configs by name. `None` means that the config is not set on the topic.

@@ -111,7 +111,7 @@ impl ScenarioCluster {
 }
 
 fn drain(original_configs: Option<FencedConfigs>) -> Change {
-    Change::Drain(Promotion { id: (ID, 0), idle_ms: 0 }, original_configs)
+    Change::Drain(Promotion { id: (ID, 0), idle_ms: 0, is_idle_estimated: false }, original_configs)
 }
 
 #[test]

@@ -84,7 +84,8 @@ pub(crate) fn begin(
         let promotion = topic.mirrored.promotion.map(|it| Promotion { id, ..it });
         changes.extend(promotion.map(|it| topic.change(MirrorTopicChange::Drain(it, None))));
     }
-    let promotion = Promotion { id, idle_ms: plan.idle_ms };
+    let promotion =
+        Promotion { id, idle_ms: plan.idle_ms, is_idle_estimated: options.idle_ms.is_none() };
     for topic in &topics {
         let configs = fences.and_then(|it| it.as_ref().ok()?.get(&topic.name)).cloned();
         if configs.is_none() && !options.no_fence && obstacles == Obstacles::default() {
@@ -326,12 +327,23 @@ pub(super) fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
             return Some("the previous fence is still being lifted".to_owned());
         }
     }
+    if topic.is_fenced() || source.error.is_some() {
+        return first_reason(topic, &differs);
+    }
+    (not_idle(topic, promotion))
+        .or_else(|| first_reason(topic, &differs))
+        .or_else(|| predicted_failure(facts, topic).filter(|_| topic.wants_fence()))
+}
+
+/// Returns the reason why the source may still have a running producer.
+fn not_idle(topic: &TopicFacts, promotion: Promotion) -> Option<String> {
+    let source = &topic.source;
     // Idle time before the promotion does not count, because the producers only begin to move afterwards.
     let draining_ms =
         if source.state_epoch == topic.mirrored.state_epoch { source.state_ms } else { 0 };
     let quiet_ms = source.writes.map_or(draining_ms, |writes| writes.idle_ms.min(draining_ms));
     let idle_ms = i64::try_from(promotion.idle_ms).unwrap_or(i64::MAX);
-    if quiet_ms < idle_ms && !topic.is_fenced() && source.error.is_none() {
+    if quiet_ms < idle_ms {
         let mut producers = source.producers.clone();
         producers.retain(|producer| producer.writes.idle_ms < idle_ms.min(draining_ms));
         let advice = if producers.is_empty() {
@@ -341,7 +353,26 @@ pub(super) fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
         };
         return Some(format!("the source has not been idle for {} yet{advice}", age(idle_ms)));
     }
-    first_reason(topic, &differs)
+    let mut slow = topic.active_producers(0);
+    slow.retain(|producer| producer.writes.idle_ms < draining_ms && !producer.has_open_transaction);
+    (promotion.is_idle_estimated && !slow.is_empty()).then(|| {
+        format!(
+            "these producers may write to the source again: {}; stop or move them, and then repeat the promotion with \
+             --idle 0s",
+            describe_all(&slow)
+        )
+    })
+}
+
+/// Returns a reason for which the final sync is bound to fail. With a fence, neither cluster would then accept writes.
+fn predicted_failure(facts: &Facts, topic: &TopicFacts) -> Option<String> {
+    let id = |topic: &TopicFacts| topic.mirrored.promotion.map(|it| it.id);
+    let is_member = |name: &String| facts.topics.get(name).is_some_and(|it| id(it) == id(topic));
+    let groups = facts.sync.iter().flat_map(|sync| &sync.offsets.listed);
+    let mut diverged =
+        groups.filter(|it| it.state == GroupState::Diverged && it.topics.iter().all(is_member));
+    let errors = facts.sync_errors(&Matcher::exactly(&[&topic.name]));
+    errors.into_iter().next().or_else(|| diverged.find_map(|group| group.reason.clone()))
 }
 
 /// Returns the changes that complete the promotion of `topics`, which were ready in `before`. A final sync has happened
