@@ -48,6 +48,9 @@ pub(crate) fn begin(
     let mut permanent = refusals(facts, &topics, if options.no_fence { &[] } else { &done });
     permanent.extend(facts.sync_errors(matcher).into_iter().filter(|_| !facts.mirror.is_paused));
     let mut plan = plan(facts, matcher);
+    if options.no_fence && topics.iter().any(|topic| topic.wants_fence()) {
+        permanent.push("a promotion with a fence has begun; run `barnabas mirror cancel` before you pass --no-fence".to_owned());
+    }
     let Some(first) = topics.first().filter(|_| permanent.is_empty()) else {
         return if permanent.is_empty() {
             Ok((plan, Vec::new()))
