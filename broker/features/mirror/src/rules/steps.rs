@@ -67,6 +67,10 @@ fn fence_step(topic: &TopicFacts, may_set: bool) -> Option<Step> {
             ..fence.with_state(fence.state)
         })));
     }
+    // No request was ever sent, and an operator may have changed the configs since they were read.
+    if fence.state == FenceState::Lifting && fence.sender.is_none() && !view.remains {
+        return Some(Step::Record(None));
+    }
     if view.error.is_some() {
         return None;
     }
