@@ -197,9 +197,11 @@ impl ChangeArgs {
         status.topics.retain(|topic| is_selected(&topic.topic));
         self.output.show(&status.topics)?;
         status.problems.iter().for_each(|problem| print_stderr(&format!("problem: {problem}")));
-        let read_only = status.topics.iter().filter(|topic| topic.state != TopicState::Writable);
-        let (failed, new): (Vec<_>, Vec<_>) =
-            read_only.map(|it| it.topic.clone()).partition(|it| planned.contains(it));
+        let writable = status.topics.iter().filter(|topic| topic.state == TopicState::Writable);
+        let writable: BTreeSet<&String> = writable.map(|it| &it.topic).collect();
+        let failed: Vec<String> = planned.difference(&writable).map(|it| (*it).clone()).collect();
+        let mut new: Vec<String> = status.topics.iter().map(|it| it.topic.clone()).collect();
+        new.retain(|topic| !writable.contains(topic));
         let name = shell::operand(&target.name);
         if !failed.is_empty() {
             let topics = abbreviate(&failed);
