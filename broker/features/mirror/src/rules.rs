@@ -240,7 +240,7 @@ impl TopicFacts {
         };
         if let Some(writes) = self.source.writes.filter(|it| is_active(it) && is_longest(it)) {
             producers.push(Producer {
-                name: Some("the topic as a whole".to_owned()),
+                name: Some("all producers together".to_owned()),
                 writes,
                 ..Default::default()
             });

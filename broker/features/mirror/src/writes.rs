@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use broker_client::json_api::mirror::snapshot::{End, Producer, SourceTopic, Writes};
-use controller::features::mirror::image::{FenceState, MirrorTopic};
+use controller::features::mirror::image::{FenceState, MirrorState, MirrorTopic};
 use node_common::sort::OrderBy as _;
 
 /// A producer counts as stopped after this many times its longest pause.
@@ -21,6 +21,9 @@ const LISTED_MAX: usize = 20;
 
 /// It includes a nightly job.
 const LISTED_AGE_MAX_MS: i64 = 25 * 3_600_000;
+
+/// The producer IDs of returns and repairs are at least this high ([`MirrorTopic::return_producer_id`]).
+const RESERVED_IDS_START: i64 = 1 << 62;
 
 /// The usual time between two reads.
 const READ_INTERVAL_MS: i64 = 1_000;
@@ -122,6 +125,10 @@ impl History {
         }
         if self.state.is_none_or(|(epoch, _)| epoch != topic.state_epoch) {
             self.state = Some((topic.state_epoch, received_ms));
+            // The gap of a promotion that was cancelled or reversed is no pause of a producer.
+            if topic.state == MirrorState::Mirroring {
+                self.all = Series::default();
+            }
         }
         let total = |ends: &[End]| ends.iter().fold(0_i64, |sum, end| sum.wrapping_add(end.offset));
         if !self.ends.is_empty() && total(&ends) != total(&self.ends) {
@@ -185,6 +192,9 @@ impl History {
         for (id, Tracked { sample, series, dated_pause_ms, name }) in
             self.producers.iter().flatten()
         {
+            if *id >= RESERVED_IDS_START {
+                continue;
+            }
             let idle_ms = self.read_ms.saturating_sub(sample.dated_ms).max(0);
             let writes = series.until(self.read_ms).unwrap_or(Writes { idle_ms, pause_ms: 0 });
             let producer = Producer {

@@ -100,6 +100,16 @@ fn a_producer_that_reconnects_after_the_mirror_does_not_look_stopped() {
 }
 
 #[test]
+fn a_way_back_leaves_neither_a_pause_nor_a_producer() {
+    let mut source = Source::default();
+    source.run(5, &[(1, 1)]);
+    source.run(100, &[(source.topic.return_producer_id().0, 100)]);
+    source.topic.state_epoch += 1;
+    let topic = source.run(3, &[(2, 1)]);
+    assert_eq!((topic.writes.unwrap().pause_ms, topic.producer_count), (1_000, 2));
+}
+
+#[test]
 fn a_single_long_pause_is_forgotten() {
     let mut source = Source::default();
     source.run(120, &[(1, 60)]);
