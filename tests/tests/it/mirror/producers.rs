@@ -44,8 +44,8 @@ fn the_producers_on_the_source_are_named_until_they_are_idle() {
     let request = produce_request(BatchBuilder::new(), ("refunds", &[0]), &records);
     assert_eq!(client.call(9, &request).responses[0].partition_responses[0].error_code, 0);
     let reasons = obstacles(&pair, "--idle 5m");
-    assert_contains(&reasons, "orders: producers use the source; stop or move checkout (");
-    assert_contains(&reasons, "refunds: producers use the source; stop or move unidentified (");
+    assert_contains(&reasons, "orders: producers use the source; stop checkout (");
+    assert_contains(&reasons, "refunds: producers use the source; stop unidentified (");
 
     pair.mirror.run("wait --idle 1ms --exclude orders");
     assert_contains(obstacles(&pair, "--idle 1ms"), "open transaction");

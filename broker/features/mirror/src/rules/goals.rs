@@ -160,9 +160,9 @@ fn transient_reason(topic: &TopicFacts, idle_ms: i64) -> Option<String> {
     match (topic.source_use(idle_ms), &topic.source.error) {
         (SourceUse::Fenced, _) => None,
         (SourceUse::Active, _) => Some(match &topic.active_producers(idle_ms)[..] {
-            [] => "producers use the source; stop or move them".to_owned(),
+            [] => "producers use the source; stop them".to_owned(),
             producers => {
-                format!("producers use the source; stop or move {}", describe_all(producers))
+                format!("producers use the source; stop {}", describe_all(producers))
             }
         }),
         (SourceUse::Unknown, Some(error)) => Some(error.clone()),

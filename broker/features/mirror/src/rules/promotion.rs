@@ -153,7 +153,7 @@ fn default_idle_ms(topics: &[&TopicFacts], refusals: &mut Vec<String>) -> u64 {
         if !slow.is_empty() {
             refusals.push(format!(
                 "topic {} has producers that pause for more than {}, so the promotion cannot verify that they have \
-                 stopped: {}; stop or move them, and pass --idle 30s",
+                 stopped: {}; stop them, pass --idle 30s, and start them against this cluster afterwards",
                 topic.name,
                 age(IDLE_MAX_MS / PAUSE_FACTOR),
                 describe_all(&slow)

@@ -284,7 +284,7 @@ fn topic_notes(facts: &Facts) -> Vec<String> {
         // A standby has its clients on the source, but a migration must move them all.
         notes.extend(about(
             &topic_names(facts, &|topic| topic.source_use(ACTIVE_MS) == SourceUse::Active),
-            "these topics have had producers on the source recently: {}; stop or move them",
+            "these topics have had producers on the source recently: {}; move them once their topics are promoted",
         ));
         let groups = facts
             .sync
