@@ -290,7 +290,7 @@ impl DeleteArgs {
                 None => format!("--unset {name}"),
             });
             print_stderr(&format!(
-                "topic {} stays fenced; to lift the fence without the mirror, run this against the source: barnabas \
+                "topic {} stays fenced; to lift the fence without the mirror, run this with the source's -b and -F options: barnabas \
                  topic alter {}",
                 topic.topic,
                 shell::operand_with(&topic.topic, &options.collect::<Vec<_>>().join(" "))

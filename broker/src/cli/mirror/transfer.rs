@@ -89,7 +89,12 @@ impl TransferArgs {
         let servers = configs.get(BOOTSTRAP_SERVERS).unwrap_or_default();
         let config = client_config(self.target.cluster.timeout());
         let source = Cluster::connect(&seeds, Route::Advertised, config).await;
-        let source = source.map_err(TransferError::Source)?;
+        let source = source.map_err(|error| {
+            let error = TransferError::Source(error);
+            Failure::new(format!(
+                "{error}; if the source uses TLS or SASL, pass --source-config FILE"
+            ))
+        })?;
         let actual = source.id().unwrap_or_default();
         if actual != expected {
             return Err(Failure::new(format!(
