@@ -7,6 +7,7 @@
 mod commit_log;
 pub(crate) mod configs;
 mod read;
+mod report;
 mod round;
 pub(crate) mod share;
 pub(crate) mod share_state;
@@ -29,8 +30,9 @@ use tokio::time::Instant;
 
 use self::commit_log::CommitLog;
 use self::read::Known;
-pub(crate) use self::round::Scope;
-use self::round::{Report, Round};
+use self::report::Report;
+pub(crate) use self::report::Scope;
+use self::round::Round;
 use self::target::is_synced;
 pub(crate) use self::write::{commit, send};
 use crate::check::Visibility;
@@ -180,39 +182,33 @@ impl OffsetSync {
         source: &Cluster,
         scope: Scope<'_>,
     ) -> Answer {
-        let mut single = match scope {
-            Scope::Group(group) => Some(Known::from([(group.to_owned(), false)])),
-            _ => None,
+        let round = match scope {
+            Scope::Group(name) => Round::check_group(context, mirror, source, name).await,
+            _ => Round::run(context, mirror, source, scope, &mut self.known).await,
         };
-        let mut round =
-            Round::run(context, mirror, source, scope, single.as_mut().unwrap_or(&mut self.known))
-                .await;
-        round.check_group(mirror, source).await;
         let groups = groups_with_configs(&round);
+        let validate_only = scope.is_read_only();
         let configs =
-            configs::sync(context, &mirror.name, source, &groups, &[], single.is_some()).await;
+            configs::sync(context, &mirror.name, source, &groups, &[], validate_only).await;
         // A source that does not report the permissions gets the benefit of the doubt, because the reads have succeeded.
         let visibility = match scope {
             Scope::Preflight(_) => Visibility::read(source).await.unwrap_or_default(),
             _ => Visibility::default(),
         };
-        let gap = round.gap.filter(|_| single.is_none()).map(|gap| gap.to_string());
         let mut answer = Answer {
-            error: round.error.or(gap),
+            error: round.error.or(round.gap.map(|gap| gap.to_string())),
             hides_groups: visibility.hides_groups,
             ..Answer::default()
         };
         for (name, mut report) in round.reports {
             match &configs {
-                Ok(true) if single.is_some() => {
-                    report.raise(
-                        GroupState::Behind,
-                        Some(format!("the configs of group {name} have not been copied yet")),
-                    );
+                Ok(true) if validate_only => {
+                    let reason = format!("the configs of group {name} have not been copied yet");
+                    report.raise(GroupState::Behind, reason);
                 }
                 // Only the configs of a share group decide which records it gets.
                 Err(reason) if report.status.is_share_group => {
-                    report.raise(GroupState::Unknown, Some(reason.clone()))
+                    report.raise(GroupState::Unknown, reason.clone())
                 }
                 _ => {}
             }
@@ -224,23 +220,11 @@ impl OffsetSync {
                     "the mirror's user cannot read the last acknowledgements of share group {name}, so their records \
                      would be repeated; grant ClusterAction on the cluster, or exclude the group"
                 );
-                report.raise(GroupState::Unknown, Some(reason));
+                report.raise(GroupState::Unknown, reason);
             }
             report.status.source_idle_ms = self.history.get(&name).map_or(0, History::idle_ms);
             answer.moved.extend(report.keeps_local_offsets.then_some(name));
             answer.groups.push(report.status);
-        }
-        // A client that repairs a share group needs its type even if the group cannot be compared.
-        if let Some((group, true)) =
-            single.and_then(|mut known| known.pop_first()).filter(|_| answer.groups.is_empty())
-            && answer.error.is_some()
-        {
-            answer.groups.push(GroupStatus {
-                group,
-                is_share_group: true,
-                state: GroupState::Unknown,
-                ..Default::default()
-            });
         }
         answer
     }
@@ -325,7 +309,7 @@ fn urgency(group: &GroupStatus) -> (bool, bool, bool, Option<Reverse<u64>>, bool
 }
 
 /// Returns the groups whose configs follow the source. Like the offsets, they stop doing so when a group is in use here.
-fn groups_with_configs<'a>(round: &'a Round<'_>) -> Vec<&'a str> {
+fn groups_with_configs(round: &Round) -> Vec<&str> {
     let follows = |state| matches!(state, GroupState::Synced | GroupState::Behind);
     let reports = round.reports.iter();
     let reports = reports.filter(|(_, report)| report.has_configs && follows(report.status.state));

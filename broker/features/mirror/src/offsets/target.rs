@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_client::group_offsets::GroupOffset;
 use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::json_api::mirror::groups::PartitionCommit;
 use broker_client::json_api::mirror::snapshot::End;
@@ -10,8 +11,11 @@ use controller::features::mirror::image::{MirrorState, MirrorTopic};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, Uuid};
 
-use super::read::SourceOffset;
 use crate::context::LocalTopic;
+use crate::topics::SourceId;
+
+/// By topic name.
+pub(super) type Targets = BTreeMap<String, Target>;
 
 /// Returns whether the offsets for a topic are synced. After a failover, the source may have progress whose results this
 /// cluster lacks, so a group must repeat those records.
@@ -23,13 +27,14 @@ pub(super) fn is_synced(topic: &MirrorTopic) -> bool {
 /// A topic whose offsets are synced.
 #[derive(Debug, Default)]
 pub(super) struct Target {
+    pub(super) name: String,
     pub(super) id: Uuid,
     pub(super) source_id: Uuid,
     pub(super) since_ms: i64,
     pub(super) partition_count: i32,
     pub(super) has_transactions: bool,
     /// The first leader epoch of partition 0 after the promotion, or `None` if the topic is still being mirrored.
-    first_local_epoch: Option<i32>,
+    pub(super) first_local_epoch: Option<i32>,
     /// Ordered by index. It lacks the partitions whose leader did not respond. After a promotion, it has the cutover
     /// offsets in place of the high watermarks.
     pub(super) partitions: Vec<PartitionProgress>,
@@ -39,7 +44,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Returns the targets of a mirror by name.
-    pub(super) fn all(image: &MetadataImage, mirror: &str) -> BTreeMap<String, Self> {
+    pub(super) fn all(image: &MetadataImage, mirror: &str) -> Targets {
         let mut targets = BTreeMap::new();
         for local in LocalTopic::all(image, mirror) {
             let id = local.topic.id;
@@ -63,6 +68,7 @@ impl Target {
                 }
             }
             let target = Self {
+                name: local.name().to_owned(),
                 id,
                 source_id: local.mirrored.source_topic_id,
                 since_ms: local.mirrored.since_ms,
@@ -75,6 +81,10 @@ impl Target {
             targets.insert(local.name().to_owned(), target);
         }
         targets
+    }
+
+    pub(super) fn on_source(&self) -> SourceId<'_> {
+        (&self.name, self.source_id)
     }
 
     pub(super) fn is_promoted(&self) -> bool {
@@ -96,7 +106,7 @@ impl Target {
     }
 
     /// Returns the local commit for an offset of the source, or the reason why there is none.
-    pub(super) fn translate(&self, entry: &SourceOffset) -> Result<PartitionCommit, String> {
+    pub(super) fn translate(&self, entry: &GroupOffset) -> Result<PartitionCommit, String> {
         match ErrorCode::from_code(entry.error_code).unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => {}
             ErrorCode::UnstableOffsetCommit => return Err("its transaction is open".to_owned()),
@@ -127,7 +137,7 @@ mod tests {
     fn translate(offset: i64, leader_epoch: i32) -> (i64, i32) {
         let partitions =
             vec![PartitionProgress { leader_epoch: 7, high_watermark: 100, ..Default::default() }];
-        let entry = SourceOffset { offset, leader_epoch, ..Default::default() };
+        let entry = GroupOffset { offset, leader_epoch, ..Default::default() };
         let commit = Target { partitions, ..Target::default() }.translate(&entry).unwrap();
         (commit.offset, commit.leader_epoch)
     }
