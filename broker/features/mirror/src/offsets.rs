@@ -279,21 +279,25 @@ impl OffsetSync {
 /// rehearsed groups when the source is gone.
 fn keep_local_use(previous: &[GroupStatus], reports: &mut BTreeMap<String, Report>) {
     for old in previous.iter().filter(|it| it.destination != GroupActivity::default()) {
-        let report = reports.entry(old.group.clone()).or_insert_with(|| {
-            let reason = format!("group {} could not be read on the source", old.group);
-            let status = GroupStatus {
-                state: GroupState::Unknown,
-                reason: Some(reason),
-                source: GroupActivity::default(),
-                is_left_behind: false,
-                ..old.clone()
-            };
-            Report { status, ..Report::default() }
+        let report = reports.entry(old.group.clone()).or_insert_with(|| Report {
+            status: unread(old, "could not be read on the source"),
+            ..Report::default()
         });
         if report.status.state == GroupState::Unknown {
             report.status.destination = old.destination;
             report.status.topics.clone_from(&old.topics);
         }
+    }
+}
+
+/// Returns a group without what was known about it on the source. `reason` continues a sentence about the group.
+fn unread(group: &GroupStatus, reason: &str) -> GroupStatus {
+    GroupStatus {
+        state: GroupState::Unknown,
+        reason: Some(format!("group {} {reason}", group.group)),
+        source: GroupActivity::default(),
+        is_left_behind: false,
+        ..group.clone()
     }
 }
 
@@ -318,20 +322,11 @@ fn groups_with_configs(round: &Round) -> Vec<&str> {
 
 /// Clears the state of the groups while the source is not being read. Consumers move here when it fails.
 fn mark_unknown(status: &mut OffsetsStatus) {
-    let mut listed = std::mem::take(&mut status.listed);
-    for group in &mut listed {
-        group.source = GroupActivity::default();
-        group.is_left_behind = false;
-        group.state = GroupState::Unknown;
-        group.reason = Some(format!(
-            "group {} is not being read, because the mirror is paused or its source is unavailable",
-            group.group
-        ));
-    }
+    let reason = "is not being read, because the mirror is paused or its source is unavailable";
     *status = OffsetsStatus {
         synced_at_ms: status.synced_at_ms,
         groups: status.groups,
-        listed,
+        listed: status.listed.iter().map(|group| unread(group, reason)).collect(),
         error: status.error.take(),
         ..OffsetsStatus::default()
     };
