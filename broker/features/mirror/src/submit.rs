@@ -17,32 +17,37 @@ pub(crate) async fn submit_in_batches(
     changes: Vec<MirrorChange>,
 ) -> Result<Vec<Result<(), ApiError>>, ControllerError> {
     let mut results = Vec::with_capacity(changes.len());
-    let batches = split(&controller.image(), changes);
+    let batches = split(changes, WEIGHT_PER_COMMAND, |change| weight(&controller.image(), change));
     for batch in batches {
         results.extend(controller.submit(ChangeMirrors(batch)).await?);
     }
     Ok(results)
 }
 
-fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorChange>> {
+fn weight(image: &MetadataImage, change: &MirrorChange) -> usize {
+    match change {
+        MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),
+        MirrorChange::Block(topic) | MirrorChange::Truncate(topic) => topic.partitions.len(),
+        // The topics of a promotion must begin to drain together, or the first ones could complete alone.
+        MirrorChange::Topic { change: MirrorTopicChange::Drain(..), .. } => 1,
+        MirrorChange::Topic { topic_id, .. } => {
+            image.topics.by_id(topic_id).map_or(1, |topic| topic.partitions().len())
+        }
+        _ => 1,
+    }
+}
+
+/// Splits `items` into batches, each of which ends with the item that brings its weight to `limit`.
+pub(crate) fn split<T>(items: Vec<T>, limit: usize, weight: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
     let mut batches = Vec::new();
     let mut batch = Vec::new();
-    let mut weight = 0;
-    for change in changes {
-        weight += match &change {
-            MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),
-            MirrorChange::Block(topic) | MirrorChange::Truncate(topic) => topic.partitions.len(),
-            // The topics of a promotion must begin to drain together, or the first ones could complete alone.
-            MirrorChange::Topic { change: MirrorTopicChange::Drain(..), .. } => 1,
-            MirrorChange::Topic { topic_id, .. } => {
-                image.topics.by_id(topic_id).map_or(1, |topic| topic.partitions().len())
-            }
-            _ => 1,
-        };
-        batch.push(change);
-        if weight >= WEIGHT_PER_COMMAND {
+    let mut total = 0;
+    for item in items {
+        total += weight(&item);
+        batch.push(item);
+        if total >= limit {
             batches.push(std::mem::take(&mut batch));
-            weight = 0;
+            total = 0;
         }
     }
     batches.extend((!batch.is_empty()).then_some(batch));

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{is_synced, share};
 use crate::context::Context;
+use crate::submit::split;
 
 /// The group and the topic of a commit, and its result.
 type Outcome = ((String, String), Result<CommitOutcome, ErrorCode>);
@@ -60,48 +61,39 @@ async fn send_once(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome>
         });
         by_coordinator.entry(coordinator).or_default().push(commit);
     }
-    let mut sends = Vec::new();
-    for (coordinator, commits) in by_coordinator {
-        sends.push(send_to(context, coordinator, commits));
-    }
+    let sends = by_coordinator.into_iter().map(|(id, commits)| send_to(context, id, commits));
     join_all(sends).await.concat()
 }
 
 async fn send_to(
     context: &Context,
-    mut coordinator: Option<BrokerId>,
-    mut commits: Vec<GroupCommit>,
+    coordinator: Option<BrokerId>,
+    commits: Vec<GroupCommit>,
 ) -> Vec<Outcome> {
-    let mut results = Vec::new();
-    while !commits.is_empty() {
-        let (mut chunk, mut bytes) = (Vec::new(), 0);
-        while bytes < REQUEST_BYTES
-            && let Some(commit) = commits.pop()
-        {
-            bytes += ENTRY_BYTES + commit.group.len() + commit.topic.len();
-            bytes +=
-                commit.partitions.iter().map(|it| ENTRY_BYTES + it.metadata.len()).sum::<usize>();
-            chunk.push(commit);
-        }
-        let keys: Vec<_> = chunk.iter().map(|it| (it.group.clone(), it.topic.clone())).collect();
-        let mut outcomes: Vec<Result<CommitOutcome, i16>> = Vec::new();
-        if let Some(id) = coordinator {
-            match context.call(id, PeerRequest::CommitOffsets(chunk)).await {
-                Ok(response) => outcomes = response,
-                Err(error) => {
-                    tracing::debug!(broker = id.0, %error, "Failed to send mirrored offsets");
-                    // Each further request would wait for the same timeout.
-                    coordinator = None;
-                }
+    let missing = ErrorCode::CoordinatorNotAvailable;
+    let unanswered = |it: &GroupCommit| ((it.group.clone(), it.topic.clone()), Err(missing));
+    let mut outcomes: Vec<Outcome> = commits.iter().map(unanswered).collect();
+    let Some(id) = coordinator else { return outcomes };
+    let mut results: Vec<Result<CommitOutcome, i16>> = Vec::new();
+    for batch in split(commits, REQUEST_BYTES, json_bytes) {
+        match context.call(id, PeerRequest::CommitOffsets(batch)).await {
+            Ok(mut response) => results.append(&mut response),
+            Err(error) => {
+                tracing::debug!(broker = id.0, %error, "Failed to send mirrored offsets");
+                // Each further request would wait for the same timeout.
+                break;
             }
         }
-        for (index, key) in keys.into_iter().enumerate() {
-            let missing = ErrorCode::CoordinatorNotAvailable;
-            let outcome = outcomes.get(index).copied().unwrap_or(Err(missing.code()));
-            results.push((key, outcome.map_err(|it| ErrorCode::from_code(it).unwrap_or(missing))));
-        }
     }
-    results
+    for ((_, outcome), result) in outcomes.iter_mut().zip(results) {
+        *outcome = result.map_err(|code| ErrorCode::from_code(code).unwrap_or(missing));
+    }
+    outcomes
+}
+
+fn json_bytes(commit: &GroupCommit) -> usize {
+    let partitions = commit.partitions.iter().map(|it| ENTRY_BYTES + it.metadata.len());
+    ENTRY_BYTES + commit.group.len() + commit.topic.len() + partitions.sum::<usize>()
 }
 
 /// Writes offsets with this broker's coordinator, and returns an outcome or an error code for each commit.
@@ -109,11 +101,8 @@ pub(crate) async fn commit(
     context: &Context,
     commits: &[GroupCommit],
 ) -> Vec<Result<CommitOutcome, i16>> {
-    let mut results = Vec::new();
-    for commit in commits {
-        results.push(commit_one(context, commit));
-    }
-    join_all(results).await.into_iter().map(|it| it.map_err(i16::from)).collect()
+    let results = join_all(commits.iter().map(|commit| commit_one(context, commit))).await;
+    results.into_iter().map(|it| it.map_err(i16::from)).collect()
 }
 
 async fn commit_one(context: &Context, commit: &GroupCommit) -> Result<CommitOutcome, ErrorCode> {
