@@ -21,9 +21,9 @@ use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use bytes::Bytes;
 use controller::command::{Barrier, MirrorChange, MirrorTopicChange, ValidateMirrors};
-use controller::features::mirror::image::{Cutover, MirrorTopic};
+use controller::features::mirror::image::{Cutover, Mirror, MirrorTopic};
 use controller::image::topics::TopicImage;
-use controller::{ApiError, BoxFuture, MetadataImage};
+use controller::{ApiError, BoxFuture, ControllerError, MetadataImage};
 use futures_util::future::join_all;
 use node_common::sort::OrderBy as _;
 use protocol_codec::{BrokerId, ErrorCode, Offset, Uuid};
@@ -86,11 +86,8 @@ impl Context {
 
     async fn exchange(&self, broker: BrokerId, request: PeerRequest) -> Result<Bytes, ApiError> {
         let is_query = matches!(request, PeerRequest::Snapshot { query: Some(_), .. });
-        let (link, limit) = if is_query {
-            (Link::MirrorQueries, QUERY_TIMEOUT)
-        } else {
-            (Link::Mirrors, PEER_TIMEOUT)
-        };
+        let link = if is_query { Link::MirrorQueries } else { Link::Mirrors };
+        let limit = if is_query { QUERY_TIMEOUT } else { PEER_TIMEOUT };
         let unreachable = || {
             ApiError::new(ErrorCode::NetworkException, format!("broker {broker} does not respond"))
         };
@@ -140,12 +137,15 @@ impl Context {
         topics
     }
 
+    /// Returns the mirror `name`, or `RESOURCE_NOT_FOUND`.
+    pub(crate) fn mirror(&self, name: &str) -> Result<Arc<Mirror>, ApiError> {
+        self.node.image().mirrors.get(name).cloned().ok_or_else(|| unknown_mirror(name))
+    }
+
     /// Returns an image with all changes that the active controller has committed.
     pub(crate) async fn latest_image(&self) -> Result<Arc<MetadataImage>, ApiError> {
-        match self.node.controller.submit(Barrier).await {
-            Ok(()) => Ok(self.node.image()),
-            Err(error) => Err(ApiError::new(error.error_code(), error.to_string())),
-        }
+        self.node.controller.submit(Barrier).await.map_err(controller_error)?;
+        Ok(self.node.image())
     }
 
     /// Returns the latest snapshot of a mirror's source, or a new one for a `query`. Returns `None` if no reachable broker
@@ -169,7 +169,7 @@ impl Context {
         mirror: &str,
         query: Option<Query>,
     ) -> Result<Facts, ApiError> {
-        self.node.image().mirrors.get(mirror).ok_or_else(|| unknown_mirror(mirror))?;
+        self.mirror(mirror)?;
         let (snapshot, progress) = if query.is_some() {
             let snapshot = self.snapshot(mirror, query).await;
             // The sync task may have created topics.
@@ -195,10 +195,7 @@ impl Context {
     /// Returns the first error that the controller would find in the changes.
     pub(crate) async fn validate(&self, changes: Vec<MirrorChange>) -> Result<(), ApiError> {
         let results = self.node.controller.submit(ValidateMirrors(changes)).await;
-        results
-            .map_err(|error| ApiError::new(error.error_code(), error.to_string()))?
-            .into_iter()
-            .collect()
+        results.map_err(controller_error)?.into_iter().collect()
     }
 
     /// Submits changes to the controller, and returns the result of each.
@@ -206,8 +203,7 @@ impl Context {
         &self,
         changes: Vec<MirrorChange>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-        let results = submit_in_batches(&self.node.controller, changes).await;
-        results.map_err(|error| ApiError::new(error.error_code(), error.to_string()))
+        submit_in_batches(&self.node.controller, changes).await.map_err(controller_error)
     }
 
     /// Like [`Self::submit`], but returns only the first error. The other changes take effect regardless.
@@ -255,6 +251,10 @@ impl<'a> LocalTopic<'a> {
     }
 }
 
+fn controller_error(error: ControllerError) -> ApiError {
+    ApiError::new(error.error_code(), error.to_string())
+}
+
 fn api_error(error: ClusterError) -> ApiError {
     ApiError::new(error.code().unwrap_or(ErrorCode::NetworkException), error.to_string())
 }
@@ -274,7 +274,7 @@ pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
     image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id).min()
 }
 
-pub(crate) fn unknown_mirror(name: &str) -> ApiError {
+fn unknown_mirror(name: &str) -> ApiError {
     let message = format!("there is no mirror {name}; `barnabas mirror list` shows all mirrors");
     ApiError::new(ErrorCode::ResourceNotFound, message)
 }

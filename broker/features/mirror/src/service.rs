@@ -24,13 +24,13 @@ use storage::fs::Fs;
 use tokio::runtime::Handle;
 
 use crate::context::{
-    Context, CreateTopic, LocalPeer, ShareStore, may_retire_source, syncing_broker, unknown_mirror,
+    Context, CreateTopic, LocalPeer, ShareStore, may_retire_source, syncing_broker,
 };
 use crate::fetcher::Fetchers;
 use crate::rules::{Facts, goals, status};
 use crate::selection::Matcher;
 use crate::source::Sources;
-use crate::sync::SyncTask;
+use crate::sync::{Shared, SyncTask};
 use crate::{check, cutover, definition, offsets, resync, rewind, transfer};
 
 /// An attempt to begin or cancel a cutover fails if a topic changes its state at the same time.
@@ -121,7 +121,8 @@ impl Mirroring {
                 encode_body(&self.alter(&mirror, version, settings).await?)
             }
             MirrorRequest::Delete { mirror, dry_run } => {
-                let changes = vec![MirrorChange::DeleteMirror(self.find(&mirror)?.name.clone())];
+                let changes =
+                    vec![MirrorChange::DeleteMirror(context.mirror(&mirror)?.name.clone())];
                 encode_body(&if dry_run {
                     context.validate(changes).await?
                 } else {
@@ -139,27 +140,28 @@ impl Mirroring {
                 encode_body(&cutover::promote(context, &mirror, &topics, &options, dry_run).await?)
             }
             MirrorRequest::Failover { mirror, topics, dry_run } => encode_body(
-                &cutover::fail_over(context, &self.find(&mirror)?.name, &topics, dry_run).await?,
+                &cutover::fail_over(context, &context.mirror(&mirror)?.name, &topics, dry_run)
+                    .await?,
             ),
-            MirrorRequest::Cancel { mirror, topics } => {
-                encode_body(&cutover::cancel(context, &self.find(&mirror)?.name, &topics).await?)
-            }
-            MirrorRequest::Unfence { mirror, topics } => {
-                encode_body(&cutover::unfence(context, &self.find(&mirror)?.name, &topics).await?)
-            }
+            MirrorRequest::Cancel { mirror, topics } => encode_body(
+                &cutover::cancel(context, &context.mirror(&mirror)?.name, &topics).await?,
+            ),
+            MirrorRequest::Unfence { mirror, topics } => encode_body(
+                &cutover::unfence(context, &context.mirror(&mirror)?.name, &topics).await?,
+            ),
             MirrorRequest::Resync { mirror, topics, dry_run, confirmed } => {
-                let mirror = self.find(&mirror)?;
+                let mirror = context.mirror(&mirror)?;
                 encode_body(&resync::resync(context, &mirror, &topics, dry_run, confirmed).await?)
             }
             MirrorRequest::DescribeTransfer { mirror, topics, direction } => {
-                let mirror = self.find(&mirror)?;
+                let mirror = context.mirror(&mirror)?;
                 encode_body(&transfer::describe(context, &mirror, &topics, direction).await?)
             }
             MirrorRequest::CompareOffsets(it) => {
-                encode_body(&transfer::compare(context, &*self.find(&it.mirror)?, it).await?)
+                encode_body(&transfer::compare(context, &*context.mirror(&it.mirror)?, it).await?)
             }
             MirrorRequest::AdvanceTransfer { mirror, steps } => {
-                encode_body(&transfer::advance(context, &*self.find(&mirror)?, steps).await?)
+                encode_body(&transfer::advance(context, &*context.mirror(&mirror)?, steps).await?)
             }
             MirrorRequest::Cutovers { source_cluster_id } => {
                 // With stale metadata, the other cluster would truncate to an earlier cutover.
@@ -189,8 +191,8 @@ impl Mirroring {
                 goals::group_synced(&self.group_facts(mirror, &group).await?, &group)
             }
             Goal::SourceUnused { topics, idle_ms } => {
-                let (matcher, idle_ms) =
-                    (Matcher::of(&topics)?, i64::try_from(idle_ms).unwrap_or(i64::MAX));
+                let matcher = Matcher::of(&topics)?;
+                let idle_ms = i64::try_from(idle_ms).unwrap_or(i64::MAX);
                 goals::source_unused(&facts.await?, &matcher, idle_ms)
             }
         })
@@ -198,7 +200,7 @@ impl Mirroring {
 
     /// Fails unless the mirror selects the group, because its credentials must not reveal the source's other groups.
     async fn group_facts(&self, mirror: &str, group: &str) -> Result<Facts, ApiError> {
-        if !Matcher::of(&self.find(mirror)?.groups)?.matches(group) {
+        if !Matcher::of(&self.context.mirror(mirror)?.groups)?.matches(group) {
             return Err(ApiError::invalid(format!(
                 "the offsets of group {group} are not synced, because the mirror does not select it; add it with \
                  barnabas mirror alter --groups"
@@ -211,14 +213,10 @@ impl Mirroring {
     async fn execute_for_peer(&self, request: PeerRequest) -> Result<Bytes, ApiError> {
         match request {
             PeerRequest::Progress { mirror } => encode_body(&self.fetchers.progress(&mirror)),
-            PeerRequest::Snapshot { mirror, query } => {
-                let task =
-                    self.tasks.lock().running.get(mirror.as_str()).map(|it| it.shared.clone());
-                encode_body(&match (task, query) {
-                    (Some(task), Some(query)) => task.query(query).await,
-                    (task, _) => task.map(|task| task.latest()),
-                })
-            }
+            PeerRequest::Snapshot { mirror, query } => match (self.task(&mirror), query) {
+                (Some(task), Some(query)) => encode_body(&task.query(query).await),
+                (task, _) => encode_body(&task.map(|task| task.latest())),
+            },
             PeerRequest::CheckSource { mirror, cluster_id } => {
                 encode_body(&check::check_this_broker(&self.context, &mirror, &cluster_id).await?)
             }
@@ -235,8 +233,9 @@ impl Mirroring {
         }
     }
 
-    fn find(&self, name: &str) -> Result<Arc<Mirror>, ApiError> {
-        self.context.node.image().mirrors.get(name).cloned().ok_or_else(|| unknown_mirror(name))
+    /// Returns the sync task of a mirror if this broker runs it.
+    fn task(&self, mirror: &str) -> Option<Arc<Shared>> {
+        self.tasks.lock().running.get(mirror).map(|task| task.shared.clone())
     }
 
     async fn create(&self, name: &str, settings: Settings) -> Result<Option<String>, ApiError> {
@@ -254,7 +253,7 @@ impl Mirroring {
         version: u64,
         settings: Settings,
     ) -> Result<Option<String>, ApiError> {
-        let current = self.find(name)?;
+        let current = self.context.mirror(name)?;
         // A mirror that has ended creates no topics by itself, and a change of another setting must not revive it.
         let adds_topics = may_retire_source(&self.context.node.image(), name)
             && (current.topics != settings.topics
@@ -262,12 +261,8 @@ impl Mirroring {
                 || definition::settings(&current) == settings);
         let base = Mirror { version: version.saturating_add(1), ..Mirror::clone(&current) };
         let mirror = definition::apply(base, settings, &self.context.node.config())?;
-        self.store(
-            Some(Arc::new(Mirror { version, ..Mirror::clone(&current) })),
-            mirror,
-            adds_topics,
-        )
-        .await
+        let expected = Arc::new(Mirror { version, ..Mirror::clone(&current) });
+        self.store(Some(expected), mirror, adds_topics).await
     }
 
     /// Stores a mirror. With `adds_topics`, it creates the source's new topics now, so that the operator's next step
@@ -279,17 +274,14 @@ impl Mirroring {
         adds_topics: bool,
     ) -> Result<Option<String>, ApiError> {
         let mirror = Arc::new(mirror);
-        self.context
-            .submit_all(vec![MirrorChange::SetMirror { expected, mirror: mirror.clone() }])
-            .await?;
+        let change = MirrorChange::SetMirror { expected, mirror: mirror.clone() };
+        self.context.submit_all(vec![change]).await?;
         if !adds_topics || mirror.is_paused {
             return Ok(None);
         }
         let facts = self.context.facts(&mirror.name, Some(Query::NewTopics)).await?;
-        Ok(Facts { may_retire_source: false, ..facts }
-            .sync_errors(&Matcher::ALL)
-            .into_iter()
-            .next())
+        let facts = Facts { may_retire_source: false, ..facts };
+        Ok(facts.sync_errors(&Matcher::ALL).into_iter().next())
     }
 
     fn update_tasks(&self, tasks: &mut Tasks, image: &MetadataImage) {
@@ -302,10 +294,8 @@ impl Mirroring {
         }
         let _entered = runtime.enter();
         tasks.running.retain(|name, task| {
-            image
-                .mirrors
-                .get(name)
-                .is_some_and(|mirror| mirror.source_cluster_id == task.source_cluster_id)
+            let mirror = image.mirrors.get(name);
+            mirror.is_some_and(|mirror| mirror.source_cluster_id == task.source_cluster_id)
         });
         for (name, mirror) in &image.mirrors.by_name {
             let start = || SyncTask::start(self.context.clone(), mirror, image.last_applied.index);
@@ -332,18 +322,12 @@ impl Component for Mirroring {
     }
 
     fn collect(&self, out: &mut Exposition) {
-        let running: Vec<_> = self
-            .tasks
-            .lock()
-            .running
-            .iter()
-            .map(|(name, it)| (name.clone(), it.shared.clone()))
-            .collect();
-        for facts in running
-            .iter()
-            .filter_map(|(name, it)| self.context.local_facts(name, Some(it.latest())).ok())
-        {
-            status::collect(&facts, self.context.node.clock.wall_ms(), out);
+        for name in self.context.node.image().mirrors.by_name.keys() {
+            if let Some(task) = self.task(name)
+                && let Ok(facts) = self.context.local_facts(name, Some(task.latest()))
+            {
+                status::collect(&facts, self.context.node.clock.wall_ms(), out);
+            }
         }
     }
 
