@@ -236,6 +236,13 @@ impl<'a> LocalTopic<'a> {
         topics
     }
 
+    /// Returns the topic `name` if it belongs to `mirror`.
+    pub(crate) fn find(image: &'a MetadataImage, mirror: &str, name: &str) -> Option<Self> {
+        let topic = image.topics.by_name(name)?;
+        let mirrored = image.mirrors.topic(&topic.id).filter(|it| &*it.mirror == mirror)?;
+        Some(Self { topic, mirrored })
+    }
+
     pub(crate) fn name(self) -> &'a str {
         &self.topic.name
     }

@@ -16,7 +16,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 use crate::configs::{self, Described};
 use crate::context::{Context, LocalTopic, message, source_error};
 use crate::selection::Matcher;
-use crate::{definition, delete_retention};
+use crate::{acls, definition, delete_retention};
 
 /// The name of a topic, and its ID on the source. [`Uuid::ZERO`] matches any ID.
 pub(crate) type SourceId<'a> = (&'a str, Uuid);
@@ -185,9 +185,12 @@ pub(crate) async fn sync(
 ) -> Result<Report, ApiError> {
     let (mut planned, mut report) = plan(context, mirror, source).await?;
     let is_new = |change: &MirrorChange| matches!(change, MirrorChange::CreateTopic(_));
-    if planned.iter().any(|(_, change)| is_new(change))
-        && let Some(reason) = protect_new_topics(context, mirror, source).await
+    // The ACLs may be as new as the topics, whose records must not be readable for users whom the source denies.
+    if mirror.syncs_acls
+        && planned.iter().any(|(_, change)| is_new(change))
+        && let Some(error) = acls::sync(context, mirror, source).await.error
     {
+        let reason = format!("the topic is not created until the ACLs are synced: {error}");
         for (name, _) in planned.extract_if(.., |(_, change)| is_new(change)) {
             report.errors.insert(name, reason.clone());
         }
@@ -212,27 +215,11 @@ pub(crate) async fn find_unmirrored(
     mirror: &Mirror,
     source: &Cluster,
 ) -> Result<Report, ApiError> {
-    let (listed, image) = (SourceTopics::read(source, None).await?, context.node.image());
-    let is_mirrored = |name: &str| {
-        let topic = image.topics.by_name(name).and_then(|topic| image.mirrors.topic(&topic.id));
-        topic.is_some_and(|topic| topic.mirror == mirror.name)
-    };
-    let names = listed.selected(mirror)?.into_iter().filter(|name| !is_mirrored(name));
+    let listed = SourceTopics::read(source, None).await?;
+    let image = context.node.image();
+    let names = listed.selected(mirror)?.into_iter();
+    let names = names.filter(|name| LocalTopic::find(&image, &mirror.name, name).is_none());
     Ok(Report { unmirrored: names.map(str::to_owned).collect(), ..Report::default() })
-}
-
-/// Copies the ACLs, which may be as new as the topics. Returns the reason if no topic may be created, because its records
-/// could be readable for users whom the source denies.
-async fn protect_new_topics(
-    context: &Context,
-    mirror: &Mirror,
-    source: &Cluster,
-) -> Option<String> {
-    if !mirror.syncs_acls {
-        return None;
-    }
-    let error = crate::acls::sync(context, mirror, source).await.error?;
-    Some(format!("the topic is not created until the ACLs are synced: {error}"))
 }
 
 fn candidates<'a>(
@@ -253,9 +240,9 @@ fn candidates<'a>(
         }
     }
     for name in listed.selected(mirror)? {
-        let source = match image.topics.by_name(name).map(|it| image.mirrors.topic(&it.id)) {
+        let source = match image.topics.by_name(name) {
             None => listed.get(name, Uuid::ZERO),
-            Some(Some(mirrored)) if mirrored.mirror == mirror.name => continue,
+            Some(_) if LocalTopic::find(image, &mirror.name, name).is_some() => continue,
             Some(_) => Err(format!(
                 "a topic with this name already exists in this cluster; if the source took it over from this \
                  cluster, run `barnabas mirror resync {}`; otherwise exclude it from the mirror, or delete it \

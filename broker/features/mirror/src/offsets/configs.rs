@@ -8,7 +8,7 @@ use controller::MetadataImage;
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 
-use crate::context::{Context, message};
+use crate::context::{Context, LocalTopic, message};
 
 /// Limits the size of a metadata log entry.
 const GROUPS_PER_REQUEST: usize = 200;
@@ -52,12 +52,8 @@ pub(crate) async fn sync(
             }
         }
     }
-    match errors.first() {
-        Some((group, cause)) => {
-            Err(format!("the configs of group {group} are not copied: {cause}"))
-        }
-        None => Ok(has_changes),
-    }
+    let Some((group, cause)) = errors.first() else { return Ok(has_changes) };
+    Err(format!("the configs of group {group} are not copied: {cause}"))
 }
 
 /// Returns the change that gives a group the source's configs, or `None` if it has them.
@@ -80,13 +76,12 @@ fn change(
             continue;
         }
         // Otherwise the source could make this cluster write to any topic.
-        if name == DEAD_LETTER_TOPIC && !value.is_empty() && !planned.contains(&value) {
-            let topic = image.topics.by_name(value).and_then(|it| image.mirrors.topic(&it.id));
-            if topic.is_none_or(|topic| &*topic.mirror != mirror) {
-                return Err(format!(
-                    "its dead-letter topic {value} is not part of the mirror; mirror that topic, or set {name} here"
-                ));
-            }
+        let is_mirrored =
+            || planned.contains(&value) || LocalTopic::find(image, mirror, value).is_some();
+        if name == DEAD_LETTER_TOPIC && !value.is_empty() && !is_mirrored() {
+            return Err(format!(
+                "its dead-letter topic {value} is not part of the mirror; mirror that topic, or set {name} here"
+            ));
         }
         operations.push((Arc::from(name), ConfigOperation::Set(Some(Arc::from(value)))));
     }
