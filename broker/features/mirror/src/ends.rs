@@ -21,7 +21,8 @@ pub(crate) async fn read(
     listed: &SourceTopics,
     topics: &[SourceId<'_>],
 ) -> Vec<Result<Vec<End>, String>> {
-    let (mut queries, mut epochs) = (OffsetQueries::new(), BTreeMap::new());
+    let mut queries = OffsetQueries::new();
+    let mut epochs = BTreeMap::new();
     for &(name, id) in topics {
         let partitions = listed.get(name, id).into_iter().flat_map(|topic| &topic.partitions);
         for partition in partitions.filter(|partition| partition.leader_id >= 0) {
@@ -47,8 +48,8 @@ pub(crate) async fn read(
     for (_, response) in source.send_to_each_within(requests, TIMEOUT).await {
         for topic in response.map(|response| response.topics).unwrap_or_default() {
             for entry in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                offsets
-                    .insert(TopicPartition::new(&*topic.name, entry.partition_index), entry.offset);
+                let key = TopicPartition::new(&*topic.name, entry.partition_index);
+                offsets.insert(key, entry.offset);
             }
         }
     }

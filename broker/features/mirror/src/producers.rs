@@ -30,16 +30,12 @@ pub(crate) async fn describe(
             let Ok(leaders) = listed.leaders(name, id) else { continue };
             found.insert(name.to_owned(), (leaders.values().map(Vec::len).sum(), Vec::new()));
             for (leader, partition_indexes) in leaders {
-                requests
-                    .entry(leader)
-                    .or_default()
-                    .topics
-                    .push(TopicRequest { name: name.into(), partition_indexes });
+                let topic = TopicRequest { name: name.into(), partition_indexes };
+                requests.entry(leader).or_default().topics.push(topic);
             }
         }
-        for (_, response) in
-            source.send_to_each_within(requests.into_iter().collect(), TIMEOUT).await
-        {
+        let requests = requests.into_iter().collect();
+        for (_, response) in source.send_to_each_within(requests, TIMEOUT).await {
             for topic in response.map(|response| response.topics).unwrap_or_default() {
                 let Some((missing, states)) = found.get_mut(&*topic.name) else { continue };
                 for partition in topic.partitions.into_iter().filter(|it| it.error_code == 0) {
@@ -55,7 +51,8 @@ pub(crate) async fn describe(
 
 /// Combines the states of a topic's partitions by producer ID.
 pub(crate) fn samples(states: &[ProducerState], clock: &Clock) -> BTreeMap<i64, Sample> {
-    let (wall_ms, now_ms) = (clock.wall_ms(), clock.monotonic_ms());
+    let wall_ms = clock.wall_ms();
+    let now_ms = clock.monotonic_ms();
     let mut samples = BTreeMap::new();
     for state in states {
         let empty = Sample { dated_ms: i64::MIN, ..Sample::default() };
@@ -81,12 +78,9 @@ pub(crate) async fn transactional_ids(
     for (_, response) in source.send_to_each_within(requests, TIMEOUT).await {
         let response = response?;
         check(response.error_code, None)?;
-        names.extend(
-            response
-                .transaction_states
-                .iter()
-                .map(|it| (it.producer_id, it.transactional_id.to_string())),
-        );
+        for state in response.transaction_states {
+            names.insert(state.producer_id, state.transactional_id.to_string());
+        }
     }
     Ok(names)
 }

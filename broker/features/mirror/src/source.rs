@@ -170,7 +170,8 @@ impl Source {
 
 impl Shared {
     async fn refresh(&self, path: &Path, state: &mut State) -> Result<Cluster, SourceError> {
-        let (fs, owned) = (self.fs.clone(), path.to_owned());
+        let fs = self.fs.clone();
+        let owned = path.to_owned();
         let file = load(path, move || SourceFile::read(&*fs, &owned)).await?;
         if file != state.file {
             *state = State { file, ..State::default() };
@@ -187,7 +188,10 @@ impl Shared {
         }
         let result = self.bootstrap(path, state.file.configs.clone()).await;
         match &result {
-            Ok(cluster) => (state.cluster, state.backoff) = (Some(cluster.clone()), Duration::ZERO),
+            Ok(cluster) => {
+                state.cluster = Some(cluster.clone());
+                state.backoff = Duration::ZERO;
+            }
             Err(error) => {
                 state.backoff = (state.backoff + RELOAD_INTERVAL).min(BOOTSTRAP_BACKOFF_MAX);
                 state.failure = Some((error.clone(), Instant::now() + state.backoff));

@@ -54,7 +54,8 @@ impl CommitLog {
         source: &Cluster,
         groups: &BTreeSet<String>,
     ) -> BTreeSet<String> {
-        let (previous, mut found) = (std::mem::take(&mut self.positions), BTreeSet::new());
+        let previous = std::mem::take(&mut self.positions);
+        let mut found = BTreeSet::new();
         if groups.is_empty() || self.denied_at.is_some_and(|at| at.elapsed() < DENIED_BACKOFF) {
             return found;
         }
