@@ -236,6 +236,11 @@ impl<'a> LocalTopic<'a> {
         topics
     }
 
+    /// Like [`Self::all`], but returns only the topics that are being fetched.
+    pub(crate) fn fetching(image: &'a MetadataImage, mirror: &'a str) -> Vec<Self> {
+        Self::all(image, mirror).into_iter().filter(|it| it.mirrored.state.is_fetching()).collect()
+    }
+
     /// Returns the topic `name` if it belongs to `mirror`.
     pub(crate) fn find(image: &'a MetadataImage, mirror: &str, name: &str) -> Option<Self> {
         let topic = image.topics.by_name(name)?;

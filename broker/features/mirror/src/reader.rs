@@ -69,7 +69,7 @@ async fn connect(source: &Source) -> Connection {
     source.cluster().await.map_err(|error| error.to_string())
 }
 
-fn unless_paused(mirror: &Mirror, source: Connection) -> Connection {
+fn unless_paused<T>(mirror: &Mirror, source: Result<T, String>) -> Result<T, String> {
     if mirror.is_paused { Err("the mirror is paused".to_owned()) } else { source }
 }
 
@@ -95,7 +95,8 @@ impl Reader {
 
     /// Reads the parts of the source that are due, or that the `queries` need.
     pub(crate) async fn read(&mut self, mirror: &Mirror, queries: &[&Query]) {
-        let (began, source) = (Instant::now(), self.connect().await);
+        let began = Instant::now();
+        let source = self.connect().await;
         let has_query = queries.iter().any(|query| !matches!(query, Query::Group(_)));
         let reads_all = has_query || began >= self.metadata_due;
         if reads_all {
@@ -134,18 +135,16 @@ impl Reader {
             Ok(source) => source,
             Err(error) => return Answer { error: Some(error), ..Answer::default() },
         };
-        let (context, image) = (&*self.context, self.context.node.image());
+        let context = &*self.context;
         match query {
             Query::Group(group) => {
                 self.offsets.check(context, mirror, &source, Scope::Group(group)).await
             }
             Query::Promotion { topics, no_fence } if !mirror.is_paused => {
-                let (matcher, mut topics) =
-                    (Matcher::of(topics), LocalTopic::all(&image, &mirror.name));
-                let is_selected = |name| matcher.as_ref().is_ok_and(|it| it.matches(name));
-                topics.retain(|local| {
-                    local.mirrored.state.is_fetching() && is_selected(local.name())
-                });
+                let Ok(matcher) = Matcher::of(topics) else { return Answer::default() };
+                let image = context.node.image();
+                let mut topics = LocalTopic::fetching(&image, &mirror.name);
+                topics.retain(|local| matcher.matches(local.name()));
                 let ids: Vec<Uuid> = topics.iter().map(|local| local.topic.id).collect();
                 if ids.is_empty() {
                     return Answer::default();
@@ -175,17 +174,14 @@ impl Reader {
             (*id, SourceTopic { fence, step_error, ..watched.history.report() })
         };
         let sync = SyncStatus { offsets: self.offsets.status(), ..self.sync.clone() };
-        Snapshot {
-            sync,
-            topics: self.topics.watched.iter().map(report).collect(),
-            ..Snapshot::default()
-        }
+        let topics = self.topics.watched.iter().map(report).collect();
+        Snapshot { sync, topics, ..Snapshot::default() }
     }
 
     async fn sync_metadata(&mut self, mirror: &Mirror, source: &Connection, adds_topics: bool) {
-        let (name, image) = (&mirror.name, self.context.node.image());
-        let mut fetched = LocalTopic::all(&image, name);
-        fetched.retain(|local| local.mirrored.state.is_fetching());
+        let name = &mirror.name;
+        let image = self.context.node.image();
+        let fetched = LocalTopic::fetching(&image, name);
         // It continues during a pause, because the source may then remove tombstones with a temporary config.
         if let Ok(source) = source
             && let Err(error) = delete_retention::observe(&self.context, source, &fetched).await
@@ -251,48 +247,40 @@ impl Topics {
         source: &Connection,
         reads_all: bool,
     ) {
-        let (image, clock) = (context.node.image(), &context.node.clock);
+        let image = context.node.image();
+        let clock = &context.node.clock;
         let topics = LocalTopic::all(&image, &mirror.name);
         self.watched
             .retain(|id, _| image.mirrors.topic(id).is_some_and(|it| it.mirror == mirror.name));
-        let (mut fenced, now_ms) = (Vec::new(), clock.monotonic_ms());
-        for local in &topics {
-            let watched = self.watched.entry(local.topic.id).or_default();
-            fenced.extend(watched.follow(*local, now_ms, reads_all).then_some(*local));
-        }
+        let now_ms = clock.monotonic_ms();
+        let mut fenced = topics.clone();
+        fenced.retain(|local| self.topic(local).follow(*local, now_ms, reads_all));
         let ids: Vec<_> = topics.iter().map(|local| local.source_id()).collect();
-        let listed = async {
-            Ok::<_, String>((source.clone()?, SourceTopics::of(&source.clone()?, &ids).await?))
+        let listed = match source {
+            Ok(source) => SourceTopics::of(source, &ids).await.map(|listed| (source, listed)),
+            Err(error) => Err(error.clone()),
         };
-        let listed = listed.await;
         let views = match &listed {
             Ok((source, listed)) => fence::read(source, listed, &fenced).await,
             Err(error) => vec![Err(error.clone()); fenced.len()],
         };
         for (local, result) in fenced.iter().zip(views) {
-            if let Some((view, _)) = &mut self.topic(local).fence {
-                match result {
-                    Ok(read) => {
-                        *view =
-                            FenceView { version: view.version, version_ms: view.version_ms, ..read }
-                    }
-                    Err(error) => view.error = Some(error),
+            let Some((view, _)) = &mut self.topic(local).fence else { continue };
+            *view = match result {
+                Ok(read) => {
+                    FenceView { version: view.version, version_ms: view.version_ms, ..read }
                 }
-            }
+                Err(error) => FenceView { error: Some(error), ..view.clone() },
+            };
         }
         let sent_ms = clock.monotonic_ms();
-        let ends = match (unless_paused(mirror, source.clone()), &listed) {
-            (Ok(source), Ok((_, listed))) => ends::read(&source, listed, &ids).await,
-            (Err(error), _) => vec![Err(error); ids.len()],
-            (_, Err(error)) => vec![Err(error.clone()); ids.len()],
+        let ends = match unless_paused(mirror, listed.as_ref().map_err(String::clone)) {
+            Ok((source, listed)) => ends::read(source, listed, &ids).await,
+            Err(error) => vec![Err(error); ids.len()],
         };
+        let received_ms = clock.monotonic_ms();
         for (local, ends) in topics.iter().zip(ends) {
-            self.topic(local).history.observe_ends(
-                local.mirrored,
-                ends,
-                sent_ms,
-                clock.monotonic_ms(),
-            );
+            self.topic(local).history.observe_ends(local.mirrored, ends, sent_ms, received_ms);
         }
         if let Ok((source, listed)) = &listed
             && Instant::now() >= self.producers_due

@@ -233,11 +233,8 @@ fn candidates<'a>(
         Ok(source) => candidates.push(Candidate { name, source, local }),
         Err(reason) => drop(report.errors.insert(name.to_owned(), reason)),
     };
-    for local in LocalTopic::all(image, &mirror.name) {
-        if local.mirrored.state.is_fetching() {
-            let source = listed.get(local.name(), local.mirrored.source_topic_id);
-            add(local.name(), source, Some(local));
-        }
+    for local in LocalTopic::fetching(image, &mirror.name) {
+        add(local.name(), listed.get(local.name(), local.mirrored.source_topic_id), Some(local));
     }
     for name in listed.selected(mirror)? {
         let source = match image.topics.by_name(name) {
