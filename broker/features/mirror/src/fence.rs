@@ -8,13 +8,14 @@ mod requests;
 use std::collections::BTreeMap;
 
 use broker_client::cluster::Cluster;
+use broker_client::configs::{self, Config};
 use broker_client::json_api::mirror::snapshot::FenceView;
 use controller::features::mirror::image::{FenceState, FencedConfigs, SourceFence};
 use controller::image::configs::READ_ONLY;
 use protocol_codec::{ApiKey, ErrorCode};
 
 use self::requests::{Change, explicit};
-use crate::configs::{FENCE_SIZE_LIMIT, SourceConfig};
+use crate::configs::FENCE_SIZE_LIMIT;
 use crate::context::{Context, LocalTopic, message};
 use crate::producers::may_have_transactions;
 use crate::rules::{TopicFacts, steps};
@@ -66,8 +67,8 @@ pub(crate) async fn plan(
                     "topic {name} already has a fence, whose original configs this mirror does not know"
                 ));
             }
-            let format = configs.iter().find(|it| it.name == OLD_FORMATS.0);
-            if format.is_some_and(|it| OLD_FORMATS.1.iter().any(|old| it.value.starts_with(old))) {
+            let format = configs::value(&configs, OLD_FORMATS.0);
+            if format.is_some_and(|it| OLD_FORMATS.1.iter().any(|old| it.starts_with(old))) {
                 return Err(format!("topic {name} needs {} 0.11.0 or newer", OLD_FORMATS.0));
             }
             original.extend(
@@ -91,17 +92,19 @@ pub(crate) async fn read(
     topics: &[LocalTopic<'_>],
 ) -> Vec<Result<FenceView, String>> {
     let ids: Vec<_> = topics.iter().map(|local| local.source_id()).collect();
-    let view = |(local, replicas): (&LocalTopic<'_>, Result<Vec<_>, String>)| match &local
-        .mirrored
-        .source_fence
-    {
-        Some(fence) if !listed.is_gone(local.source_id()) => Ok(view(fence, &replicas?)),
-        _ => Ok(FenceView { is_gone: true, ..FenceView::default() }),
-    };
-    topics.iter().zip(requests::describe(source, listed, &ids).await).map(view).collect()
+    let mut views = Vec::new();
+    for (local, replicas) in topics.iter().zip(requests::describe(source, listed, &ids).await) {
+        views.push(match &local.mirrored.source_fence {
+            Some(fence) if !listed.is_gone(local.source_id()) => {
+                replicas.map(|it| view(fence, &it))
+            }
+            _ => Ok(FenceView { is_gone: true, ..FenceView::default() }),
+        });
+    }
+    views
 }
 
-fn view(fence: &SourceFence, replicas: &[Vec<SourceConfig>]) -> FenceView {
+fn view(fence: &SourceFence, replicas: &[Vec<Config>]) -> FenceView {
     let mut view = FenceView {
         is_set: true,
         rejects: replicas.iter().any(|it| rejects(it)),
@@ -120,7 +123,7 @@ fn view(fence: &SourceFence, replicas: &[Vec<SourceConfig>]) -> FenceView {
     view
 }
 
-fn rejects(configs: &[SourceConfig]) -> bool {
+fn rejects(configs: &[Config]) -> bool {
     [FENCE_SIZE_LIMIT, BARNABAS].iter().any(|(key, value)| explicit(configs, key) == Some(value))
 }
 

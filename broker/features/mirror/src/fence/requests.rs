@@ -5,19 +5,18 @@ use std::time::Duration;
 
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_config::describe::ConfigSource;
+use broker_client::configs::{self, Config, ConfigTarget, ConfigValueSource};
 use bytes::Bytes;
 use controller::features::mirror::image::FencedConfigs;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
-use protocol_codec::messages::{describe_configs, incremental_alter_configs, produce};
+use protocol_codec::messages::{incremental_alter_configs, produce};
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode};
 
 use super::{CONFIGS, OLD_FORMATS};
-use crate::configs::SourceConfig;
 use crate::topics::{SourceId, SourceTopics};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,8 +39,12 @@ pub(super) struct Failure {
 }
 
 /// Returns the value of a config if it is set on the topic.
-pub(super) fn explicit<'a>(configs: &'a [SourceConfig], name: &str) -> Option<&'a str> {
-    configs.iter().find(|it| it.is_explicit && it.name == name).map(|it| it.value.as_str())
+pub(super) fn explicit<'a>(configs: &'a [Config], name: &str) -> Option<&'a str> {
+    configs
+        .iter()
+        .find(|it| it.source == ConfigValueSource::Topic && it.name == name)?
+        .value
+        .as_deref()
 }
 
 /// Returns the highest version of an API that a broker of the source shares with this one, if any.
@@ -63,7 +66,7 @@ pub(super) async fn describe(
     source: &Cluster,
     listed: &SourceTopics,
     topics: &[SourceId<'_>],
-) -> Vec<Result<Vec<Vec<SourceConfig>>, String>> {
+) -> Vec<Result<Vec<Vec<Config>>, String>> {
     let online = source.brokers();
     let replicas = |topic: &SourceId<'_>| {
         let replicas = find(listed, *topic)?.partitions.iter().flat_map(|it| &it.replica_nodes);
@@ -74,55 +77,28 @@ pub(super) async fn describe(
             Ok(replicas)
         }
     };
-    let mut names: BTreeMap<i32, BTreeSet<&str>> = BTreeMap::new();
+    let mut hosted: BTreeMap<i32, Vec<ConfigTarget>> = BTreeMap::new();
     for topic in topics {
         for broker in replicas(topic).unwrap_or_default() {
-            names.entry(broker).or_default().insert(topic.0);
+            hosted.entry(broker).or_default().push(ConfigTarget::Topic(topic.0.to_owned()));
         }
     }
-    let requests = names.iter().map(|(broker, names)| (*broker, describe_request(names))).collect();
-    let (mut results, mut errors) = (BTreeMap::new(), BTreeMap::new());
-    for (broker, response) in source.send_to_each_within(requests, TIMEOUT).await {
-        match response {
-            Ok(it) => results.extend(
-                it.results.iter().map(|it| ((broker, it.resource_name.to_string()), read(it))),
-            ),
-            Err(error) => _ = errors.insert(broker, error.to_string()),
-        }
+    let keys: Vec<&str> = CONFIGS.iter().map(|(name, _)| *name).chain([OLD_FORMATS.0]).collect();
+    let requests = hosted.iter().map(|(broker, it)| (*broker, configs::request(it, Some(&keys))));
+    let mut results = BTreeMap::new();
+    for (broker, response) in source.send_to_each_within(requests.collect(), TIMEOUT).await {
+        results.insert(broker, response.map(configs::read));
     }
-    let of_topic = |topic: &SourceId<'_>| {
-        let of_replica = |broker: i32| {
-            let missing =
-                || Err(errors.get(&broker).cloned().unwrap_or_else(|| "no result".to_owned()));
-            let result =
-                results.get(&(broker, topic.0.to_owned())).cloned().unwrap_or_else(missing);
-            result.map_err(|reason| {
-                format!("broker {broker} cannot describe topic {}: {reason}", topic.0)
-            })
+    let of_replica = |name: &str, broker: i32| {
+        let reason = match results.get(&broker).map(|it| it.as_ref().map(|all| all.get(name))) {
+            Some(Ok(Some(Ok(configs)))) => return Ok(configs.clone()),
+            Some(Ok(Some(Err(error))) | Err(error)) => error.to_string(),
+            Some(Ok(None)) | None => "no result".to_owned(),
         };
-        replicas(topic)?.into_iter().map(of_replica).collect()
+        Err(format!("broker {broker} cannot describe topic {name}: {reason}"))
     };
+    let of_topic = |topic| replicas(topic)?.into_iter().map(|id| of_replica(topic.0, id)).collect();
     topics.iter().map(of_topic).collect()
-}
-
-fn describe_request(topics: &BTreeSet<&str>) -> describe_configs::Request {
-    let keys = CONFIGS.iter().map(|(name, _)| *name).chain([OLD_FORMATS.0]);
-    let resources = topics.iter().map(|name| describe_configs::DescribeConfigsResource {
-        resource_type: ConfigResourceType::Topic.code(),
-        resource_name: (*name).into(),
-        configuration_keys: Some(keys.clone().map(Into::into).collect()),
-    });
-    describe_configs::Request { resources: resources.collect(), ..Default::default() }
-}
-
-fn read(result: &describe_configs::DescribeConfigsResult) -> Result<Vec<SourceConfig>, String> {
-    check(result.error_code, result.error_message.as_deref()).map_err(|it| it.to_string())?;
-    let configs = result.configs.iter().map(|config| SourceConfig {
-        name: config.name.to_string(),
-        value: config.value.as_deref().unwrap_or_default().to_owned(),
-        is_explicit: config.config_source == ConfigSource::Topic.wire_id(),
-    });
-    Ok(configs.collect())
 }
 
 /// Changes the configs of each topic atomically, and returns the failures by topic name.
