@@ -9,14 +9,16 @@ use std::collections::BTreeMap;
 
 use broker_client::cluster::Cluster;
 use broker_client::configs::{self, Config};
+use broker_client::features;
 use broker_client::json_api::mirror::snapshot::FenceView;
 use controller::features::mirror::image::{FenceState, FencedConfigs, SourceFence};
 use controller::image::configs::READ_ONLY;
+use protocol_codec::messages::api_versions;
 use protocol_codec::{ApiKey, ErrorCode};
 
 use self::requests::{Change, explicit};
 use crate::configs::FENCE_SIZE_LIMIT;
-use crate::context::{Context, LocalTopic, message};
+use crate::context::{Context, LocalTopic, message, source_error};
 use crate::producers::may_have_transactions;
 use crate::rules::{TopicFacts, steps};
 use crate::topics::SourceTopics;
@@ -40,6 +42,11 @@ const CONFIGS: [(&str, &str); 4] = [FENCE_SIZE_LIMIT, COMPRESSION, MIN_ISR, BARN
 /// Compressed messages in these formats can be smaller than a transaction marker.
 const OLD_FORMATS: (&str, [&str; 3]) = ("message.format.version", ["0.8", "0.9", "0.10"]);
 
+/// Returns whether a broker supports `version` of an API, or a newer one.
+pub(crate) fn supports(broker: &api_versions::Response, api: ApiKey, version: i16) -> bool {
+    broker.api_keys.iter().any(|it| it.api_key == api.code() && it.max_version >= version)
+}
+
 /// Returns the configs that a fence would replace in each topic. It changes nothing.
 ///
 /// # Errors
@@ -50,8 +57,9 @@ pub(crate) async fn plan(
 ) -> Result<BTreeMap<String, FencedConfigs>, String> {
     let ids: Vec<_> = topics.iter().map(|local| local.source_id()).collect();
     let listed = SourceTopics::of(source, &ids).await?;
-    let is_barnabas = requests::version(source, ApiKey::Mirror).await?.is_some();
-    let caps_min_isr = requests::version(source, ApiKey::Produce).await? >= Some(CAPS_MIN_ISR_FROM);
+    let versions = features::describe(source).await.map_err(source_error).map_err(message)?;
+    let is_barnabas = supports(&versions, ApiKey::Mirror, 0);
+    let caps_min_isr = supports(&versions, ApiKey::Produce, CAPS_MIN_ISR_FROM);
     let mut keys =
         if is_barnabas { vec![READ_ONLY] } else { vec![FENCE_SIZE_LIMIT.0, COMPRESSION.0] };
     // A raised minimum ISR would also block the markers of open transactions.

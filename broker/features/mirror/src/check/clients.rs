@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_client::access::{self, Entity, Quota, allows};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::features;
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Feature, Permission, Source, User,
 };
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::findings::Findings;
 use crate::context::Context;
+use crate::fence::supports;
 use crate::offsets::{GRACE_PERIOD, GRACE_POLL_INTERVAL};
 use crate::selection::Matcher;
 use crate::{acls, offsets};
@@ -86,15 +88,7 @@ impl Visibility {
         let lacks =
             |operation| allows(response.cluster_authorized_operations, operation) != Some(true);
         // Barnabas reports exact start offsets without that request.
-        let is_kafka = match source
-            .broker(response.controller_id)
-            .await?
-            .version(ApiKey::Mirror, i16::MAX)
-            .await
-        {
-            Err(ClusterError::Unsupported { .. }) => true,
-            result => result.map(|_| false)?,
-        };
+        let is_kafka = !supports(&features::describe(source).await?, ApiKey::Mirror, 0);
         Ok(Self {
             hides_groups: lacks(Operation::Describe),
             hides_share_state: is_kafka && lacks(Operation::ClusterAction),

@@ -47,20 +47,6 @@ pub(super) fn explicit<'a>(configs: &'a [Config], name: &str) -> Option<&'a str>
         .as_deref()
 }
 
-/// Returns the highest version of an API that a broker of the source shares with this one, if any.
-pub(super) async fn version(source: &Cluster, api: ApiKey) -> Result<Option<i16>, String> {
-    let mut result = Err("the source lists no broker".to_owned());
-    for id in source.brokers() {
-        let ask = async { source.broker(id).await?.version(api, i16::MAX).await };
-        match ask.await {
-            Ok(version) => return Ok(Some(version)),
-            Err(ClusterError::Unsupported { .. }) => return Ok(None),
-            Err(error) => result = Err(format!("broker {id}: {error}")),
-        }
-    }
-    result
-}
-
 /// Reads the configs that matter for a fence from every online replica. The result has the order of `topics`.
 pub(super) async fn describe(
     source: &Cluster,
