@@ -89,7 +89,8 @@ pub(crate) async fn plan(
     if let Some((_, failure)) = requests::alter(source, &changes, true).await.pop_first() {
         return Err(failure.reason);
     }
-    requests::check_write_permission(source, &listed, &ids).await?;
+    let names: Vec<&str> = topics.iter().map(|local| local.name()).collect();
+    requests::check_write_permission(source, &names).await?;
     Ok(fences)
 }
 
@@ -199,5 +200,5 @@ pub(crate) async fn verify(source: &Cluster, topics: &[&TopicFacts]) -> Result<(
         if is_barnabas { ErrorCode::NotEnoughReplicas } else { ErrorCode::MessageTooLarge };
     let ids: Vec<_> =
         fenced.iter().map(|it| (it.name.as_str(), it.mirrored.source_topic_id)).collect();
-    requests::probe(source, &SourceTopics::of(source, &ids).await?, &ids, expected).await
+    requests::probe(source, &ids, expected).await
 }

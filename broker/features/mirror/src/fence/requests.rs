@@ -4,19 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_client::ClientError;
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::access::allows;
+use broker_client::cluster::{Cluster, ClusterError, check};
 use broker_client::configs::{self, Config, ConfigTarget, ConfigValueSource};
+use broker_security::Operation;
 use bytes::Bytes;
 use controller::features::mirror::image::FencedConfigs;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use protocol_codec::messages::metadata::MetadataResponseTopic;
+use protocol_codec::messages::produce::{PartitionProduceData, TopicProduceData};
 use protocol_codec::messages::{incremental_alter_configs, produce};
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode};
 
 use super::{CONFIGS, OLD_FORMATS};
+use crate::context::{message, source_error};
 use crate::topics::{SourceId, SourceTopics};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,11 +57,12 @@ pub(super) async fn describe(
     topics: &[SourceId<'_>],
 ) -> Vec<Result<Vec<Vec<Config>>, String>> {
     let online = source.brokers();
-    let replicas = |topic: &SourceId<'_>| {
-        let replicas = find(listed, *topic)?.partitions.iter().flat_map(|it| &it.replica_nodes);
+    let replicas = |&(name, id): &SourceId<'_>| {
+        let topic = listed.get(name, id).map_err(|reason| format!("topic {name}: {reason}"))?;
+        let replicas = topic.partitions.iter().flat_map(|it| &it.replica_nodes);
         let replicas: BTreeSet<i32> = replicas.filter(|it| online.contains(it)).copied().collect();
         if replicas.is_empty() {
-            Err(format!("topic {} has no online replica", topic.0))
+            Err(format!("topic {name} has no online replica"))
         } else {
             Ok(replicas)
         }
@@ -160,108 +164,82 @@ fn altered((topic, values): &Change<'_>) -> AlterConfigsResource {
     }
 }
 
-/// Checks that [`probe`] will be authorized, with a write to a partition that does not exist.
-pub(super) async fn check_write_permission(
-    source: &Cluster,
-    listed: &SourceTopics,
-    topics: &[SourceId<'_>],
-) -> Result<(), String> {
-    let mut targets = Vec::new();
-    for topic in topics {
-        targets.push((find(listed, *topic)?, vec![i32::MAX]));
+/// Checks that [`probe`] will be authorized. Kafka reports permissions since 2.3, which also added the request of [`alter`].
+pub(super) async fn check_write_permission(source: &Cluster, names: &[&str]) -> Result<(), String> {
+    let topics = source.topics_with_operations(Some(names)).await;
+    for topic in topics.map_err(source_error).map_err(message)? {
+        if allows(topic.topic_authorized_operations, Operation::Write) == Some(false) {
+            let name = topic.name.unwrap_or_default();
+            return Err(format!("verifying the fence needs Write on topic {name}"));
+        }
     }
-    let response = source.send(SendTo::Any, &corrupt_write(&targets)?).await;
-    let response = response.map_err(|error| format!("a test write has failed: {error}"))?;
-    match outcomes(&targets, &response).find(|it| it.2 == Some(ErrorCode::TopicAuthorizationFailed))
-    {
-        Some((topic, ..)) => Err(format!("verifying the fence needs Write on topic {topic}")),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Checks that every leader rejects a write with `expected`. The batch has a wrong checksum, which a broker checks after
 /// the fence, so it is never appended.
 pub(super) async fn probe(
     source: &Cluster,
-    listed: &SourceTopics,
     topics: &[SourceId<'_>],
     expected: ErrorCode,
 ) -> Result<(), String> {
-    let mut leaders: BTreeMap<i32, Targets<'_>> = BTreeMap::new();
+    let listed = SourceTopics::of(source, topics).await?;
+    let records = Some(Records::Memory(corrupt_batch()?));
+    // With `acks=all`, a small ISR would look like a fence.
+    let empty = || produce::Request { acks: 1, ..Default::default() };
+    let mut requests = BTreeMap::new();
     for &(name, id) in topics {
         for (leader, indexes) in listed.leaders(name, id)? {
-            leaders.entry(leader).or_default().push((find(listed, (name, id))?, indexes));
+            let partition = |index| PartitionProduceData { index, records: records.clone() };
+            requests.entry(leader).or_insert_with(empty).topic_data.push(TopicProduceData {
+                name: name.into(),
+                topic_id: listed.get(name, id)?.topic_id,
+                partition_data: indexes.into_iter().map(partition).collect(),
+            });
         }
     }
-    let mut requests = Vec::new();
-    for (leader, led) in &leaders {
-        requests.push((*leader, corrupt_write(led)?));
-    }
-    let responses = source.send_to_each_within(requests, TIMEOUT).await;
-    for ((leader, response), led) in responses.into_iter().zip(leaders.values()) {
+    let responses = source.send_to_each_within(Vec::from_iter(requests.clone()), TIMEOUT).await;
+    for ((leader, response), request) in responses.into_iter().zip(requests.values()) {
         let failed = |reason| format!("the source fence is not verified: broker {leader} {reason}");
         let response = response.map_err(|error| failed(format!("does not respond: {error}")))?;
-        if let Some((topic, index, code)) =
-            outcomes(led, &response).find(|it| it.2 != Some(expected))
-        {
-            let actual = code.map_or("no result", |code| code.name());
-            return Err(failed(format!(
-                "returns {actual} instead of {expected} for a test write to {topic}-{index}"
-            )));
+        for topic in &request.topic_data {
+            check_rejected(topic, &response, expected).map_err(failed)?;
         }
     }
     Ok(())
 }
 
-/// Topics of the source with some of their partitions.
-type Targets<'a> = Vec<(&'a MetadataResponseTopic, Vec<i32>)>;
-
-fn find<'a>(
-    listed: &'a SourceTopics,
-    (name, id): SourceId<'_>,
-) -> Result<&'a MetadataResponseTopic, String> {
-    listed.get(name, id).map_err(|reason| format!("topic {name}: {reason}"))
+/// Checks that the response has the error `expected` for each partition of `topic`.
+fn check_rejected(
+    topic: &TopicProduceData,
+    response: &produce::Response,
+    expected: ErrorCode,
+) -> Result<(), String> {
+    // A response has names or IDs, but not both.
+    let results = response.responses.iter().filter(|it| {
+        it.name == topic.name || (it.name.is_empty() && it.topic_id == topic.topic_id)
+    });
+    let results = results.flat_map(|it| &it.partition_responses);
+    let codes: BTreeMap<i32, i16> = results.map(|it| (it.index, it.error_code)).collect();
+    for PartitionProduceData { index, .. } in &topic.partition_data {
+        let code = codes.get(index).copied().and_then(ErrorCode::from_code);
+        if code != Some(expected) {
+            let actual = code.map_or("no result", |code| code.name());
+            return Err(format!(
+                "returns {actual} instead of {expected} for a test write to {}-{index}",
+                topic.name
+            ));
+        }
+    }
+    Ok(())
 }
 
-fn corrupt_write(targets: &Targets<'_>) -> Result<produce::Request, String> {
+fn corrupt_batch() -> Result<Bytes, String> {
     let mut builder = BatchBuilder::new();
     builder.append(0, None, Some(&[0; 32]), &[]).map_err(|error| error.to_string())?;
     let mut batch = builder.build().map_err(|error| error.to_string())?.to_vec();
     if let Some(last) = batch.last_mut() {
         *last ^= 1;
     }
-    let batch = Bytes::from(batch);
-    let partition = |index: &i32| produce::PartitionProduceData {
-        index: *index,
-        records: Some(Records::Memory(batch.clone())),
-    };
-    let topics = targets.iter().map(|(topic, indexes)| produce::TopicProduceData {
-        name: topic.name.clone().unwrap_or_default(),
-        topic_id: topic.topic_id,
-        partition_data: indexes.iter().map(partition).collect(),
-    });
-    // With `acks=all`, a small ISR would look like a fence.
-    Ok(produce::Request { acks: 1, topic_data: topics.collect(), ..Default::default() })
-}
-
-/// Returns the topic, the index and the error code of each target partition. A response has names or IDs, but not both.
-fn outcomes<'a>(
-    targets: &'a Targets<'a>,
-    response: &produce::Response,
-) -> std::vec::IntoIter<(&'a str, i32, Option<ErrorCode>)> {
-    let mut outcomes = Vec::new();
-    for (topic, indexes) in targets {
-        let name = topic.name.as_deref().unwrap_or_default();
-        let results = response.responses.iter().filter(|it| {
-            *it.name == *name || (it.name.is_empty() && it.topic_id == topic.topic_id)
-        });
-        let codes: BTreeMap<i32, i16> = results
-            .flat_map(|it| &it.partition_responses)
-            .map(|it| (it.index, it.error_code))
-            .collect();
-        for index in indexes {
-            outcomes.push((name, *index, codes.get(index).copied().and_then(ErrorCode::from_code)));
-        }
-    }
-    outcomes.into_iter()
+    Ok(Bytes::from(batch))
 }
