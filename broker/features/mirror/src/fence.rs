@@ -16,7 +16,7 @@ use controller::image::configs::READ_ONLY;
 use protocol_codec::messages::api_versions;
 use protocol_codec::{ApiKey, ErrorCode};
 
-use self::requests::{Change, explicit};
+use self::requests::{Change, Failure, explicit};
 use crate::configs::FENCE_SIZE_LIMIT;
 use crate::context::{Context, LocalTopic, message, source_error};
 use crate::producers::may_have_transactions;
@@ -66,9 +66,11 @@ pub(crate) async fn plan(
     if !is_barnabas && !caps_min_isr && !may_have_transactions(source, &ids).await {
         keys.push(MIN_ISR.0);
     }
-    let (mut fences, mut changes) = (BTreeMap::new(), Vec::new());
+    let mut fences = BTreeMap::new();
+    let mut changes = Vec::new();
     for (local, replicas) in topics.iter().zip(requests::describe(source, &listed, &ids).await) {
-        let (name, mut original) = (local.name(), FencedConfigs::new());
+        let name = local.name();
+        let mut original = FencedConfigs::new();
         for configs in replicas? {
             if local.mirrored.source_fence.is_none() && rejects(&configs) {
                 return Err(format!(
@@ -150,28 +152,23 @@ pub(crate) async fn send(
     // A request that keeps failing, as for a missing permission, must not keep writing to the metadata log.
     let repeated: Vec<_> =
         topics.iter().copied().filter(|it| it.source.step_error.is_some()).collect();
-    let failures = requests::alter(source, &changes(&repeated), true).await;
-    let mut errors: BTreeMap<_, _> =
-        failures.into_iter().map(|(name, it)| (name, it.reason)).collect();
-    topics.retain(|topic| !errors.contains_key(&topic.name));
+    let mut failures = requests::alter(source, &changes(&repeated), true).await;
+    topics.retain(|topic| !failures.contains_key(&topic.name));
 
     // The source cannot reject the stale request of a broker that has lost its role, but the controller rejects this record.
     let sender = context.node.node_id;
     let records = topics.iter().filter_map(|it| steps::before_request(it, sender)).collect();
     let results = context.submit(records).await;
     let results = results.unwrap_or_else(|error| vec![Err(error); topics.len()]);
-    for (topic, error) in
-        topics.iter().zip(results).filter_map(|(topic, it)| Some((topic, it.err()?)))
-    {
-        let reason = format!(
-            "this cluster needs its active controller to change a source fence: {}",
-            message(error)
-        );
-        errors.insert(topic.name.clone(), reason);
+    for (topic, result) in topics.iter().zip(results) {
+        let Err(error) = result.map_err(message) else { continue };
+        let reason =
+            format!("this cluster needs its active controller to change a source fence: {error}");
+        failures.insert(topic.name.clone(), Failure { reason, may_apply: false });
     }
-    topics.retain(|topic| !errors.contains_key(&topic.name));
+    topics.retain(|topic| !failures.contains_key(&topic.name));
 
-    let failures = requests::alter(source, &changes(&topics), false).await;
+    failures.extend(requests::alter(source, &changes(&topics), false).await);
     topics.retain(|topic| failures.get(&topic.name).is_none_or(|it| !it.may_apply));
     let record = |topic: &&TopicFacts| {
         steps::after_request(topic, sender, !failures.contains_key(&topic.name))
@@ -179,8 +176,7 @@ pub(crate) async fn send(
     if let Err(error) = context.submit_all(topics.iter().filter_map(record).collect()).await {
         tracing::debug!(%error, "A confirmed change of a source fence counts as unconfirmed");
     }
-    errors.extend(failures.into_iter().map(|(name, it)| (name, it.reason)));
-    errors
+    failures.into_iter().map(|(name, it)| (name, it.reason)).collect()
 }
 
 fn changes<'a>(topics: &[&'a TopicFacts]) -> Vec<Change<'a>> {
