@@ -40,7 +40,8 @@ pub(crate) async fn plan_truncations(
     topics: &BTreeMap<String, Vec<PartitionCutover>>,
 ) -> Result<Vec<(String, Truncation)>, ApiError> {
     // A leader that has not seen the new state could still append.
-    let (image, mut planned) = (context.latest_image().await?, Vec::new());
+    let image = context.latest_image().await?;
+    let mut planned = Vec::new();
     for (name, points) in topics {
         let Some(topic) = image.topics.by_name(name) else { continue };
         for (partition, registration) in topic.numbered_partitions() {
@@ -72,15 +73,64 @@ pub(crate) async fn plan_truncations(
     Ok(planned)
 }
 
+/// The offsets that the source lacks, as the leaders report them, by topic name and partition.
+pub(crate) struct Ranges(BTreeMap<(String, i32), Truncation>);
+
+impl Ranges {
+    /// Asks the leaders for the offsets after the cutover points of each topic.
+    pub(crate) async fn read(
+        context: &Context,
+        topics: BTreeMap<String, Vec<PartitionCutover>>,
+    ) -> Self {
+        let ranges: Vec<(String, Truncation)> =
+            context.gather(PeerRequest::PlanTruncations { topics }).await;
+        Self(ranges.into_iter().map(|(name, range)| ((name, range.partition), range)).collect())
+    }
+
+    /// Returns the range of each partition in index order, or the reason why one is unknown.
+    pub(crate) fn of(&self, topic: &TopicImage) -> Result<Vec<Truncation>, String> {
+        let name = &topic.name;
+        let range = |index| {
+            let range = self.0.get(&(name.to_string(), index)).cloned();
+            range.ok_or_else(|| {
+                format!("partition {name}-{index} has no available leader; retry when it has")
+            })
+        };
+        (0..topic.partition_count()).map(range).collect()
+    }
+}
+
 /// The latest cutover between a writable topic and the source's topic of the same name.
-struct CommonPrefix<'a> {
-    topic: &'a TopicImage,
+struct CommonPrefix {
     source_topic_id: Uuid,
     points: Vec<PartitionCutover>,
     /// See [`TruncateTopic::complete_at_ms`].
     complete_at_ms: i64,
     /// Whether the source took the topic over from this cluster, as opposed to the reverse.
     is_failback: bool,
+}
+
+impl CommonPrefix {
+    /// Returns the point to which a resync truncates a partition.
+    ///
+    /// The two clusters can have ended the transactions that were open at a failover differently, and compaction has then
+    /// applied the wrong outcome to records below the cutover point. These transactions are therefore copied again.
+    fn target(&self, range: &Truncation) -> TruncatePartition {
+        let point = point_of(&self.points, range.partition).filter(|_| range.is_compacted_locally);
+        let mut target = truncation_target(&self.points, range.partition, self.is_failback);
+        target.point.end_offset =
+            Offset(point.map_or(range.offset, |it| it.last_stable_offset.min(range.offset)));
+        target
+    }
+
+    /// Returns [`TruncateTopic::complete_at_ms`]. It is zero if this cluster has also lost records from before the cutover.
+    fn complete_at_ms(&self, ranges: &[Truncation]) -> i64 {
+        let has_lost = |range: &Truncation| {
+            point_of(&self.points, range.partition)
+                .is_some_and(|it| (1..it.offset).contains(&range.offset))
+        };
+        if ranges.iter().any(has_lost) { 0 } else { self.complete_at_ms }
+    }
 }
 
 /// Truncates writable topics to their latest cutover and mirrors them again. Returns the records that this discards.
@@ -124,13 +174,14 @@ pub(crate) async fn resync(
 
 /// Makes those of the topics writable whose truncation has not begun.
 async fn cancel(context: &Context, ids: &BTreeSet<Uuid>) -> Result<(), ApiError> {
-    let (image, mut changes) = (context.latest_image().await?, Vec::new());
+    let image = context.latest_image().await?;
+    let mut changes = Vec::new();
     for &topic_id in ids {
         if let Some(topic) = image.mirrors.topic(&topic_id)
             && topic.state == MirrorState::Blocked
         {
-            let (state_epoch, change) = (topic.state_epoch, MirrorTopicChange::CancelResync);
-            changes.push(MirrorChange::Topic { topic_id, state_epoch, change });
+            let change = MirrorTopicChange::CancelResync;
+            changes.push(MirrorChange::Topic { topic_id, state_epoch: topic.state_epoch, change });
         }
     }
     context.submit_all(changes).await
@@ -147,14 +198,23 @@ async fn plan(
     let remote = remote_cutovers(source, &image).await?;
     let prefixes = select_prefixes(&image, mirror, selection, &remote)?;
     let listed = SourceTopics::read(source, None).await?;
-    let topics = prefixes.iter().map(|it| (it.topic.name.to_string(), it.points.clone())).collect();
-    let ranges: Vec<(String, Truncation)> =
-        context.gather(PeerRequest::PlanTruncations { topics }).await;
-    let ranges: BTreeMap<_, _> =
-        ranges.iter().map(|(name, range)| ((name.as_str(), range.partition), range)).collect();
-    let (mut started, mut changes) = (Vec::new(), Vec::new());
-    for prefix in &prefixes {
-        let (topic, name) = (prefix.topic, &*prefix.topic.name);
+    let points = prefixes.iter().map(|(topic, it)| (topic.name.to_string(), it.points.clone()));
+    let ranges = Ranges::read(context, points.collect()).await;
+    decide(&image, mirror, &prefixes, &listed, &ranges)
+}
+
+/// Derives the result of [`plan`] from the state of both clusters.
+fn decide(
+    image: &MetadataImage,
+    mirror: &Mirror,
+    prefixes: &[(&TopicImage, CommonPrefix)],
+    listed: &SourceTopics,
+    ranges: &Ranges,
+) -> Result<(Vec<ResyncedTopic>, Vec<TruncateTopic>), ApiError> {
+    let mut started = Vec::new();
+    let mut changes = Vec::new();
+    for (topic, prefix) in prefixes {
+        let name = &*topic.name;
         let reject = |reason: String| ApiError::invalid(format!("topic {name}: {reason}"));
         let available = listed.get(name, prefix.source_topic_id).map_err(reject)?.partitions.len();
         if available < topic.partitions().len() {
@@ -163,30 +223,17 @@ async fn plan(
                 topic.partition_count()
             )));
         }
-        let (mut truncations, mut partitions) = (Vec::new(), Vec::new());
-        let mut complete_at_ms = prefix.complete_at_ms;
-        for partition in 0..topic.partition_count() {
-            let range = *ranges.get(&(name, partition)).ok_or_else(|| {
-                reject(format!("partition {partition} has no available leader; retry when it has"))
-            })?;
-            let mut target = truncation_target(&prefix.points, partition, prefix.is_failback);
-            if (1..target.point.end_offset.0).contains(&range.offset) {
-                // This cluster has also lost records from before the cutover.
-                complete_at_ms = 0;
-            }
-            target.point.end_offset = first_removed_offset(&prefix.points, range);
-            truncations.extend((range.offset < range.end_offset).then(|| range.clone()));
-            partitions.push(target);
-        }
-        started.push(ResyncedTopic { topic: name.to_owned(), truncations });
+        let mut truncations = ranges.of(topic).map_err(ApiError::invalid)?;
         changes.push(TruncateTopic {
             mirror: mirror.name.clone(),
             topic_id: topic.id,
             state_epoch: image.mirrors.topic(&topic.id).map(|it| it.state_epoch),
             source_topic_id: prefix.source_topic_id,
-            complete_at_ms,
-            partitions,
+            complete_at_ms: prefix.complete_at_ms(&truncations),
+            partitions: truncations.iter().map(|range| prefix.target(range)).collect(),
         });
+        truncations.retain(|range| range.offset < range.end_offset);
+        started.push(ResyncedTopic { topic: name.to_owned(), truncations });
     }
     Ok((started, changes))
 }
@@ -218,7 +265,8 @@ fn check_confirmed(
 /// Fails the topics that both clusters have resynced at the same time. They would raise each other's epochs forever.
 async fn fail_cycles(context: &Context, mirror: &Mirror, source: &Cluster) -> Result<(), ApiError> {
     let remote = remote_cutovers(source, &context.node.image()).await?;
-    let (image, mut changes) = (context.node.image(), Vec::new());
+    let image = context.node.image();
+    let mut changes = Vec::new();
     let copied: BTreeSet<&String> =
         remote.iter().filter(|it| !it.is_writable).map(|it| &it.source_topic_id).collect();
     for local in LocalTopic::all(&image, &mirror.name) {
@@ -236,19 +284,24 @@ fn select_prefixes<'a>(
     mirror: &Mirror,
     selection: &Selection,
     remote: &[TopicCutover],
-) -> Result<Vec<CommonPrefix<'a>>, ApiError> {
-    let mut prefixes: BTreeMap<&str, CommonPrefix<'a>> = BTreeMap::new();
-    for (topic_id, mirrored) in
-        image.mirrors.topics_of(&mirror.name).filter(|it| has_cutover(image, it.0))
-    {
-        let Some(topic) = image.topics.by_id(&topic_id) else { continue };
-        let (source_topic_id, points) = (mirrored.source_topic_id, cutover_points(image, topic_id));
-        let complete_at_ms =
-            if mirrored.is_forced { mirrored.complete_at_ms } else { mirrored.cutover_ms };
-        prefixes.insert(
-            &topic.name,
-            CommonPrefix { topic, source_topic_id, points, complete_at_ms, is_failback: false },
-        );
+) -> Result<Vec<(&'a TopicImage, CommonPrefix)>, ApiError> {
+    let mut prefixes: BTreeMap<&str, (&TopicImage, CommonPrefix)> = BTreeMap::new();
+    for (topic_id, mirrored) in image.mirrors.topics_of(&mirror.name) {
+        let Some(topic) = image.topics.by_id(&topic_id).filter(|_| has_cutover(image, topic_id))
+        else {
+            continue;
+        };
+        let prefix = CommonPrefix {
+            source_topic_id: mirrored.source_topic_id,
+            points: cutover_points(image, topic_id),
+            complete_at_ms: if mirrored.is_forced {
+                mirrored.complete_at_ms
+            } else {
+                mirrored.cutover_ms
+            },
+            is_failback: false,
+        };
+        prefixes.insert(&topic.name, (topic, prefix));
     }
     let in_mirror = Matcher::of(&mirror.topics)?;
     for cutover in remote.iter().filter(|cutover| in_mirror.matches_topic(&cutover.topic)) {
@@ -257,15 +310,17 @@ fn select_prefixes<'a>(
             && let Ok(source_topic_id) = cutover.topic_id.parse()
             && is_later(&cutover.partitions, &cutover_points(image, topic.id))
         {
-            let (points, complete_at_ms) = (cutover.partitions.clone(), cutover.cutover_ms);
-            prefixes.insert(
-                &topic.name,
-                CommonPrefix { topic, source_topic_id, points, complete_at_ms, is_failback: true },
-            );
+            let prefix = CommonPrefix {
+                source_topic_id,
+                points: cutover.partitions.clone(),
+                complete_at_ms: cutover.cutover_ms,
+                is_failback: true,
+            };
+            prefixes.insert(&topic.name, (topic, prefix));
         }
     }
-    prefixes.retain(|_, prefix| {
-        let read_only = image.mirrors.read_only(&prefix.topic.id);
+    prefixes.retain(|_, (topic, _)| {
+        let read_only = image.mirrors.read_only(&topic.id);
         read_only.is_none_or(|it| matches!(it.state, MirrorState::Blocked | MirrorState::Returned))
     });
     let matcher = Matcher::of(selection)?;
@@ -292,15 +347,6 @@ fn select_prefixes<'a>(
 /// Compares two cutovers of a topic. Each one has higher epochs than the cluster that it was mirrored from.
 fn is_later(a: &[PartitionCutover], b: &[PartitionCutover]) -> bool {
     a.first().map(|it| it.first_local_epoch) > b.first().map(|it| it.first_local_epoch)
-}
-
-/// Returns the offset to which a resync truncates a partition.
-///
-/// The two clusters can have ended the transactions that were open at a failover differently, and compaction has then
-/// applied the wrong outcome to records below the cutover point. These transactions are therefore copied again.
-fn first_removed_offset(points: &[PartitionCutover], range: &Truncation) -> Offset {
-    let point = point_of(points, range.partition).filter(|_| range.is_compacted_locally);
-    Offset(point.map_or(range.offset, |it| it.last_stable_offset.min(range.offset)))
 }
 
 fn point_of(points: &[PartitionCutover], index: i32) -> Option<&PartitionCutover> {
@@ -336,6 +382,42 @@ mod tests {
         let plan = [ResyncedTopic { topic: "a".into(), truncations }, ResyncedTopic::default()];
         let accepted = [(2, 3), (2, 2), (1, 3)].map(|it| check_confirmed(&plan, Some(it)).is_ok());
         assert_eq!(accepted, [true, false, false]);
+    }
+
+    /// A failover at offset 7, which has aborted a transaction that began at offset 4.
+    fn failover(is_failback: bool) -> CommonPrefix {
+        let points =
+            cutover(1001).map(|it| PartitionCutover { last_stable_offset: 4, ..it }).to_vec();
+        CommonPrefix { source_topic_id: Uuid::ZERO, points, complete_at_ms: 500, is_failback }
+    }
+
+    #[test]
+    fn only_a_compacted_log_is_truncated_to_its_aborted_transactions() {
+        for (offset, is_compacted_locally, expected) in
+            [(7, false, 7), (7, true, 4), (5, false, 5), (2, true, 2)]
+        {
+            let range = Truncation { offset, is_compacted_locally, ..Default::default() };
+            assert_eq!(
+                failover(true).target(&range).point.end_offset,
+                Offset(expected),
+                "{range:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_failback_names_the_first_epoch_of_the_source() {
+        let epoch =
+            |is_failback| failover(is_failback).target(&Truncation::default()).source_first_epoch;
+        assert_eq!([true, false].map(epoch), [Some(LeaderEpoch(1001)), None]);
+    }
+
+    #[test]
+    fn a_log_that_ends_before_its_cutover_point_is_incomplete_unless_it_is_empty() {
+        for (partition, offset, expected) in [(0, 7, 500), (0, 6, 0), (0, 0, 500), (1, 0, 500)] {
+            let ranges = [Truncation { partition, offset, ..Default::default() }];
+            assert_eq!(failover(true).complete_at_ms(&ranges), expected, "{ranges:?}");
+        }
     }
 
     #[test]

@@ -10,7 +10,8 @@ use broker_client::json_api::mirror::groups::{
 use broker_client::json_api::mirror::transfer::{
     Direction, SourceOffsets, TopicStep, TransferPartition, TransferStep, TransferTopic,
 };
-use broker_client::json_api::mirror::{PeerRequest, Selection, TopicState, Truncation};
+use broker_client::json_api::mirror::{Selection, TopicState, Truncation};
+use broker_config::BrokerConfig;
 use controller::command::{MirrorChange, MirrorTopicChange};
 use controller::features::mirror::image::{Cutover, Mirror, MirrorState};
 use controller::{ApiError, MetadataImage};
@@ -18,11 +19,9 @@ use protocol_codec::{ErrorCode, Offset};
 
 use crate::context::{Context, LocalTopic, cutover_points, has_cutover, source_error};
 use crate::offsets::share_state::corrected_starts;
+use crate::resync::Ranges;
 use crate::selection::{Matcher, select};
 use crate::{offsets, rewind};
-
-/// The offsets that the source lacks, by topic name and partition.
-type Ranges<'a> = BTreeMap<(&'a str, i32), &'a Truncation>;
 
 /// Returns the selected topics that a transfer in `direction` concerns. A return fails if they have running groups or
 /// open transactions.
@@ -32,50 +31,58 @@ pub(crate) async fn describe(
     selection: &Selection,
     direction: Direction,
 ) -> Result<Vec<TransferTopic>, ApiError> {
-    let (image, mut topics) = (context.latest_image().await?, Vec::new());
+    let image = context.latest_image().await?;
     let is_affected: fn(&MirrorState) -> bool = match direction {
         Direction::Repair => |_| false,
         Direction::Return => |_| true,
     };
+    let mut topics = Vec::new();
+    let mut points = BTreeMap::new();
+    let mut unchanged = BTreeMap::new();
     for local in select(&image, &mirror.name, selection, is_affected)? {
-        topics.extend(state_for(&image, local, direction)?.map(|state| (local, state)));
-    }
-    let (mut points, mut unchanged) = (BTreeMap::new(), BTreeMap::new());
-    for (local, state) in &topics {
+        let Some(state) = state_for(&image, local, direction)? else { continue };
         let offsets = vec![i64::MAX; local.topic.partitions().len()];
         let state_epoch = Some(local.mirrored.state_epoch);
         unchanged.insert(local.name().to_owned(), TruncatedTopic { state_epoch, offsets });
-        if *state != TopicState::Mirroring {
+        if state != TopicState::Mirroring {
             points.insert(local.name().to_owned(), cutover_points(&image, local.topic.id));
         }
+        topics.push((local, state));
     }
     if direction == Direction::Return {
         rewind::ask_coordinators(context, unchanged, true).await?;
     }
-    let ranges: Vec<(String, Truncation)> =
-        context.gather(PeerRequest::PlanTruncations { topics: points }).await;
-    let ranges: Ranges<'_> =
-        ranges.iter().map(|(name, range)| ((name.as_str(), range.partition), range)).collect();
+    let ranges = Ranges::read(context, points).await;
     let config = context.node.config();
-    let mut described = Vec::new();
-    for (local, state) in topics {
-        let log = config.topic_log_config(&image.configs, local.name());
-        let mirrored = local.mirrored;
-        let is_promoted = state != TopicState::Mirroring;
-        let (producer_id, producer_epoch) = mirrored.repair_producer();
-        described.push(TransferTopic {
-            topic: local.name().to_owned(),
-            state,
-            state_epoch: mirrored.state_epoch,
-            source_topic_id: mirrored.source_topic_id.to_string(),
-            is_source_fenced: mirrored.source_fence.is_some(),
-            is_compacted: log.cleanup_policy.compact,
-            repair_producer: (producer_id.0, producer_epoch),
-            return_producer_id: mirrored.return_producer_id().0,
-            partitions: if is_promoted { partitions(&image, local, &ranges)? } else { Vec::new() },
-        });
-    }
-    Ok(described)
+    topics
+        .into_iter()
+        .map(|(local, state)| describe_topic(&image, &config, local, state, &ranges))
+        .collect()
+}
+
+fn describe_topic(
+    image: &MetadataImage,
+    config: &BrokerConfig,
+    local: LocalTopic<'_>,
+    state: TopicState,
+    ranges: &Ranges,
+) -> Result<TransferTopic, ApiError> {
+    let ranges =
+        if state == TopicState::Mirroring { Ok(Vec::new()) } else { ranges.of(local.topic) };
+    let ranges = ranges.map_err(|reason| ApiError::new(ErrorCode::LeaderNotAvailable, reason))?;
+    let mirrored = local.mirrored;
+    let (producer_id, producer_epoch) = mirrored.repair_producer();
+    Ok(TransferTopic {
+        topic: local.name().to_owned(),
+        state,
+        state_epoch: mirrored.state_epoch,
+        source_topic_id: mirrored.source_topic_id.to_string(),
+        is_source_fenced: mirrored.source_fence.is_some(),
+        is_compacted: config.topic_log_config(&image.configs, local.name()).cleanup_policy.compact,
+        repair_producer: (producer_id.0, producer_epoch),
+        return_producer_id: mirrored.return_producer_id().0,
+        partitions: ranges.iter().map(|it| describe_partition(image, local, it)).collect(),
+    })
 }
 
 /// Returns the state of a topic, or `None` if the transfer has nothing to do for it.
@@ -126,31 +133,23 @@ fn state_for(
     Ok(Some(state))
 }
 
-fn partitions(
+fn describe_partition(
     image: &MetadataImage,
     local: LocalTopic<'_>,
-    ranges: &Ranges<'_>,
-) -> Result<Vec<TransferPartition>, ApiError> {
-    let describe = |partition: i32| {
-        let range = ranges.get(&(local.name(), partition)).ok_or_else(|| {
-            let message = format!("partition {}-{partition} has no available leader", local.name());
-            ApiError::new(ErrorCode::LeaderNotAvailable, message)
-        })?;
-        let entry = image.mirrors.partition((local.topic.id, partition));
-        let cutover = range.offset.min(range.end_offset);
-        let aborted =
-            entry.and_then(|it| it.cutover.as_ref()).into_iter().flat_map(|it| &it.aborted);
-        Ok(TransferPartition {
-            partition,
-            cutover,
-            end: range.end_offset,
-            repaired_to: entry.and_then(|it| it.repaired_to).map_or(cutover, |offset| offset.0),
-            may_lack_tombstones: range.removal_offset > cutover,
-            first_local_epoch: entry.and_then(|it| it.first_local_epoch).map(|epoch| epoch.0),
-            aborted: aborted.map(|it| (it.producer_id.0, it.first_offset.0)).collect(),
-        })
-    };
-    (0..local.topic.partition_count()).map(describe).collect()
+    range: &Truncation,
+) -> TransferPartition {
+    let entry = image.mirrors.partition((local.topic.id, range.partition));
+    let cutover = range.offset.min(range.end_offset);
+    let aborted = entry.and_then(|it| it.cutover.as_ref()).into_iter().flat_map(|it| &it.aborted);
+    TransferPartition {
+        partition: range.partition,
+        cutover,
+        end: range.end_offset,
+        repaired_to: entry.and_then(|it| it.repaired_to).map_or(cutover, |offset| offset.0),
+        may_lack_tombstones: range.removal_offset > cutover,
+        first_local_epoch: entry.and_then(|it| it.first_local_epoch).map(|epoch| epoch.0),
+        aborted: aborted.map(|it| (it.producer_id.0, it.first_offset.0)).collect(),
+    }
 }
 
 /// Compares the offsets of a group for one topic with those of the source, and writes nothing.
@@ -205,7 +204,8 @@ pub(crate) async fn advance(
     mirror: &Mirror,
     steps: Vec<TopicStep>,
 ) -> Result<(), ApiError> {
-    let (image, mut changes) = (context.latest_image().await?, Vec::new());
+    let image = context.latest_image().await?;
+    let mut changes = Vec::new();
     for TopicStep { topic, state_epoch, step } in steps {
         let topic_id = find(&image, mirror, &topic)?.topic.id;
         let change = match step {
