@@ -51,7 +51,8 @@ pub(crate) async fn check(
 ) -> Result<CheckReport, ApiError> {
     let topic_matcher = Matcher::of(&settings.topics)?;
     let group_matcher = Matcher::of(&settings.groups)?;
-    let (image, config) = (context.node.image(), Arc::clone(&*context.node.config()));
+    let image = context.node.image();
+    let config = Arc::clone(&*context.node.config());
     let base = Mirror { name: name.into(), ..Default::default() };
     let mut mirror = definition::apply(base, settings.clone(), &config)?;
     let cluster_id = image.mirrors.get(name).map(|mirror| &*mirror.source_cluster_id);

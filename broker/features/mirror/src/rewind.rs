@@ -31,7 +31,8 @@ pub(crate) async fn prepare(
     changes: &[TruncateTopic],
     check_only: bool,
 ) -> Result<(), ApiError> {
-    let (image, mut topics) = (context.node.image(), Topics::new());
+    let image = context.node.image();
+    let mut topics = Topics::new();
     for change in changes {
         if let Some(topic) = image.topics.by_id(&change.topic_id) {
             let offsets = change.partitions.iter().map(|it| it.point.end_offset.0).collect();
@@ -48,7 +49,8 @@ pub(crate) async fn ask_coordinators(
     topics: Topics,
     check_only: bool,
 ) -> Result<(), ApiError> {
-    let (image, mut coordinators) = (context.node.image(), BTreeSet::new());
+    let image = context.node.image();
+    let mut coordinators = BTreeSet::new();
     for name in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
         let Some(topic) = image.topics.by_name(name) else { continue };
         for (_, partition) in topic.numbered_partitions() {
@@ -90,11 +92,13 @@ pub(crate) async fn handle(
         context.transactions.write_completed(partition).await.map_err(unavailable)?;
     }
     let led = context.node.led_partitions(OFFSETS_TOPIC);
-    let (listed, mut commits) = (context.groups.list_groups(&led).await, Vec::new());
+    let listed = context.groups.list_groups(&led).await;
     check(listed.error_code)?;
+    let mut commits = Vec::new();
     let mut shares = Vec::new();
     for group in listed.groups {
-        let (id, before) = (&group.group_id, commits.len() + shares.len());
+        let id = &group.group_id;
+        let before = commits.len() + shares.len();
         if &*group.protocol_type == "share" {
             shares.extend(plan_share_group(context, id, topics).await?);
         } else {
@@ -131,7 +135,8 @@ async fn plan(
     let fetch = OffsetFetch { group_id: group.clone(), member_epoch: -1, ..Default::default() };
     let (fetched, _) = context.groups.offset_fetch(vec![fetch]).await.pop().unwrap_or_default();
     check(fetched.error_code)?;
-    let (image, mut commits) = (context.node.image(), Vec::new());
+    let image = context.node.image();
+    let mut commits = Vec::new();
     for topic in fetched.topics {
         let name = topic.name;
         let Some(target) = topics.get(&*name) else { continue };
@@ -151,8 +156,9 @@ async fn plan(
                     committed_metadata: old.metadata.clone(),
                 }
             });
-            let (name, partitions) = (name.clone(), partitions.collect());
-            let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
+            let partitions = partitions.collect();
+            let topics =
+                vec![OffsetCommitRequestTopic { name: name.clone(), topic_id, partitions }];
             commits.push(Request { group_id: group.clone(), topics, ..Request::default() });
         }
     }

@@ -147,7 +147,8 @@ async fn sample(
     let mut largest: Vec<_> = logs.iter().filter(|(_, log)| log.records > 0).collect();
     largest.order_by_key(|(_, log)| std::cmp::Reverse((log.bytes, log.records)));
     largest.truncate(SAMPLE_PARTITIONS);
-    let (started_at, mut bytes) = (Instant::now(), 0);
+    let started_at = Instant::now();
+    let mut bytes = 0;
     for (partition, log) in largest {
         let position = (partition.partition, log.start_offset);
         let mut request = fetch::request(&partition.topic, &[position], SAMPLE_FETCH_BYTES);
