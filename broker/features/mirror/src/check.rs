@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_client::access::allows;
-use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::cluster::Cluster;
+use broker_client::configs::{self, ConfigTarget, Described};
 use broker_client::json_api::mirror::Settings;
 use broker_client::json_api::mirror::check::CheckReport;
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Conflict, Feature, Permission, Source,
 };
-use broker_replication::error_mapping::ToErrorCode as _;
 use broker_security::Operation::{AlterConfigs, Read, Write};
 use controller::ApiError;
 use controller::command::{MirrorChange, ValidateMirrors};
@@ -32,7 +32,7 @@ pub(crate) use self::clients::Visibility;
 use self::findings::Findings;
 use crate::context::{Context, message, source_error};
 use crate::selection::Matcher;
-use crate::{configs, definition, delete_retention, topics};
+use crate::{definition, delete_retention, topics};
 
 /// The number of distinct reasons for which topics are listed. Many reasons contain the name of their topic.
 const REASONS_MAX: usize = 20;
@@ -77,17 +77,20 @@ pub(crate) async fn check(
     for topic in &topics {
         check_topic(topic, &mut findings);
     }
-    let result = check_hidden_topics(&source, settings, &mut findings).await;
-    findings.or_incomplete("the visibility of topics", result);
-    let result = check_configs(&source, &topics, &mut findings).await;
-    let mut compacted = findings.or_incomplete("the topic configs", result);
+    let named = source.metadata(Some(&named_topics(settings))).await;
+    for topic in &findings.or_incomplete("the visibility of topics", named).topics {
+        check_visibility(topic, &mut findings);
+    }
+    let names: Vec<&str> = topics.iter().map(name_of).collect();
+    let described = configs::describe(&source, ConfigTarget::Topic, &names, None).await;
+    let described = findings.or_incomplete("the topic configs", described);
+    let mut compacted = check_configs(&described, &mut findings);
     compacted.retain(|topic, _| image.topics.by_name(topic).is_none());
     if let Err(error) = validate(context, mirror, &source, &topics, &mut findings).await {
-        let text = format!("cannot validate the topics: {}; repeat the check", message(error));
+        let text = format!("cannot validate the topics: {error}; repeat the check");
         findings.unknown(Conflict, &text, "");
     }
     brokers::compare(context, name, &source, &mut findings).await;
-    let names: Vec<&str> = topics.iter().map(name_of).collect();
     let groups =
         clients::check_groups(context, name, &source, &group_matcher, &names, &mut findings).await;
     clients::check_access(&source, &image, &config, settings.sync_acls, &mut findings).await;
@@ -132,8 +135,8 @@ async fn validate(
     source: &Cluster,
     listed: &[MetadataResponseTopic],
     findings: &mut Findings,
-) -> Result<(), ApiError> {
-    let (planned, mut report) = topics::plan(context, &mirror, source).await?;
+) -> Result<(), String> {
+    let (planned, mut report) = topics::plan(context, &mirror, source).await.map_err(message)?;
     for (key, reason) in &report.skipped_configs {
         findings.warning(Config, &format!("the topic config {key} is not copied: {reason}"), "");
     }
@@ -163,8 +166,7 @@ async fn validate(
     }
     // The limits apply to the sum of all topics, so one command has them all.
     let results = context.node.controller.submit(ValidateMirrors(changes)).await;
-    let results = results.map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
-    for (name, result) in names.into_iter().zip(results) {
+    for (name, result) in names.into_iter().zip(results.map_err(|error| error.to_string())?) {
         report.errors.extend(result.err().map(|error| (name, message(error))));
     }
     let mut reasons = BTreeSet::new();
@@ -183,51 +185,42 @@ async fn validate(
     Ok(())
 }
 
-/// The source omits the topics that the user may not describe, but denies a request that names one.
-async fn check_hidden_topics(
-    source: &Cluster,
-    settings: &Settings,
-    findings: &mut Findings,
-) -> Result<(), ClusterError> {
+/// Returns the topics to request by name. The source omits the topics that the user may not describe, but denies a request
+/// that names one.
+fn named_topics(settings: &Settings) -> Vec<&str> {
     let patterns = &settings.topics.include;
     let mut names: Vec<&str> = patterns.iter().map(String::as_str).collect();
     names.retain(|pattern| is_legal_topic_name(pattern));
     if patterns.is_empty() || names.len() < patterns.len() {
         names.push(PROBE_TOPIC);
     }
-    for topic in source.metadata(Some(names.as_slice())).await?.topics {
-        let is_denied = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
-        match name_of(&topic) {
-            PROBE_TOPIC if is_denied => {
-                let advice = "the mirror's user may not see all topics; verify that the list of topics is \
-                              complete, or grant Describe on all topics";
-                findings.unknown(Permission, advice, "");
-            }
-            name if is_denied => {
-                let advice = "the mirror's user lacks a permission; grant Read and DescribeConfigs on these topics";
-                findings.blocker(Permission, advice, name);
-            }
-            name if name != PROBE_TOPIC && topic.error_code != 0 => {
-                findings.warning(Source, "the source has no such topic; check these names", name);
-            }
-            _ => {}
+    names
+}
+
+fn check_visibility(topic: &MetadataResponseTopic, findings: &mut Findings) {
+    let is_denied = topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
+    match name_of(topic) {
+        PROBE_TOPIC if is_denied => {
+            let advice = "the mirror's user may not see all topics; verify that the list of topics is \
+                          complete, or grant Describe on all topics";
+            findings.unknown(Permission, advice, "");
         }
+        name if is_denied => {
+            let advice = "the mirror's user lacks a permission; grant Read and DescribeConfigs on these topics";
+            findings.blocker(Permission, advice, name);
+        }
+        name if name != PROBE_TOPIC && topic.error_code != 0 => {
+            findings.warning(Source, "the source has no such topic; check these names", name);
+        }
+        _ => {}
     }
-    Ok(())
 }
 
 /// Reports the tiered topics, and returns the `delete.retention.ms` of each compacted topic.
-async fn check_configs(
-    source: &Cluster,
-    topics: &[MetadataResponseTopic],
-    findings: &mut Findings,
-) -> Result<BTreeMap<String, u64>, ClusterError> {
+fn check_configs(described: &Described, findings: &mut Findings) -> BTreeMap<String, u64> {
     let mut compacted = BTreeMap::new();
-    let names: Vec<&str> = topics.iter().map(name_of).collect();
-    for (topic, result) in &configs::describe(source, &names).await? {
-        let value = |name: &str| {
-            result.iter().flatten().find(|it| it.name == name).map(|it| it.value.as_str())
-        };
+    for (topic, result) in described {
+        let value = |name: &str| configs::value(result.as_ref().ok()?, name);
         if value("remote.storage.enable") == Some("true") {
             let text = "the size and the duration exclude the remote data of these tiered topics";
             findings.warning(Feature, text, topic);
@@ -238,7 +231,7 @@ async fn check_configs(
             compacted.insert(topic.clone(), ms);
         }
     }
-    Ok(compacted)
+    compacted
 }
 
 #[cfg(test)]

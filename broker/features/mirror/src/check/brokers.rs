@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, metadata_request};
+use broker_client::cluster::{Cluster, metadata_request};
 use broker_client::configs::{self, ConfigValueSource};
 use broker_client::features;
 use broker_client::json_api::mirror::PeerRequest;
@@ -11,24 +11,17 @@ use broker_client::json_api::mirror::check::FindingKind::{Config, Feature, Sourc
 use broker_config::describe;
 use broker_config::settings::broker_key;
 use broker_config::table::Support;
-use controller::image::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use controller::{ApiError, MetadataImage};
 use futures_util::future::join_all;
 use protocol_codec::ApiKey;
+use protocol_codec::messages::api_versions;
 
-use super::defaults::{self, Defaults, MECHANISMS};
+use super::defaults::{self, Defaults, MECHANISMS, PROTOCOLS};
 use super::findings::Findings;
 use crate::context::{Context, message};
 
 /// It is below the timeout of a request between brokers, so that the reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The feature of each group protocol, and the prefix of its broker configs.
-const PROTOCOLS: [(&str, &str); 3] = [
-    (GROUP_VERSION, "group.consumer."),
-    (SHARE_VERSION, "group.share."),
-    (STREAMS_VERSION, "group.streams."),
-];
 
 /// Verifies that this broker reaches every broker of the source, and returns its own defaults.
 pub(crate) async fn check_this_broker(
@@ -58,30 +51,29 @@ pub(super) async fn compare(
     findings: &mut Findings,
 ) {
     let image = context.node.image();
-    let protocols = check_features(source, &image, findings).await;
-    let prefixes: Vec<&str> = findings.or_incomplete("the features", protocols);
-    let theirs = source_defaults(source, findings).await;
+    let versions = findings.or_incomplete("the features", features::describe(source).await);
+    let prefixes = check_features(&versions, &image, findings);
+    let mut theirs = BTreeSet::new();
+    for (_, result) in configs::describe_brokers(source, None, TIMEOUT).await {
+        let configs = findings.or_incomplete("the broker configs", result.map(Some));
+        theirs.extend(configs.map(|configs| source_defaults(configs, findings)));
+    }
+    let ids: Vec<_> = image.brokers.unfenced().map(|broker| broker.id).collect();
+    for broker in image.brokers.iter().filter(|broker| !ids.contains(&broker.id)) {
+        let advice = "offline brokers of this cluster were not checked; start these brokers";
+        findings.unknown(Source, advice, &broker.id.to_string());
+    }
     let cluster_id = source.id().unwrap_or_default();
     let request = PeerRequest::CheckSource { mirror: mirror.to_owned(), cluster_id };
-    let (mut ids, mut calls) = (Vec::new(), Vec::new());
-    for broker in image.brokers.iter() {
-        if image.brokers.unfenced().any(|it| it.id == broker.id) {
-            ids.push(broker.id);
-            calls.push(context.call::<Defaults>(broker.id, request.clone()));
-        } else {
-            let advice = "offline brokers of this cluster were not checked; start these brokers";
-            findings.unknown(Source, advice, &broker.id.to_string());
-        }
-    }
+    let calls: Vec<_> =
+        ids.iter().map(|id| context.call::<Defaults>(*id, request.clone())).collect();
     let mut ours = BTreeSet::new();
-    for (id, result) in ids.into_iter().zip(join_all(calls).await) {
-        match result {
+    for (id, result) in ids.iter().zip(join_all(calls).await) {
+        match result.map_err(message) {
             Ok(values) => drop(ours.insert(values)),
             Err(error) => {
-                let text = format!(
-                    "{}; these brokers of this cluster could not read the source",
-                    message(error)
-                );
+                let text =
+                    format!("{error}; these brokers of this cluster could not read the source");
                 findings.blocker(Source, &text, &id.to_string());
             }
         }
@@ -94,12 +86,11 @@ pub(super) async fn compare(
 }
 
 /// Returns the config prefixes of the group protocols that the source has enabled.
-async fn check_features(
-    source: &Cluster,
+fn check_features(
+    response: &api_versions::Response,
     image: &MetadataImage,
     findings: &mut Findings,
-) -> Result<Vec<&'static str>, ClusterError> {
-    let response = features::describe(source).await?;
+) -> Vec<&'static str> {
     let fetch = response.api_keys.iter().find(|it| it.api_key == ApiKey::Fetch.code());
     if fetch.is_some_and(|it| it.min_version < *ApiKey::Fetch.versions().start()) {
         let advice = "the source accepts old request versions that Barnabas and Kafka 4 reject \
@@ -108,7 +99,7 @@ async fn check_features(
     }
     let mut prefixes = Vec::new();
     for (name, prefix) in PROTOCOLS {
-        let theirs = features::level(&response, name);
+        let theirs = features::level(response, name);
         let ours = image.features.level(name);
         prefixes.extend((theirs > 0).then_some(prefix));
         if ours < theirs {
@@ -119,29 +110,22 @@ async fn check_features(
             findings.blocker(Feature, &advice, "");
         }
     }
-    Ok(prefixes)
+    prefixes
 }
 
-/// Returns the distinct defaults of the source's brokers, and reports their explicit configs that Barnabas lacks.
-async fn source_defaults(source: &Cluster, findings: &mut Findings) -> BTreeSet<Defaults> {
-    let mut distinct = BTreeSet::new();
-    for (_, result) in configs::describe_brokers(source, None, TIMEOUT).await {
-        let Some(configs) = findings.or_incomplete("the broker configs", result.map(Some)) else {
-            continue;
-        };
-        let mut values = Defaults::new();
-        for config in configs {
-            let is_explicit = config.source != ConfigValueSource::Default;
-            if is_explicit {
-                check_support(&config.name, findings);
-            }
-            if is_explicit || config.name != MECHANISMS {
-                values.extend(config.value.map(|value| (config.name, value)));
-            }
+/// Returns the defaults of a broker of the source, and reports its explicit configs that Barnabas lacks.
+fn source_defaults(configs: Vec<configs::Config>, findings: &mut Findings) -> Defaults {
+    let mut values = Defaults::new();
+    for config in configs {
+        let is_explicit = config.source != ConfigValueSource::Default;
+        if is_explicit {
+            check_support(&config.name, findings);
         }
-        distinct.insert(defaults::select(values));
+        if is_explicit || config.name != MECHANISMS {
+            values.extend(config.value.map(|value| (config.name, value)));
+        }
     }
-    distinct
+    defaults::select(values)
 }
 
 /// It never reports a value, which could be a secret.

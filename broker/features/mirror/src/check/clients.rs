@@ -12,6 +12,7 @@ use broker_client::list_groups::{self, Gap, Listing};
 use broker_config::BrokerConfig;
 use broker_security::Operation;
 use controller::MetadataImage;
+use controller::acl::AclBinding;
 use protocol_codec::messages::{describe_cluster, describe_groups};
 use protocol_codec::{ApiKey, ErrorCode};
 use tokio::time::{Instant, sleep};
@@ -54,11 +55,9 @@ pub(super) async fn check_groups(
     }
     let shared: Vec<_> =
         groups.iter().filter(|it| it.group_type.eq_ignore_ascii_case("share")).collect();
-    if !shared.is_empty()
-        && findings
-            .or_incomplete("the share groups", Visibility::read(source).await)
-            .hides_share_state
-    {
+    let visibility =
+        if shared.is_empty() { Ok(Visibility::default()) } else { Visibility::read(source).await };
+    if findings.or_incomplete("the share groups", visibility).hides_share_state {
         let advice = "the mirror's user cannot read the last acknowledgements of share groups, so their records \
                       would be repeated; grant ClusterAction on the cluster, or exclude these groups";
         for group in shared {
@@ -156,19 +155,21 @@ pub(super) async fn check_access(
         let advice = "this cluster does not enforce ACLs; set authorizer.class.name";
         findings.blocker(Feature, advice, "");
     }
-    check_acls(source, image, config.authorizer.is_some(), syncs_acls, findings).await;
-    let result = check_quotas(source, image, findings).await;
-    findings.or_incomplete("the quotas", result);
+    let acls = access::acls(source, &access::any_acl()).await;
+    check_acls(acls, image, config.authorizer.is_some(), syncs_acls, findings);
+    let quotas = access::quotas(source, &Default::default()).await;
+    if let Some(quotas) = findings.or_incomplete("the quotas", quotas.map(Some)) {
+        check_quotas(quotas, image, findings);
+    }
 }
 
-async fn check_acls(
-    source: &Cluster,
+fn check_acls(
+    result: Result<Vec<AclBinding>, ClusterError>,
     image: &MetadataImage,
     enforces_acls: bool,
     syncs_acls: bool,
     findings: &mut Findings,
 ) {
-    let result = access::acls(source, &access::any_acl()).await;
     match (result.as_ref().err().and_then(ClusterError::code), syncs_acls) {
         (Some(ErrorCode::SecurityDisabled), false) if enforces_acls => {
             let advice = "only this cluster enforces ACLs; grant the applications their permissions \
@@ -207,11 +208,7 @@ async fn check_acls(
 }
 
 /// Reports the entities whose quotas differ between the clusters.
-async fn check_quotas(
-    source: &Cluster,
-    image: &MetadataImage,
-    findings: &mut Findings,
-) -> Result<(), ClusterError> {
+fn check_quotas(theirs: Vec<Quota>, image: &MetadataImage, findings: &mut Findings) {
     let mut ours = BTreeMap::new();
     for (entity, quotas) in image.client_quotas.iter() {
         let parts = entity
@@ -220,7 +217,7 @@ async fn check_quotas(
         let values = quotas.iter().map(|(key, value)| (key.to_string(), *value));
         ours.insert(parts.collect::<Entity>(), values.collect::<BTreeMap<_, _>>());
     }
-    for Quota { entity, values } in access::quotas(source, &Default::default()).await? {
+    for Quota { entity, values } in theirs {
         if ours.remove(&entity) != Some(values) {
             let advice = "quotas are not copied; use barnabas quota list on the source and barnabas \
                           quota set here for these clients";
@@ -232,7 +229,6 @@ async fn check_quotas(
                       quota remove for these clients";
         findings.warning(Feature, advice, &entity_name(entity));
     }
-    Ok(())
 }
 
 fn entity_name(entity: &Entity) -> String {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::json_api::mirror::check::FindingKind::Config;
 use broker_config::table::{self, Scope, Support, UpdateMode};
+use controller::image::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use node_common::shell;
 
 use self::Rule::{AtLeast, AtMost, Enabled, Includes, Offers, Same};
@@ -104,10 +105,15 @@ const RETENTION: &str = "log.retention.ms";
 /// Its default does not show that any listener uses SASL.
 pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
-const PROTOCOL_PREFIXES: [&str; 3] = ["group.consumer.", "group.share.", "group.streams."];
+/// The feature of each group protocol, and the prefix of its broker configs.
+pub(super) const PROTOCOLS: [(&str, &str); 3] = [
+    (GROUP_VERSION, "group.consumer."),
+    (SHARE_VERSION, "group.share."),
+    (STREAMS_VERSION, "group.streams."),
+];
 
 fn protocol_of(name: &str) -> Option<&'static str> {
-    PROTOCOL_PREFIXES.into_iter().find(|prefix| name.starts_with(prefix))
+    PROTOCOLS.into_iter().map(|(_, prefix)| prefix).find(|prefix| name.starts_with(prefix))
 }
 
 fn row(name: &str) -> Option<(Rule, &'static str)> {
