@@ -19,16 +19,16 @@ use broker_client::json_api::mirror::transfer::{
 use broker_client::json_api::mirror::{MirrorRequest, Selection};
 use broker_client::topic::Topic;
 use broker_security::Operation;
-use protocol_codec::records::Compression;
 use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 use serde::de::DeserializeOwned;
 
 pub use self::positions::GroupMove;
+use self::reader::Log;
 pub use self::repair::{PartitionRepair, RepairPlan};
 pub use self::returning::{PartitionReturn, ReturnPlan};
 use broker_records::consumer::ConsumeError;
-use broker_records::offsets::{self, OffsetSpec, Offsets};
-use broker_records::producer::{Acks, ProduceError, ProducerConfig};
+use broker_records::offsets::{OffsetSpec, Offsets};
+use broker_records::producer::ProduceError;
 
 /// The steps per request, which keeps it below the size limit of the Mirror API.
 const STEPS_PER_REQUEST: usize = 500;
@@ -58,21 +58,28 @@ pub struct Transfer<'a> {
     timeout: Duration,
 }
 
-/// A topic of the source.
-struct SourceTopic {
-    topic: Topic,
-    may_write: bool,
-    /// The high watermarks and the last stable offsets.
+/// A topic in both clusters.
+#[derive(Debug)]
+struct Pair {
+    topic: TransferTopic,
+    local: Log,
+    source: Log,
+    may_write_source: bool,
+    /// The high watermarks and the last stable offsets of the source.
     ends: Offsets,
     stable_ends: Offsets,
 }
 
-impl SourceTopic {
-    /// Returns the last stable offset and the high watermark. Both are 0 if the source lacks the partition.
-    fn ends(&self, partition: i32) -> (i64, i64) {
-        let id = TopicPartition::new(&*self.topic.name, partition);
+impl Pair {
+    /// Returns the last stable offset and the high watermark on the source. Both are 0 if it lacks the partition.
+    fn source_ends(&self, partition: i32) -> (i64, i64) {
+        let id = TopicPartition::new(&*self.topic.topic, partition);
         let find = |offsets: &Offsets| offsets.get(&id).copied().unwrap_or(0);
         (find(&self.stable_ends), find(&self.ends))
+    }
+
+    fn write_error(&self, error: ProduceError) -> TransferError {
+        TransferError::Produce(self.topic.topic.clone(), error)
     }
 }
 
@@ -83,24 +90,6 @@ fn only(topic: &str) -> Selection {
 
 fn step(topic: &TransferTopic, step: TransferStep) -> TopicStep {
     TopicStep { topic: topic.topic.clone(), state_epoch: topic.state_epoch, step }
-}
-
-/// Resolves `spec` for all partitions of a topic, and fails if one has no leader.
-async fn find_all(
-    cluster: &Cluster,
-    topic: &Topic,
-    spec: OffsetSpec,
-) -> Result<Offsets, ClusterError> {
-    let partitions: Vec<TopicPartition> =
-        topic.leaders.keys().map(|index| TopicPartition::new(&*topic.name, *index)).collect();
-    let attempt = || async {
-        let found = offsets::find_once(cluster, &partitions, spec).await?;
-        match partitions.iter().find(|partition| !found.contains_key(partition)) {
-            Some(partition) => Err(offsets::no_leader_error(partition)),
-            None => Ok(found),
-        }
-    };
-    cluster.retry(attempt).await
 }
 
 impl<'a> Transfer<'a> {
@@ -137,30 +126,16 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    fn producer_config(&self) -> ProducerConfig {
-        ProducerConfig {
-            acks: Acks::All,
-            // A record may be within `max.message.bytes` only if it is compressed.
-            compression: Compression::Lz4,
-            compression_level: None,
-            delivery_timeout: self.timeout,
-        }
-    }
-
-    async fn local_topic(&self, name: &str) -> Result<Topic, ClusterError> {
-        self.local.retry(|| Topic::find(&self.local, name)).await
-    }
-
-    /// Describes the source's topic, and fails unless it is the one that was mirrored and has all its records.
-    async fn source_topic(&self, local: &TransferTopic) -> Result<SourceTopic, TransferError> {
-        let name = &local.topic;
+    /// Finds a topic in both clusters. Fails unless the source's is the one that was mirrored, and has all its records.
+    async fn open(&self, topic: &TransferTopic) -> Result<Pair, TransferError> {
+        let name = &topic.topic;
         let refuse = |reason: &str| Err(TransferError::Refused(format!("topic {name} {reason}")));
         let attempt = || async {
             let entry = self.source.topics_with_operations(Some(&[name])).await?.pop();
             Ok((Topic::read(name, entry.as_ref())?, entry.unwrap_or_default()))
         };
-        let (topic, entry) = self.source.retry(attempt).await.map_err(TransferError::Source)?;
-        if ![Uuid::ZERO.to_string(), topic.id.to_string()].contains(&local.source_topic_id) {
+        let (found, entry) = self.source.retry(attempt).await.map_err(TransferError::Source)?;
+        if ![Uuid::ZERO.to_string(), found.id.to_string()].contains(&topic.source_topic_id) {
             return refuse("was recreated on the source; omit it with --exclude");
         }
         let may = |operation| allows(entry.topic_authorized_operations, operation) != Some(false);
@@ -169,27 +144,32 @@ impl<'a> Transfer<'a> {
         }
         let has_failed_back = entry.partitions.iter().any(|remote| {
             let index = usize::try_from(remote.partition_index).ok();
-            let first = index.and_then(|index| local.partitions.get(index)?.first_local_epoch);
+            let first = index.and_then(|index| topic.partitions.get(index)?.first_local_epoch);
             first.is_some_and(|first| remote.leader_epoch > first)
         });
         if has_failed_back {
             return refuse("has failed back, so the source mirrors it; omit it with --exclude");
         }
-        let (count, local_count) = (topic.leaders.len(), local.partitions.len());
+        let count = found.leaders.len();
+        let local_count = topic.partitions.len();
         if (1..count).contains(&local_count) {
             return refuse(&format!(
                 "has {count} partitions on the source, but {local_count} in this cluster; add the others with \
                  barnabas topic alter --partitions"
             ));
         }
-        let find = |spec| find_all(&self.source, &topic, spec);
+        let source = Log { cluster: self.source.clone(), topic: found, timeout: self.timeout };
         // In this order, a transaction that is open at either time separates the two offsets.
-        let stable_ends = find(OffsetSpec::CommittedEnd).await.map_err(TransferError::Source)?;
-        let ends = find(OffsetSpec::End).await.map_err(TransferError::Source)?;
-        let may_write = may(Operation::Write);
-        let source = SourceTopic { topic, may_write, ends, stable_ends };
-        for TransferPartition { partition, repaired_to, .. } in &local.partitions {
-            let (_, end) = source.ends(*partition);
+        let stable_ends =
+            source.offsets(OffsetSpec::CommittedEnd).await.map_err(TransferError::Source)?;
+        let ends = source.offsets(OffsetSpec::End).await.map_err(TransferError::Source)?;
+        let found = self.local.retry(|| Topic::find(&self.local, name)).await?;
+        let local = Log { cluster: self.local.clone(), topic: found, timeout: self.timeout };
+        let may_write_source = may(Operation::Write);
+        let pair =
+            Pair { topic: topic.clone(), local, source, may_write_source, ends, stable_ends };
+        for TransferPartition { partition, repaired_to, .. } in &topic.partitions {
+            let (_, end) = pair.source_ends(*partition);
             if end < *repaired_to {
                 return refuse(&format!(
                     "has lost records on the source, where partition {partition} ends at offset {end} instead of \
@@ -197,7 +177,7 @@ impl<'a> Transfer<'a> {
                 ));
             }
         }
-        Ok(source)
+        Ok(pair)
     }
 }
 

@@ -1,18 +1,71 @@
-//! Reads a range of one partition record by record, so that two clusters can be read side by side.
+//! Reads and writes a topic record by record, so that two clusters can be read side by side.
 
 use std::collections::VecDeque;
 use std::ops::{Deref, Range};
 use std::time::Duration;
 
-use broker_client::cluster::Cluster;
+use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use protocol_codec::TopicPartition;
-use protocol_codec::records::TimestampType;
 use protocol_codec::records::header::increment_sequence;
+use protocol_codec::records::{Compression, TimestampType};
 
 use broker_records::browse::ExactRecord;
 use broker_records::consumer::{ConsumeError, Consumer, FetchRange, Fetched, UnreadableRecords};
+use broker_records::offsets::{self, OffsetSpec, Offsets};
+use broker_records::producer::{Acks, Producer, ProducerConfig};
+
+/// A topic in one of the two clusters.
+#[derive(Debug)]
+pub(super) struct Log {
+    pub(super) cluster: Cluster,
+    pub(super) topic: Topic,
+    /// For how long a partition without progress is retried.
+    pub(super) timeout: Duration,
+}
+
+impl Log {
+    /// Resolves `spec` for all partitions, and fails if one has no leader.
+    pub(super) async fn offsets(&self, spec: OffsetSpec) -> Result<Offsets, ClusterError> {
+        let Topic { name, leaders, .. } = &self.topic;
+        let partitions: Vec<_> =
+            leaders.keys().map(|it| TopicPartition::new(&**name, *it)).collect();
+        let attempt = || async {
+            let found = offsets::find_once(&self.cluster, &partitions, spec).await?;
+            match partitions.iter().find(|partition| !found.contains_key(partition)) {
+                Some(partition) => Err(offsets::no_leader_error(partition)),
+                None => Ok(found),
+            }
+        };
+        self.cluster.retry(attempt).await
+    }
+
+    /// Returns a reader of the committed records in a range of a partition.
+    pub(super) fn read(&self, partition: i32, offsets: Range<i64>) -> Reader {
+        self.read_at(Isolation::ReadCommitted, partition, offsets)
+    }
+
+    /// Like [`Self::read`], at any isolation level.
+    pub(super) fn read_at(&self, level: Isolation, partition: i32, offsets: Range<i64>) -> Reader {
+        let ranges = [(partition, FetchRange { from: offsets.start, until: Some(offsets.end) })];
+        let consumer =
+            Consumer::new(&self.cluster, self.topic.clone(), ranges, level, self.timeout);
+        Reader { consumer, buffered: VecDeque::new(), deleted: 0 }
+    }
+
+    /// Returns a producer with the given ID and epoch, whose first record in each partition has `sequence`.
+    pub(super) fn producer(&self, (id, epoch): (i64, i16), sequence: i32) -> Producer {
+        let config = ProducerConfig {
+            acks: Acks::All,
+            // A record may be within `max.message.bytes` only if it is compressed.
+            compression: Compression::Lz4,
+            compression_level: None,
+            delivery_timeout: self.timeout,
+        };
+        Producer::resume(&self.cluster, self.topic.clone(), config, (id, epoch, sequence))
+    }
+}
 
 /// A record with the producer of its batch.
 pub(super) struct Record {
@@ -48,19 +101,6 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(
-        cluster: &Cluster,
-        (topic, partition): (&Topic, i32),
-        offsets: Range<i64>,
-        isolation: Isolation,
-        timeout: Duration,
-    ) -> Self {
-        let range = FetchRange { from: offsets.start, until: Some(offsets.end) };
-        let consumer =
-            Consumer::new(cluster, topic.clone(), [(partition, range)], isolation, timeout);
-        Self { consumer, buffered: VecDeque::new(), deleted: 0 }
-    }
-
     /// Returns the next record, or `None` at the end of the range.
     pub(super) async fn next(&mut self) -> Result<Option<Record>, ConsumeError> {
         while self.buffered.is_empty() {

@@ -13,12 +13,11 @@ use broker_client::json_api::mirror::transfer::{
 };
 use broker_client::json_api::mirror::{Selection, TopicState};
 use broker_client::list_offsets::Isolation;
-use broker_client::topic::Topic;
 use protocol_codec::ErrorCode::InvalidUpdateVersion;
 use serde::Serialize;
 
-use super::reader::{Reader, Record};
-use super::{SourceTopic, Transfer, TransferError, find_all, only, step};
+use super::reader::Record;
+use super::{Pair, Transfer, TransferError, only, step};
 use crate::mirror;
 use broker_records::offsets::OffsetSpec;
 use broker_records::producer::Producer;
@@ -31,9 +30,7 @@ pub struct RepairPlan(Vec<TopicRepair>);
 
 #[derive(Debug)]
 struct TopicRepair {
-    topic: TransferTopic,
-    local: Topic,
-    source: Topic,
+    pair: Pair,
     scans: Vec<Scan>,
 }
 
@@ -65,6 +62,21 @@ struct Scan {
 }
 
 impl Scan {
+    fn new(pair: &Pair, offsets: &TransferPartition) -> Self {
+        let (_, until) = pair.source_ends(offsets.partition);
+        // The source can commit an aborted transaction only with a marker after the cutover.
+        let is_first = offsets.repaired_to == offsets.cutover && offsets.cutover < until;
+        let late = PartitionRepair {
+            topic: pair.topic.topic.clone(),
+            partition: offsets.partition,
+            from: if is_first { offsets.common_end() } else { offsets.repaired_to },
+            until,
+            ..Default::default()
+        };
+        let unused_keys = pair.topic.is_compacted.then(HashMap::new);
+        Self { late, local_offset: offsets.cutover, unused_keys }
+    }
+
     fn may_copy(&self, record: &Record) -> bool {
         let keys = self.unused_keys.as_ref();
         keys.is_none_or(|keys| {
@@ -101,6 +113,23 @@ fn source_offset(record: &Record) -> Option<i64> {
     str::from_utf8(value.as_deref()?).ok()?.parse().ok()
 }
 
+/// Fails if an open transaction hides late records. The last stable offsets are read again, because a producer without
+/// transactions may have written since `pair` was read.
+async fn check_stable(pair: &Pair) -> Result<(), TransferError> {
+    let stable =
+        pair.source.offsets(OffsetSpec::CommittedEnd).await.map_err(TransferError::Source)?;
+    for ((id, offset), offsets) in stable.iter().zip(&pair.topic.partitions) {
+        let (_, end) = pair.source_ends(offsets.partition);
+        if offsets.repaired_to.max(*offset) < end {
+            return Err(TransferError::Refused(format!(
+                "partition {id} has an open transaction at offset {offset} of the source, which hides the records \
+                 up to offset {end}; stop its producer, and repeat the command when the transaction has ended"
+            )));
+        }
+    }
+    Ok(())
+}
+
 impl Transfer<'_> {
     /// Compares both clusters, and changes nothing.
     ///
@@ -109,58 +138,21 @@ impl Transfer<'_> {
     pub async fn plan_repair(&self, selection: &Selection) -> Result<RepairPlan, TransferError> {
         let mut plan = Vec::new();
         for topic in self.topics(selection, Direction::Repair).await? {
-            let source = self.source_topic(&topic).await?;
-            self.check_stable(&topic, &source).await?;
-            let scan = |offsets: &TransferPartition| {
-                let (_, until) = source.ends(offsets.partition);
-                // The source can commit an aborted transaction only with a marker after the cutover.
-                let is_first = offsets.repaired_to == offsets.cutover && offsets.cutover < until;
-                let late = PartitionRepair {
-                    topic: topic.topic.clone(),
-                    partition: offsets.partition,
-                    from: if is_first { offsets.common_end() } else { offsets.repaired_to },
-                    until,
-                    ..Default::default()
-                };
-                let unused_keys = topic.is_compacted.then(HashMap::new);
-                Scan { late, local_offset: offsets.cutover, unused_keys }
-            };
-            let scans: Vec<Scan> = topic.partitions.iter().map(scan).collect();
+            let pair = self.open(&topic).await?;
+            check_stable(&pair).await?;
+            let scans: Vec<_> = topic.partitions.iter().map(|it| Scan::new(&pair, it)).collect();
             if topic.state != TopicState::Repairing
                 && scans.iter().all(|it| it.late.from == it.late.until)
             {
                 continue;
             }
-            let local = self.local_topic(&topic.topic).await?;
-            let mut repair = TopicRepair { topic, local, source: source.topic, scans };
-            self.collect_keys(&mut repair).await?;
-            self.compare(&mut repair).await?;
-            self.copy_late(&mut repair, None).await?;
+            let mut repair = TopicRepair { pair, scans };
+            repair.collect_keys().await?;
+            repair.compare().await?;
+            repair.copy_late(None).await?;
             plan.push(repair);
         }
         Ok(RepairPlan(plan))
-    }
-
-    /// Fails if an open transaction hides late records. The last stable offsets are read again, because a producer
-    /// without transactions may have written since `source` was read.
-    async fn check_stable(
-        &self,
-        topic: &TransferTopic,
-        source: &SourceTopic,
-    ) -> Result<(), TransferError> {
-        let stable = find_all(&self.source, &source.topic, OffsetSpec::CommittedEnd).await;
-        for ((id, offset), offsets) in
-            stable.map_err(TransferError::Source)?.iter().zip(&topic.partitions)
-        {
-            let (_, end) = source.ends(offsets.partition);
-            if offsets.repaired_to.max(*offset) < end {
-                return Err(TransferError::Refused(format!(
-                    "partition {id} has an open transaction at offset {offset} of the source, which hides the records \
-                     up to offset {end}; stop its producer, and repeat the command when the transaction has ended"
-                )));
-            }
-        }
-        Ok(())
     }
 
     /// Repairs one topic at a time, and updates `plan` with the result.
@@ -171,10 +163,11 @@ impl Transfer<'_> {
         for repair in &mut plan.0 {
             let begin = TransferStep::Begin(Direction::Repair);
             let is_held = |topic: &TransferTopic| topic.state == TopicState::Repairing;
-            repair.topic = self.advance_repair(&repair.topic, begin, &is_held).await?;
-            if let Err(error) = self.repair_held(repair).await {
+            repair.pair.topic = self.advance_repair(&repair.pair.topic, begin, &is_held).await?;
+            if let Err(error) = repair.run().await {
                 // The first error explains more, and the next repair also releases the topic.
-                let _released = self.advance(&[step(&repair.topic, TransferStep::Cancel)]).await;
+                let _released =
+                    self.advance(&[step(&repair.pair.topic, TransferStep::Cancel)]).await;
                 return Err(error);
             }
             let ends: Vec<i64> = repair.scans.iter().map(|it| it.late.until).collect();
@@ -182,7 +175,7 @@ impl Transfer<'_> {
                 topic.partitions.iter().zip(&ends).all(|(it, end)| it.repaired_to == *end)
             };
             let finish = TransferStep::FinishRepair(ends.clone());
-            self.advance_repair(&repair.topic, finish, &is_recorded).await?;
+            self.advance_repair(&repair.pair.topic, finish, &is_recorded).await?;
         }
         Ok(())
     }
@@ -207,42 +200,34 @@ impl Transfer<'_> {
         self.local.retry(attempt).await?;
         let name = &topic.topic;
         let found = self.topics(&only(name), Direction::Repair).await?.pop();
-        found.filter(|it| it.state_epoch == topic.state_epoch + 1 && is_applied(it)).ok_or_else(
-            || {
-                TransferError::Refused(format!(
-                    "another command has changed the state of topic {name}"
-                ))
-            },
-        )
+        match found {
+            Some(next) if next.state_epoch == topic.state_epoch + 1 && is_applied(&next) => {
+                Ok(next)
+            }
+            _ => Err(TransferError::Refused(format!(
+                "another command has changed the state of topic {name}"
+            ))),
+        }
     }
+}
 
-    async fn repair_held(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
-        self.compare(repair).await?;
-        let (id, epoch) = repair.topic.repair_producer;
-        let mut producer = Producer::resume(
-            &self.local,
-            repair.local.clone(),
-            self.producer_config(),
-            (id, epoch, 0),
-        );
-        let sent = self.copy_late(repair, Some(&mut producer)).await;
+impl TopicRepair {
+    /// Copies the late records. The topic must be in [`TopicState::Repairing`].
+    async fn run(&mut self) -> Result<(), TransferError> {
+        self.compare().await?;
+        let mut producer = self.pair.local.producer(self.pair.topic.repair_producer, 0);
+        let sent = self.copy_late(Some(&mut producer)).await;
         // No request may be in flight when other producers can write again.
         let finished = producer.finish().await;
         sent?;
-        finished.map_err(|error| TransferError::Produce(repair.topic.topic.clone(), error))?;
-        Ok(())
+        finished.map(drop).map_err(|error| self.pair.write_error(error))
     }
 
-    fn read_late(&self, source: &Topic, late: &PartitionRepair) -> Reader {
-        let (partition, offsets) = ((source, late.partition), late.from..late.until);
-        Reader::new(&self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
-    }
-
-    async fn collect_keys(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
-        for (scan, offsets) in repair.scans.iter_mut().zip(&repair.topic.partitions) {
+    async fn collect_keys(&mut self) -> Result<(), TransferError> {
+        for (scan, offsets) in self.scans.iter_mut().zip(&self.pair.topic.partitions) {
             let Scan { late, unused_keys, .. } = scan;
             let Some(keys) = unused_keys else { continue };
-            let mut records = self.read_late(&repair.source, late);
+            let mut records = self.pair.source.read(late.partition, late.from..late.until);
             while let Some(record) = records.next().await? {
                 let is_late = is_late(&record, offsets);
                 let Some(key) = record.data.key else { continue };
@@ -257,20 +242,14 @@ impl Transfer<'_> {
     }
 
     /// Reads this cluster's records since the last call. An open transaction may still commit, so its keys count too.
-    async fn compare(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
-        let TopicRepair { topic, local, scans, .. } = repair;
-        for (scan, offsets) in scans.iter_mut().zip(&topic.partitions) {
+    async fn compare(&mut self) -> Result<(), TransferError> {
+        let Pair { topic, local, .. } = &self.pair;
+        for (scan, offsets) in self.scans.iter_mut().zip(&topic.partitions) {
             if scan.late.from >= scan.late.until {
                 continue;
             }
-            let (partition, range) = ((&*local, offsets.partition), scan.local_offset..offsets.end);
-            let mut records = Reader::new(
-                &self.local,
-                partition,
-                range,
-                Isolation::ReadUncommitted,
-                self.timeout,
-            );
+            let range = scan.local_offset..offsets.end;
+            let mut records = local.read_at(Isolation::ReadUncommitted, offsets.partition, range);
             while let Some(record) = records.next().await? {
                 if record.producer_id == topic.repair_producer.0 {
                     let next = source_offset(&record).map_or(0, |offset| offset.saturating_add(1));
@@ -292,17 +271,16 @@ impl Transfer<'_> {
 
     /// Counts the late records, and sends those that are safe to copy if there is a producer.
     async fn copy_late(
-        &self,
-        repair: &mut TopicRepair,
+        &mut self,
         mut producer: Option<&mut Producer>,
     ) -> Result<(), TransferError> {
-        for (scan, offsets) in repair.scans.iter_mut().zip(&repair.topic.partitions) {
-            let mut records = self.read_late(&repair.source, &scan.late);
-            (scan.late.records, scan.late.skipped) = (0, Vec::new());
+        let Pair { topic, source, .. } = &self.pair;
+        for (scan, offsets) in self.scans.iter_mut().zip(&topic.partitions) {
+            let mut records = source.read(offsets.partition, scan.late.from..scan.late.until);
+            scan.late.records = 0;
+            scan.late.skipped.clear();
             while let Some(mut record) = records.next().await? {
-                if record.producer_id == repair.topic.return_producer_id
-                    || !is_late(&record, offsets)
-                {
+                if record.producer_id == topic.return_producer_id || !is_late(&record, offsets) {
                     continue;
                 }
                 if !scan.may_copy(&record) {
@@ -314,7 +292,7 @@ impl Transfer<'_> {
                     let offset = record.offset.to_string().into_bytes();
                     record.data.headers.push((SOURCE_OFFSET_HEADER.to_vec(), Some(offset)));
                     let sent = record.send(producer, scan.late.partition).await;
-                    sent.map_err(|error| TransferError::Produce(scan.late.topic.clone(), error))?;
+                    sent.map_err(|error| self.pair.write_error(error))?;
                 }
             }
             scan.late.deleted = records.deleted;

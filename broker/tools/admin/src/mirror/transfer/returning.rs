@@ -5,13 +5,12 @@
 //! dry run, finds the point at which to resume, and verifies the result.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
+use broker_client::cluster::ClusterError;
 use broker_client::json_api::mirror::transfer::{
     Direction, TransferPartition, TransferStep, TransferTopic,
 };
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Selection, TopicState};
-use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use node_common::shell;
 use protocol_codec::ErrorCode::InvalidPartitions;
@@ -21,10 +20,10 @@ use serde::Serialize;
 use super::limits::Limits;
 use super::positions::{GroupMove, Positions};
 use super::reader::{Reader, Record};
-use super::{SourceTopic, Transfer, TransferError, find_all, not_yet, only, step};
+use super::{Pair, Transfer, TransferError, not_yet, only, step};
 use crate::{mirror, topics};
 use broker_records::offsets::OffsetSpec;
-use broker_records::producer::{ProduceError, Producer};
+use broker_records::producer::ProduceError;
 
 /// The work that remains for a return.
 #[derive(Debug, Default, Serialize)]
@@ -59,10 +58,9 @@ pub struct PartitionReturn {
 
 /// One partition in both clusters.
 struct Sides<'a> {
-    topic: &'a TransferTopic,
+    mirror: &'a str,
+    pair: &'a Pair,
     offsets: &'a TransferPartition,
-    local: &'a Topic,
-    source: &'a SourceTopic,
     limits: &'a Limits,
 }
 
@@ -91,13 +89,12 @@ impl ReturnPlan {
 
 impl Sides<'_> {
     fn refuse(&self, reason: &str) -> TransferError {
-        let (topic, partition) = (&self.topic.topic, self.offsets.partition);
-        TransferError::Refused(format!("partition {topic}-{partition} {reason}"))
+        let id = TopicPartition::new(&*self.pair.topic.topic, self.offsets.partition);
+        TransferError::Refused(format!("partition {id} {reason}"))
     }
 
     fn check_limits(&self, record: &Record) -> Result<(), TransferError> {
-        let failed =
-            |error| TransferError::Produce(self.topic.topic.clone(), ProduceError::Build(error));
+        let failed = |error| self.pair.write_error(ProduceError::Build(error));
         let violation = self.limits.violation(record).map_err(failed)?;
         violation.map_or(Ok(()), |reason| Err(self.refuse(&reason)))
     }
@@ -108,6 +105,125 @@ impl Sides<'_> {
              copy cannot continue; omit the topic with --exclude, and then keep it in this cluster, fail it back to a \
              Barnabas source, or copy it to a new topic with another tool"
         ))
+    }
+
+    /// Returns the number of records that were copied before the last repair, and fails if their ranks have changed.
+    async fn copied_before_repair(&self) -> Result<i64, TransferError> {
+        let Pair { topic, local, source, .. } = self.pair;
+        let TransferPartition { partition, cutover, end, repaired_to, .. } = *self.offsets;
+        let mut earlier = source.read(partition, cutover..repaired_to);
+        let mut originals = local.read(partition, cutover..end);
+        let mut count = 0;
+        while let Some(copy) = earlier.next().await? {
+            while copy.producer_id == topic.return_producer_id && count <= i64::from(copy.sequence)
+            {
+                let original = originals.next().await?.ok_or_else(|| self.mismatch(copy.offset))?;
+                if original.producer_id == topic.repair_producer.0 {
+                    continue;
+                }
+                if count == i64::from(copy.sequence) && !copy.is_copy_of(&original) {
+                    return Err(self.mismatch(copy.offset));
+                }
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Checks that the source has nothing but a prefix of the records to copy, and fills in `translation`.
+    async fn survey(
+        &self,
+        translation: &mut Translation,
+        skips_deleted: bool,
+    ) -> Result<PartitionReturn, TransferError> {
+        let Pair { topic, local, source, .. } = self.pair;
+        let TransferPartition { partition, cutover, end, repaired_to, .. } = *self.offsets;
+        let (stable_end, source_end) = self.pair.source_ends(partition);
+        if stable_end < source_end {
+            return Err(self.foreign_records(stable_end));
+        }
+        let before = self.copied_before_repair().await?;
+        let copied = before + source_end - repaired_to;
+        let source_offset = |rank: i64| repaired_to + rank - before;
+        let mut copies = source.read(partition, repaired_to..source_end);
+        let mut originals = local.read(partition, cutover..end);
+        let mut copy = copies.next().await?;
+        let mut verified_to = repaired_to;
+        let mut rank = 0;
+        let mut next_offset = cutover;
+        // The records before `reordered_to` are in another order on the source.
+        let mut reordered_to = cutover;
+        let mut positions = translation.iter_mut().peekable();
+        while let Some(original) = originals.next().await? {
+            while let Some((_, target)) = positions.next_if(|(at, _)| **at <= original.offset) {
+                *target = Some(source_offset(rank));
+            }
+            let is_repaired = original.producer_id == topic.repair_producer.0;
+            if is_repaired || rank < before {
+                reordered_to = original.offset + 1;
+            } else if let Some(found) = copy.take_if(|it| it.offset == source_offset(rank)) {
+                if (found.producer_id, found.sequence)
+                    != (topic.return_producer_id, sequence_of(rank))
+                {
+                    return Err(self.foreign_records(found.offset));
+                }
+                if !found.is_copy_of(&original) {
+                    return Err(self.mismatch(found.offset));
+                }
+                verified_to = found.offset + 1;
+                copy = copies.next().await?;
+            }
+            if rank < copied {
+                next_offset = original.offset + 1;
+            } else if !is_repaired {
+                self.check_limits(&original)?;
+            }
+            rank += i64::from(!is_repaired);
+        }
+        positions.for_each(|(_, target)| *target = Some(source_offset(rank)));
+        if let Some(extra) = copy.filter(|it| it.producer_id == topic.return_producer_id) {
+            return Err(self.mismatch(extra.offset));
+        }
+        if verified_to != source_end {
+            return Err(self.foreign_records(verified_to));
+        }
+        if !skips_deleted {
+            self.check_complete(&originals)?;
+        }
+        restrict(translation, self.offsets, reordered_to);
+        Ok(PartitionReturn {
+            topic: topic.topic.clone(),
+            partition,
+            cutover,
+            records: rank,
+            copied,
+            max_message_bytes: self.limits.bytes,
+            next_offset,
+        })
+    }
+
+    fn foreign_records(&self, offset: i64) -> TransferError {
+        self.refuse(&format!(
+            "has records of another producer on the source, from offset {offset} on; stop that producer, and run \
+             barnabas mirror repair {} first",
+            shell::operand(self.mirror)
+        ))
+    }
+
+    /// Fails if this cluster has removed records that the source needs. A replaced value is not needed.
+    fn check_complete(&self, originals: &Reader) -> Result<(), TransferError> {
+        let reason = if originals.deleted > 0 {
+            format!(
+                "has deleted {} offset(s) after the cutover, which the source would lack",
+                originals.deleted
+            )
+        } else if self.offsets.may_lack_tombstones {
+            "may have removed tombstones since the cutover, so deleted keys could remain on the source"
+            .to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(self.refuse(&format!("{reason}; pass --skip-deleted to accept that")))
     }
 }
 
@@ -216,19 +332,18 @@ impl Transfer<'_> {
         groups: &mut [Positions],
         skips_deleted: bool,
     ) -> Result<Vec<PartitionReturn>, TransferError> {
-        let (name, mut surveyed) = (&topic.topic, Vec::new());
-        let source = self.source_topic(topic).await?;
-        let local = self.local_topic(name).await?;
-        self.wait_until_stable(topic, &local).await?;
+        let pair = &self.open(topic).await?;
+        wait_until_stable(pair).await?;
         self.add_partitions(topic, true).await?;
-        let limits = &Limits::read(&self.source, &source.topic, status).await;
+        let limits = &Limits::read(&self.source, &pair.source.topic, status).await;
+        let mut surveyed = Vec::new();
         for offsets in &topic.partitions {
-            let sides = Sides { topic, offsets, local: &local, source: &source, limits };
-            let id = TopicPartition::new(name.as_str(), offsets.partition);
+            let sides = Sides { mirror: self.mirror, pair, offsets, limits };
+            let id = TopicPartition::new(&*topic.topic, offsets.partition);
             let positions = groups.iter().filter_map(|group| Some(group.commits.get(&id)?.0));
             let mut translation: Translation = positions.map(|offset| (offset, None)).collect();
-            let entry = self.survey(&sides, &mut translation, skips_deleted).await?;
-            if entry.copied < entry.records && !source.may_write {
+            let entry = sides.survey(&mut translation, skips_deleted).await?;
+            if entry.copied < entry.records && !pair.may_write_source {
                 return Err(sides.refuse(
                     "cannot be written on the source; grant this user Write on the topic",
                 ));
@@ -246,25 +361,6 @@ impl Transfer<'_> {
             surveyed.push(entry);
         }
         Ok(surveyed)
-    }
-
-    /// Waits until all records of the topic are replicated, and belong to no open transaction.
-    async fn wait_until_stable(
-        &self,
-        topic: &TransferTopic,
-        local: &Topic,
-    ) -> Result<(), TransferError> {
-        let attempt = || async {
-            let stable = find_all(&self.local, local, OffsetSpec::CommittedEnd).await?;
-            match stable.iter().zip(&topic.partitions).find(|((_, offset), it)| **offset < it.end) {
-                Some(((id, offset), _)) => Err(not_yet(format!(
-                    "partition {id} has an open transaction or unreplicated records at offset {offset}; run \
-                     barnabas doctor"
-                ))),
-                None => Ok(()),
-            }
-        };
-        Ok(self.local.retry(attempt).await?)
     }
 
     /// Gives the source as many partitions as this cluster has, and returns its topic. A dry run only validates that.
@@ -290,116 +386,6 @@ impl Transfer<'_> {
         self.source.retry(attempt).await.map_err(TransferError::Source)
     }
 
-    /// Returns the number of records that were copied before the last repair, and fails if their ranks have changed.
-    async fn copied_before_repair(&self, sides: &Sides<'_>) -> Result<i64, TransferError> {
-        let TransferPartition { cutover, repaired_to, .. } = *sides.offsets;
-        let mut earlier = self.read_source(sides, cutover..repaired_to);
-        let mut originals = self.read_local(sides, cutover..sides.offsets.end);
-        let mut count = 0;
-        while let Some(copy) = earlier.next().await? {
-            while copy.producer_id == sides.topic.return_producer_id
-                && count <= i64::from(copy.sequence)
-            {
-                let original =
-                    originals.next().await?.ok_or_else(|| sides.mismatch(copy.offset))?;
-                if original.producer_id == sides.topic.repair_producer.0 {
-                    continue;
-                }
-                if count == i64::from(copy.sequence) && !copy.is_copy_of(&original) {
-                    return Err(sides.mismatch(copy.offset));
-                }
-                count += 1;
-            }
-        }
-        Ok(count)
-    }
-
-    /// Checks that the source has nothing but a prefix of the records to copy, and fills in `translation`.
-    async fn survey(
-        &self,
-        sides: &Sides<'_>,
-        translation: &mut Translation,
-        skips_deleted: bool,
-    ) -> Result<PartitionReturn, TransferError> {
-        let TransferPartition { partition, cutover, end, repaired_to, .. } = *sides.offsets;
-        let (stable_end, source_end) = sides.source.ends(partition);
-        if stable_end < source_end {
-            return Err(self.foreign_records(sides, stable_end));
-        }
-        let before = self.copied_before_repair(sides).await?;
-        let copied = before + source_end - repaired_to;
-        let source_offset = |rank: i64| repaired_to + rank - before;
-        let mut copies = self.read_source(sides, repaired_to..source_end);
-        let mut originals = self.read_local(sides, cutover..end);
-        let (mut copy, mut verified_to) = (copies.next().await?, repaired_to);
-        // The records before `reordered_to` are in another order on the source.
-        let (mut rank, mut next_offset, mut reordered_to) = (0, cutover, cutover);
-        let mut positions = translation.iter_mut().peekable();
-        while let Some(original) = originals.next().await? {
-            while let Some((_, target)) = positions.next_if(|(at, _)| **at <= original.offset) {
-                *target = Some(source_offset(rank));
-            }
-            let is_repaired = original.producer_id == sides.topic.repair_producer.0;
-            if is_repaired || rank < before {
-                reordered_to = original.offset + 1;
-            } else if let Some(found) = copy.take_if(|it| it.offset == source_offset(rank)) {
-                if (found.producer_id, found.sequence)
-                    != (sides.topic.return_producer_id, sequence_of(rank))
-                {
-                    return Err(self.foreign_records(sides, found.offset));
-                }
-                if !found.is_copy_of(&original) {
-                    return Err(sides.mismatch(found.offset));
-                }
-                (copy, verified_to) = (copies.next().await?, found.offset + 1);
-            }
-            if rank < copied {
-                next_offset = original.offset + 1;
-            } else if !is_repaired {
-                sides.check_limits(&original)?;
-            }
-            rank += i64::from(!is_repaired);
-        }
-        positions.for_each(|(_, target)| *target = Some(source_offset(rank)));
-        if let Some(extra) = copy.filter(|it| it.producer_id == sides.topic.return_producer_id) {
-            return Err(sides.mismatch(extra.offset));
-        }
-        if verified_to != source_end {
-            return Err(self.foreign_records(sides, verified_to));
-        }
-        if !skips_deleted {
-            check_complete(sides, &originals)?;
-        }
-        restrict(translation, sides.offsets, reordered_to);
-        Ok(PartitionReturn {
-            topic: sides.topic.topic.clone(),
-            partition,
-            cutover,
-            records: rank,
-            copied,
-            max_message_bytes: sides.limits.bytes,
-            next_offset,
-        })
-    }
-
-    fn foreign_records(&self, sides: &Sides<'_>, offset: i64) -> TransferError {
-        sides.refuse(&format!(
-            "has records of another producer on the source, from offset {offset} on; stop that producer, and run \
-             barnabas mirror repair {} first",
-            shell::operand(self.mirror)
-        ))
-    }
-
-    fn read_local(&self, sides: &Sides<'_>, offsets: Range<i64>) -> Reader {
-        let partition = (sides.local, sides.offsets.partition);
-        Reader::new(&self.local, partition, offsets, Isolation::ReadCommitted, self.timeout)
-    }
-
-    fn read_source(&self, sides: &Sides<'_>, offsets: Range<i64>) -> Reader {
-        let partition = (&sides.source.topic, sides.offsets.partition);
-        Reader::new(&self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
-    }
-
     /// Prepares the source's topic, and copies the records that it lacks.
     async fn copy_topic(
         &self,
@@ -409,9 +395,8 @@ impl Transfer<'_> {
     ) -> Result<(), TransferError> {
         let name = &topic.topic;
         // It fails if the topic was recreated since the plan.
-        self.source_topic(topic).await?;
-        let source = self.add_partitions(topic, false).await?;
-        let local = self.local_topic(name).await?;
+        let mut pair = self.open(topic).await?;
+        pair.source.topic = self.add_partitions(topic, false).await?;
         if topic.is_source_fenced {
             let mirror = self.mirror.to_owned();
             self.call::<Vec<String>>(MirrorRequest::Unfence { mirror, topics: only(name) }).await?;
@@ -421,13 +406,10 @@ impl Transfer<'_> {
             entries.zip(&topic.partitions).filter(|(it, _)| it.copied < it.records)
         {
             report(entry);
-            let failed = |error| TransferError::Produce(name.clone(), error);
-            let identity = (topic.return_producer_id, 0, sequence_of(entry.copied));
-            let mut producer =
-                Producer::resume(&self.source, source.clone(), self.producer_config(), identity);
-            let (partition, range) = ((&local, entry.partition), entry.next_offset..offsets.end);
-            let mut originals =
-                Reader::new(&self.local, partition, range, Isolation::ReadCommitted, self.timeout);
+            let failed = |error| pair.write_error(error);
+            let sequence = sequence_of(entry.copied);
+            let mut producer = pair.source.producer((topic.return_producer_id, 0), sequence);
+            let mut originals = pair.local.read(entry.partition, entry.next_offset..offsets.end);
             while let Some(record) = originals.next().await? {
                 if record.producer_id != topic.repair_producer.0 {
                     record.send(&mut producer, entry.partition).await.map_err(failed)?;
@@ -437,6 +419,21 @@ impl Transfer<'_> {
         }
         Ok(())
     }
+}
+
+/// Waits until all records of the topic in this cluster are replicated, and belong to no open transaction.
+async fn wait_until_stable(Pair { topic, local, .. }: &Pair) -> Result<(), ClusterError> {
+    let attempt = || async {
+        let stable = local.offsets(OffsetSpec::CommittedEnd).await?;
+        match stable.iter().zip(&topic.partitions).find(|((_, offset), it)| **offset < it.end) {
+            Some(((id, offset), _)) => Err(not_yet(format!(
+                "partition {id} has an open transaction or unreplicated records at offset {offset}; run \
+                 barnabas doctor"
+            ))),
+            None => Ok(()),
+        }
+    };
+    local.cluster.retry(attempt).await
 }
 
 /// Keeps the offsets that both clusters have in common, and removes the equivalents of those before `reordered_to`.
@@ -452,20 +449,4 @@ fn restrict(translation: &mut Translation, offsets: &TransferPartition, reordere
             target.filter(|_| *position >= reordered_to)
         };
     }
-}
-
-/// Fails if this cluster has removed records that the source needs. A replaced value is not needed.
-fn check_complete(sides: &Sides<'_>, originals: &Reader) -> Result<(), TransferError> {
-    let reason = if originals.deleted > 0 {
-        format!(
-            "has deleted {} offset(s) after the cutover, which the source would lack",
-            originals.deleted
-        )
-    } else if sides.offsets.may_lack_tombstones {
-        "may have removed tombstones since the cutover, so deleted keys could remain on the source"
-            .to_owned()
-    } else {
-        return Ok(());
-    };
-    Err(sides.refuse(&format!("{reason}; pass --skip-deleted to accept that")))
 }
