@@ -183,8 +183,7 @@ impl ReturnArgs {
     pub(super) async fn run(&self, local: &Cluster) -> Result<(), Failure> {
         let args = &self.transfer;
         let transfer = args.connect(local).await?;
-        let selection = args.selected.selection();
-        let plan = transfer.plan_return(&selection, self.skip_deleted).await?;
+        let plan = transfer.plan_return(&args.selected.selection(), self.skip_deleted).await?;
         self.check_groups(&plan)?;
         self.check_schemas(local, &plan).await?;
         let prompt = "Make these topics read-only in this cluster, and write their records and positions to the source?";
@@ -195,8 +194,7 @@ impl ReturnArgs {
             let PartitionReturn { topic, partition, records, copied, .. } = entry;
             print_stderr(&format!("copying {} record(s) of {topic}-{partition}", records - copied));
         };
-        let done = transfer.run_return(&plan, (&selection, self.skip_deleted), &report).await;
-        let done = done.inspect_err(|_| {
+        let done = transfer.run_return(&plan, &report).await.inspect_err(|_| {
             print_stderr(&format!(
                 "The return is incomplete, so do not start the clients. Repeat the command, or keep the promoted topics \
                  in this cluster with barnabas mirror cancel {}",

@@ -181,9 +181,7 @@ impl Transfers<'_> {
             let skips_deleted = self.may_lack_tombstones();
             let plan = transfer.plan_return(&selection, skips_deleted).await.map_err(failed)?;
             tracing::info!("Operator returns {:?} and {:?}", plan.partitions, plan.groups);
-            let result =
-                timeout(limit(), transfer.run_return(&plan, (&selection, skips_deleted), &|_| {}))
-                    .await;
+            let result = timeout(limit(), transfer.run_return(&plan, &|_| {})).await;
             result.map(|done| done.map(drop))
         };
         tracing::info!("Operator receives {result:?}");

@@ -37,6 +37,10 @@ pub struct ReturnPlan {
     topics: Vec<TransferTopic>,
     #[serde(skip)]
     positions: Vec<Positions>,
+    #[serde(skip)]
+    selection: Selection,
+    #[serde(skip)]
+    skips_deleted: bool,
 }
 
 /// The records of one partition that a return copies.
@@ -238,7 +242,8 @@ impl Transfer<'_> {
         skips_deleted: bool,
     ) -> Result<ReturnPlan, TransferError> {
         let topics = self.topics(selection, Direction::Return).await?;
-        let mut plan = ReturnPlan::default();
+        let mut plan =
+            ReturnPlan { selection: selection.clone(), skips_deleted, ..Default::default() };
         if topics.is_empty() {
             return Ok(plan);
         }
@@ -267,18 +272,18 @@ impl Transfer<'_> {
     pub async fn run_return(
         &self,
         planned: &ReturnPlan,
-        (selection, skips_deleted): (&Selection, bool),
         report: &dyn Fn(&PartitionReturn),
     ) -> Result<ReturnPlan, TransferError> {
         let writable = planned.topics.iter().filter(|topic| topic.state == TopicState::Writable);
         let mut steps: Vec<_> =
             writable.map(|topic| step(topic, TransferStep::Begin(Direction::Return))).collect();
         self.advance(&steps).await?;
-        let plan = match self.plan_read_only(selection, skips_deleted).await {
+        let plan = match self.plan_read_only(planned).await {
             Ok(plan) => plan,
             Err(error) => {
                 for begun in &mut steps {
-                    (begun.state_epoch, begun.step) = (begun.state_epoch + 1, TransferStep::Cancel);
+                    begun.state_epoch += 1;
+                    begun.step = TransferStep::Cancel;
                 }
                 self.advance(&steps).await?;
                 return Err(error);
@@ -287,7 +292,7 @@ impl Transfer<'_> {
         for topic in plan.promoted() {
             self.copy_topic(topic, &plan, report).await?;
         }
-        let copied = self.plan_read_only(selection, skips_deleted).await?;
+        let copied = self.plan_read_only(planned).await?;
         if let Some(entry) = copied.partitions.iter().find(|it| it.copied != it.records) {
             let PartitionReturn { topic, partition, records, copied, .. } = entry;
             return Err(TransferError::Refused(format!(
@@ -302,19 +307,16 @@ impl Transfer<'_> {
             group.forget(&self.local, &mirrored).await?;
         }
         // It fails if a group has started in this cluster since its positions were read.
-        self.topics(selection, Direction::Return).await?;
+        self.topics(&planned.selection, Direction::Return).await?;
         let steps: Vec<_> =
             copied.promoted().map(|it| step(it, TransferStep::FinishReturn)).collect();
         self.advance(&steps).await?;
         Ok(copied)
     }
 
-    async fn plan_read_only(
-        &self,
-        selection: &Selection,
-        skips_deleted: bool,
-    ) -> Result<ReturnPlan, TransferError> {
-        let plan = self.plan_return(selection, skips_deleted).await?;
+    /// Makes a plan again, and fails unless its topics are read-only.
+    async fn plan_read_only(&self, planned: &ReturnPlan) -> Result<ReturnPlan, TransferError> {
+        let plan = self.plan_return(&planned.selection, planned.skips_deleted).await?;
         if let Some(topic) = plan.topics.iter().find(|topic| topic.state == TopicState::Writable) {
             let name = &topic.topic;
             return Err(TransferError::Refused(format!(
