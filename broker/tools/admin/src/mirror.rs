@@ -19,12 +19,20 @@ pub async fn call<T: DeserializeOwned>(
     json_api::call(cluster, SendTo::Any, request).await
 }
 
+/// Like [`call`], but retries. The request must be safe to repeat.
+async fn submit<T: DeserializeOwned>(
+    cluster: &Cluster,
+    request: &MirrorRequest,
+) -> Result<T, ClusterError> {
+    cluster.retry(|| call(cluster, request)).await
+}
+
 /// Returns the status of all mirrors.
 ///
 /// # Errors
 /// See [`call`].
 pub async fn list(cluster: &Cluster) -> Result<Vec<MirrorStatus>, ClusterError> {
-    statuses(cluster, None).await
+    submit(cluster, &MirrorRequest::Describe { mirror: None }).await
 }
 
 /// Returns the status of one mirror.
@@ -32,16 +40,9 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<MirrorStatus>, ClusterError> 
 /// # Errors
 /// The mirror does not exist, or the request fails.
 pub async fn describe(cluster: &Cluster, name: &str) -> Result<MirrorStatus, ClusterError> {
-    statuses(cluster, Some(name.to_owned())).await?.pop().ok_or_else(|| ClusterError::Rejected {
+    let request = MirrorRequest::Describe { mirror: Some(name.to_owned()) };
+    submit::<Vec<_>>(cluster, &request).await?.pop().ok_or_else(|| ClusterError::Rejected {
         code: ErrorCode::ResourceNotFound,
         message: Some(format!("mirror {name} does not exist; run barnabas mirror list")),
     })
-}
-
-async fn statuses(
-    cluster: &Cluster,
-    mirror: Option<String>,
-) -> Result<Vec<MirrorStatus>, ClusterError> {
-    let request = MirrorRequest::Describe { mirror };
-    cluster.retry(|| call(cluster, &request)).await
 }

@@ -20,12 +20,12 @@ use broker_client::json_api::mirror::{MirrorRequest, Selection};
 use broker_client::topic::Topic;
 use broker_security::Operation;
 use protocol_codec::{ErrorCode, TopicPartition, Uuid};
-use serde::de::DeserializeOwned;
 
 pub use self::positions::GroupMove;
 use self::reader::Log;
 pub use self::repair::{PartitionRepair, RepairPlan};
 pub use self::returning::{PartitionReturn, ReturnPlan};
+use super::submit;
 use broker_records::consumer::ConsumeError;
 use broker_records::offsets::{OffsetSpec, Offsets};
 use broker_records::producer::ProduceError;
@@ -100,18 +100,15 @@ impl<'a> Transfer<'a> {
         Self { mirror, local, source, timeout }
     }
 
-    /// Sends a request of the Mirror API, which must be safe to repeat.
-    async fn call<T: DeserializeOwned>(&self, request: MirrorRequest) -> Result<T, ClusterError> {
-        self.local.retry(|| super::call(&self.local, &request)).await
-    }
-
     async fn topics(
         &self,
         selection: &Selection,
         direction: Direction,
     ) -> Result<Vec<TransferTopic>, ClusterError> {
-        let (mirror, topics) = (self.mirror.to_owned(), selection.clone());
-        self.call(MirrorRequest::DescribeTransfer { mirror, topics, direction }).await
+        let mirror = self.mirror.to_owned();
+        let request =
+            MirrorRequest::DescribeTransfer { mirror, topics: selection.clone(), direction };
+        submit(&self.local, &request).await
     }
 
     fn advance_request(&self, steps: &[TopicStep]) -> MirrorRequest {
@@ -121,7 +118,7 @@ impl<'a> Transfer<'a> {
     /// Submits the steps of a return. The controller ignores a repeated one.
     async fn advance(&self, steps: &[TopicStep]) -> Result<(), ClusterError> {
         for steps in steps.chunks(STEPS_PER_REQUEST) {
-            self.call::<()>(self.advance_request(steps)).await?;
+            submit::<()>(&self.local, &self.advance_request(steps)).await?;
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use super::{Transfer, TransferError, not_yet};
 use crate::groups::{self, GroupDescription, GroupKind};
+use crate::mirror::submit;
 use broker_records::offsets::Offsets;
 
 /// The last DescribeGroups version that reports the permissions for a group that does not exist.
@@ -27,7 +28,7 @@ const DESCRIBE_GROUPS_VERSION: i16 = 5;
 type Commits = BTreeMap<TopicPartition, (i64, StrBytes)>;
 
 /// The positions of one group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Positions {
     pub(super) group: String,
     is_share: bool,
@@ -136,7 +137,8 @@ impl Transfer<'_> {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<Vec<Positions>, ClusterError> {
-        let (selected, mut all): (BTreeSet<_>, _) = (partitions.iter().collect(), Vec::new());
+        let selected: BTreeSet<_> = partitions.iter().collect();
+        let mut all = Vec::new();
         let list = || async {
             let mut listing = Listing::default();
             list_groups::groups(&self.local, &mut listing).await?;
@@ -151,8 +153,7 @@ impl Transfer<'_> {
         for (group, (_, listed)) in self.local.retry(list).await? {
             if groups::listing(&listed).reads_partitions() {
                 let is_share = &*listed.protocol_type == "share";
-                let (local, commits) = Default::default();
-                let mut group = Positions { group, is_share, local, commits };
+                let mut group = Positions { group, is_share, ..Default::default() };
                 group.commits = group.read(&self.local, partitions).await?;
                 group.commits.retain(|id, _| selected.contains(id));
                 group.local = group.commits.iter().map(|(id, it)| (id.clone(), it.0)).collect();
@@ -225,7 +226,7 @@ impl Transfer<'_> {
             by_name.entry(&id.topic).or_default().push((id.partition, *offset));
         }
         let selected: BTreeSet<&str> = group.local.keys().map(|id| &*id.topic).collect();
-        let (name, mut owned) = (&group.group, BTreeSet::new());
+        let mut owned = BTreeSet::new();
         for topic in &status.topics {
             let Some(offsets) = by_name.remove(topic.topic.as_str()) else { continue };
             // A rehearsal may be evident only in a topic that is not being returned.
@@ -236,12 +237,12 @@ impl Transfer<'_> {
             }
             let request = MirrorRequest::CompareOffsets(SourceOffsets {
                 mirror: self.mirror.to_owned(),
-                group: name.clone(),
+                group: group.group.clone(),
                 is_share_group: group.is_share,
                 topic: topic.topic.clone(),
                 offsets,
             });
-            let outcome: CommitOutcome = self.call(request).await?;
+            let outcome: CommitOutcome = submit(&self.local, &request).await?;
             // Kafka reports a start offset from before the last acknowledgement, so even its copy seems to be ahead.
             let is_share_copy = group.is_share && !outcome.is_in_use;
             if !outcome.has_source_progress && !is_share_copy {
@@ -254,10 +255,10 @@ impl Transfer<'_> {
                 owned.insert(topic.topic.as_str());
             } else if !has_lost_commits {
                 return Err(TransferError::Refused(format!(
-                    "group {name} could skip records on the source, because it is further in this cluster and has been \
+                    "group {} could skip records on the source, because it is further in this cluster and has been \
                      used in both clusters for topic {}; run barnabas group delete in the cluster whose position is \
                      wrong, which is this one after a rehearsal",
-                    topic.topic
+                    group.group, topic.topic
                 )));
             }
         }

@@ -400,8 +400,8 @@ impl Transfer<'_> {
         let mut pair = self.open(topic).await?;
         pair.source.topic = self.add_partitions(topic, false).await?;
         if topic.is_source_fenced {
-            let mirror = self.mirror.to_owned();
-            self.call::<Vec<String>>(MirrorRequest::Unfence { mirror, topics: only(name) }).await?;
+            let request = MirrorRequest::Unfence { mirror: self.mirror.into(), topics: only(name) };
+            mirror::submit::<Vec<String>>(&self.local, &request).await?;
         }
         let entries = plan.partitions.iter().filter(|entry| entry.topic == *name);
         for (entry, offsets) in
