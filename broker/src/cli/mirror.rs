@@ -158,55 +158,38 @@ async fn submit<T: DeserializeOwned>(
 
 impl MirrorCommand {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let connection = match self {
-            Self::List(args) => &args.cluster,
-            Self::Create(CreateArgs { target, .. })
-            | Self::Alter(AlterArgs { target, .. })
-            | Self::Describe(DescribeArgs { target, .. })
-            | Self::Wait(WaitArgs { target, .. })
-            | Self::Promote(PromoteArgs {
-                change: ChangeArgs { topics: TopicsTarget { target, .. }, .. },
-                ..
-            })
-            | Self::Failover(ChangeArgs { topics: TopicsTarget { target, .. }, .. })
-            | Self::Resync(ChangeArgs { topics: TopicsTarget { target, .. }, .. })
-            | Self::Cancel(TopicsTarget { target, .. })
-            | Self::Unfence(TopicsTarget { target, .. })
-            | Self::Return(ReturnArgs { transfer: TransferArgs { target, .. }, .. })
-            | Self::Repair(TransferArgs { target, .. })
-            | Self::Delete(DeleteArgs { target, .. }) => &target.cluster,
-        };
-        connection.run(async |cluster| self.run_on(&cluster).await)
-    }
-
-    async fn run_on(&self, cluster: &Cluster) -> Result<(), Failure> {
         match self {
-            Self::Create(args) => args.create(cluster).await,
-            Self::Alter(args) => args.alter(cluster).await,
-            Self::List(args) => args.output.show(&mirror::list(cluster).await?),
-            Self::Describe(args) => args.describe(cluster).await,
-            Self::Wait(args) => args.wait(cluster).await,
-            Self::Promote(args) => args.promote(cluster).await,
-            Self::Failover(args) => args.fail_over(cluster).await,
-            Self::Cancel(args) => args.cancel(cluster).await,
-            Self::Unfence(args) => args.unfence(cluster).await,
-            Self::Resync(args) => args.resync(cluster).await,
-            Self::Return(args) => Box::pin(args.run(cluster)).await,
-            Self::Repair(args) => Box::pin(args.repair(cluster)).await,
-            Self::Delete(args) => args.delete(cluster).await,
+            Self::Create(args) => args.target.run(args, CreateArgs::create),
+            Self::Alter(args) => args.target.run(args, AlterArgs::alter),
+            Self::List(args) => {
+                args.cluster.run(async |cluster| args.output.show(&mirror::list(&cluster).await?))
+            }
+            Self::Describe(args) => args.target.run(args, DescribeArgs::describe),
+            Self::Wait(args) => args.target.run(args, WaitArgs::wait),
+            Self::Promote(args) => args.change.topics.target.run(args, PromoteArgs::promote),
+            Self::Failover(args) => args.topics.target.run(args, ChangeArgs::fail_over),
+            Self::Cancel(args) => args.target.run(args, TopicsTarget::cancel),
+            Self::Unfence(args) => args.target.run(args, TopicsTarget::unfence),
+            Self::Resync(args) => args.topics.target.run(args, ChangeArgs::resync),
+            Self::Return(args) => args.transfer.target.run(args, ReturnArgs::run),
+            Self::Repair(args) => args.target.run(args, TransferArgs::repair),
+            Self::Delete(args) => args.target.run(args, DeleteArgs::delete),
         }
     }
 }
 
 impl Target {
-    /// Creates or alters the mirror.
-    async fn define(
+    /// Connects to the cluster, and runs `command` with its arguments.
+    fn run<A>(
         &self,
-        cluster: &Cluster,
-        request: &MirrorRequest,
-        verb: &str,
+        args: &A,
+        command: impl AsyncFn(&A, &Cluster) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let problem: Option<String> = submit(cluster, request).await?;
+        self.cluster.run(async |cluster| Box::pin(command(args, &cluster)).await)
+    }
+
+    /// Reports that the mirror was created or altered, with the response to that request.
+    fn print_defined(&self, verb: &str, problem: Option<String>) {
         print_done(&format!("{verb} mirror {}.", self.name));
         if let Some(problem) = problem {
             let name = shell::operand(&self.name);
@@ -214,19 +197,17 @@ impl Target {
                 "some topics are not mirrored yet: {problem}\nSee barnabas mirror describe {name}"
             ));
         }
-        Ok(())
     }
 }
 
 impl CreateArgs {
     async fn create(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let (mirror, settings) =
-            (self.target.name.clone(), self.settings.apply_to(Settings::default()));
+        let mirror = self.target.name.clone();
+        let settings = self.settings.apply_to(Settings::default());
         if !self.dry_run {
-            return self
-                .target
-                .define(cluster, &MirrorRequest::Create { mirror, settings }, "Created")
-                .await;
+            let problem = submit(cluster, &MirrorRequest::Create { mirror, settings }).await?;
+            self.target.print_defined("Created", problem);
+            return Ok(());
         }
         let report: CheckReport =
             mirror::call(cluster, &MirrorRequest::Check { mirror, settings }).await?;
@@ -257,10 +238,10 @@ impl AlterArgs {
                 shell::operand(&mirror)
             )));
         }
-        let (version, settings) = (status.version, self.settings.apply_to(status.settings));
-        self.target
-            .define(cluster, &MirrorRequest::Alter { mirror, version, settings }, "Changed")
-            .await
+        let settings = self.settings.apply_to(status.settings);
+        let request = MirrorRequest::Alter { mirror, version: status.version, settings };
+        self.target.print_defined("Changed", submit(cluster, &request).await?);
+        Ok(())
     }
 }
 

@@ -44,38 +44,31 @@ pub(in crate::cli) struct WaitArgs {
 
 impl WaitArgs {
     pub(super) async fn wait(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let (mirror, topics) = (self.target.name.clone(), self.selected.selection());
-        let (goal, done) = match (&self.group, self.idle, self.max_lag) {
-            (_, Some(idle_ms), _) => {
-                let done = format!(
-                    "These topics have had no client on the source for {}.",
-                    time_left(idle_ms)
-                );
-                (Goal::SourceUnused { topics, idle_ms }, done)
-            }
+        let mirror = self.target.name.clone();
+        let topics = self.selected.selection();
+        let goal = match (self.idle, &self.group) {
+            (Some(idle_ms), _) => Goal::SourceUnused { topics, idle_ms },
             _ if topics != Default::default() => {
                 return Err(Failure::usage("--topics and --exclude need --idle"));
             }
-            (Some(group), ..) => (
-                Goal::GroupSynced(group.clone()),
-                format!("The offsets of group {group} are synced."),
+            (None, Some(group)) => Goal::GroupSynced(group.clone()),
+            (None, None) => Goal::CaughtUp { max_lag: self.max_lag },
+        };
+        let done = match &goal {
+            Goal::SourceUnused { idle_ms, .. } => format!(
+                "These topics have had no client on the source for {}.",
+                time_left(*idle_ms)
             ),
-            (.., 0) => (Goal::CaughtUp { max_lag: 0 }, format!("Mirror {mirror} has caught up.")),
-            (.., max_lag) => (
-                Goal::CaughtUp { max_lag },
-                format!("The lag of mirror {mirror} is within --max-lag."),
-            ),
+            Goal::GroupSynced(group) => format!("The offsets of group {group} are synced."),
+            Goal::CaughtUp { max_lag: 0 } => format!("Mirror {mirror} has caught up."),
+            Goal::CaughtUp { .. } => format!("The lag of mirror {mirror} is within --max-lag."),
         };
         let request = MirrorRequest::Assess { mirror, goal };
-        let obstacles = until_settled(self.limit.map(Duration::from_millis), async || {
-            submit(cluster, &request).await
-        })
-        .await?;
+        let assess = async || submit(cluster, &request).await;
+        let obstacles = until_settled(self.limit.map(Duration::from_millis), assess).await?;
         if obstacles != Obstacles::default() {
-            return Err(Failure::of_kind(
-                FailureKind::Unhealthy,
-                [obstacles.permanent, obstacles.transient].concat().join("\n"),
-            ));
+            let reasons = [obstacles.permanent, obstacles.transient].concat();
+            return Err(Failure::of_kind(FailureKind::Unhealthy, reasons.join("\n")));
         }
         print_done(&done);
         Ok(())
@@ -87,7 +80,8 @@ pub(super) async fn until_settled(
     limit: Option<Duration>,
     mut assess: impl AsyncFnMut() -> Result<Obstacles, Failure>,
 ) -> Result<Obstacles, Failure> {
-    let (started, mut reported) = (Instant::now(), Instant::now());
+    let started = Instant::now();
+    let mut reported = started;
     loop {
         let obstacles = assess().await?;
         if obstacles.transient.is_empty()
@@ -98,11 +92,9 @@ pub(super) async fn until_settled(
         }
         if reported.elapsed() >= REPORT_INTERVAL {
             reported = Instant::now();
-            obstacles
-                .transient
-                .iter()
-                .take(REPORTED_MAX)
-                .for_each(|reason| print_stderr(&format!("waiting: {reason}")));
+            for reason in obstacles.transient.iter().take(REPORTED_MAX) {
+                print_stderr(&format!("waiting: {reason}"));
+            }
         }
         sleep((started.elapsed() / 20).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
     }
