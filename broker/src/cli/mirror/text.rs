@@ -1,5 +1,8 @@
 //! Formats the output of `barnabas mirror`.
 
+use std::fmt::Display;
+
+use broker_admin::mirror::transfer::{GroupMove, PartitionRepair, PartitionReturn, ReturnPlan};
 use broker_client::json_api::mirror::check::{CheckReport, Severity};
 use broker_client::json_api::mirror::groups::{GroupActivity, GroupStatus};
 use broker_client::json_api::mirror::status::{Progress, SourceUse};
@@ -21,6 +24,9 @@ const PROGRESS_COLUMNS: [&str; 4] = ["LAG", "TO COPY", "RATE", "TIME LEFT"];
 const GROUPS_MAX: usize = 20;
 const PRODUCERS_MAX: usize = 3;
 
+/// The number of skipped offsets that a repair lists for one partition.
+const SKIPPED_MAX: usize = 10;
+
 /// The output of `describe`.
 #[derive(Debug, Serialize)]
 pub(super) struct Description {
@@ -34,6 +40,19 @@ fn rendered(rows: &[Row]) -> String {
     let mut out = String::new();
     table(&mut out, rows);
     out
+}
+
+/// Like [`rendered`], but returns nothing if there is only the heading.
+fn unless_empty(rows: &[Row]) -> String {
+    if rows.len() > 1 { rendered(rows) } else { String::new() }
+}
+
+fn row(cells: &[&dyn Display]) -> Row {
+    cells.iter().map(ToString::to_string).collect()
+}
+
+fn property(name: &str, value: impl Display) -> Row {
+    row(&[&Style::Heading.paint(name), &value])
 }
 
 fn or_unknown(value: Option<impl ToString>) -> String {
@@ -77,8 +96,7 @@ impl Printable for Vec<MirrorStatus> {
             };
             let writable =
                 topics.iter().filter(|topic| topic.state == TopicState::Writable).count();
-            let row = vec![mirror.clone(), status, topics.len().to_string(), writable.to_string()];
-            rows.push(with_progress(row, progress));
+            rows.push(with_progress(row(&[mirror, &status, &topics.len(), &writable]), progress));
         }
         rendered(&rows)
     }
@@ -100,9 +118,8 @@ fn topics_table(topics: &[TopicStatus]) -> String {
             SourceUse::Idle => "idle",
         };
         let state = style.paint(topic.state.name());
-        let row =
-            vec![topic.topic.clone(), state, source.to_owned(), topic.partition_count.to_string()];
-        rows.push(with_progress(row, &topic.progress));
+        let cells = row(&[&topic.topic, &state, &source, &topic.partition_count]);
+        rows.push(with_progress(cells, &topic.progress));
     }
     rendered(&rows)
 }
@@ -134,18 +151,13 @@ fn groups_table(groups: &[GroupStatus], limit: usize) -> String {
         or_dash(members.into_iter().chain(commit).collect::<Vec<_>>().join(", "))
     };
     let mut rows = vec![heading(&["GROUP", "OFFSETS", "ON THE SOURCE", "HERE"])];
-    rows.extend(groups.iter().take(limit).map(|group| {
+    for group in groups.iter().take(limit) {
         let state = if group.is_left_behind { "left behind" } else { group.state.name() };
-        vec![
-            group.group.clone(),
-            state.to_owned(),
-            consumers(group.source),
-            consumers(group.destination),
-        ]
-    }));
+        let [source, here] = [group.source, group.destination].map(consumers);
+        rows.push(row(&[&group.group, &state, &source, &here]));
+    }
     match groups.len().saturating_sub(limit) {
-        _ if groups.is_empty() => String::new(),
-        0 => rendered(&rows),
+        0 => unless_empty(&rows),
         more => format!("{}Add --all to list {more} more.\n", rendered(&rows)),
     }
 }
@@ -173,46 +185,36 @@ fn patterns(Selection { include, exclude }: &Selection) -> String {
 
 impl Description {
     fn settings(&self) -> String {
-        let settings = &self.status.settings;
-        let offsets = self
-            .status
-            .sync
-            .as_ref()
-            .map(|sync| &sync.offsets)
-            .filter(|it| it.synced_at_ms.is_some());
-        let synced = offsets.map(|it| format!(" ({} synced)", it.groups));
+        let MirrorStatus { source_cluster_id, settings, sync, .. } = &self.status;
+        let offsets = sync.as_ref().map(|it| &it.offsets).filter(|it| it.synced_at_ms.is_some());
+        let synced = offsets.map(|it| format!(" ({} synced)", it.groups)).unwrap_or_default();
         let mut rows = vec![
-            ("Source cluster", self.status.source_cluster_id.clone()),
-            ("Topics", patterns(&settings.topics)),
-            ("Groups", patterns(&settings.groups) + synced.as_deref().unwrap_or_default()),
-            ("ACLs", if settings.sync_acls { "copied" } else { "not copied" }.to_owned()),
+            property("Source cluster", source_cluster_id),
+            property("Topics", patterns(&settings.topics)),
+            property("Groups", patterns(&settings.groups) + &synced),
+            property("ACLs", if settings.sync_acls { "copied" } else { "not copied" }),
         ];
-        rows.extend(settings.bytes_per_second.map(|limit| ("Rate limit", rate(limit))));
-        rows.extend(settings.replication_factor.map(|count| ("Replicas", count.to_string())));
-        rows.extend(
-            settings.configs.iter().map(|(key, value)| ("Override", format!("{key}={value}"))),
-        );
-        let skipped = self.status.sync.iter().flat_map(|sync| &sync.skipped_configs);
-        rows.extend(skipped.map(|(key, reason)| ("Skipped config", format!("{key}: {reason}"))));
-        let rows = rows.into_iter().map(|(name, value)| vec![Style::Heading.paint(name), value]);
-        rendered(&rows.collect::<Vec<_>>())
+        rows.extend(settings.bytes_per_second.map(|limit| property("Rate limit", rate(limit))));
+        rows.extend(settings.replication_factor.map(|count| property("Replicas", count)));
+        for (key, value) in &settings.configs {
+            rows.push(property("Override", format!("{key}={value}")));
+        }
+        for (key, reason) in sync.iter().flat_map(|sync| &sync.skipped_configs) {
+            rows.push(property("Skipped config", format!("{key}: {reason}")));
+        }
+        rendered(&rows)
     }
 
     fn partitions(&self) -> String {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "END", "SOURCE END", "LAG", "ERROR"])];
-        for topic in &self.status.topics {
-            rows.extend(topic.partitions.iter().map(|entry| {
-                vec![
-                    topic.topic.clone(),
-                    entry.partition.to_string(),
-                    entry.high_watermark.to_string(),
-                    or_unknown(entry.source_end_offset),
-                    or_unknown(entry.lag()),
-                    or_dash(entry.error.clone().unwrap_or_default()),
-                ]
-            }));
+        for TopicStatus { topic, partitions, .. } in &self.status.topics {
+            for it in partitions {
+                let [end, lag] = [it.source_end_offset, it.lag()].map(or_unknown);
+                let error = or_dash(it.error.clone().unwrap_or_default());
+                rows.push(row(&[topic, &it.partition, &it.high_watermark, &end, &lag, &error]));
+            }
         }
-        if rows.len() > 1 { rendered(&rows) } else { String::new() }
+        unless_empty(&rows)
     }
 }
 
@@ -231,11 +233,8 @@ impl Printable for Description {
             sections.extend([self.partitions(), topics.text()]);
         }
         let problems = problems.iter().map(|text| labelled(Style::Bad, "problem", text));
-        sections.push(
-            problems
-                .chain(notes.iter().map(|text| labelled(Style::Warning, "note", text)))
-                .collect(),
-        );
+        let notes = notes.iter().map(|text| labelled(Style::Warning, "note", text));
+        sections.push(problems.chain(notes).collect());
         joined(sections)
     }
 }
@@ -245,15 +244,13 @@ impl Printable for Vec<TopicStatus> {
     fn text(&self) -> String {
         let mut rows =
             vec![heading(&["TOPIC", "PARTITION", "CUTOVER OFFSET", "ABORTED PRODUCERS"])];
-        for topic in self {
-            rows.extend(topic.cutover.iter().map(|entry| {
-                let aborted: Vec<_> =
-                    entry.aborted_producer_ids.iter().map(i64::to_string).collect();
-                let (partition, offset) = (entry.partition.to_string(), entry.offset.to_string());
-                vec![topic.topic.clone(), partition, offset, or_dash(aborted.join(","))]
-            }));
+        for TopicStatus { topic, cutover, .. } in self {
+            for it in cutover {
+                let aborted: Vec<_> = it.aborted_producer_ids.iter().map(i64::to_string).collect();
+                rows.push(row(&[topic, &it.partition, &it.offset, &or_dash(aborted.join(","))]));
+            }
         }
-        if rows.len() > 1 { rendered(&rows) } else { String::new() }
+        unless_empty(&rows)
     }
 }
 
@@ -262,11 +259,11 @@ impl Printable for Vec<ResyncedTopic> {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "OFFSETS TO DISCARD"])];
         for ResyncedTopic { topic, truncations } in self {
             if truncations.is_empty() {
-                rows.push(vec![topic.clone(), "all".to_owned(), "none".to_owned()]);
+                rows.push(row(&[topic, &"all", &"none"]));
             }
             rows.extend(truncations.iter().map(|entry| {
                 let range = format!("{} to {}", entry.offset, entry.end_offset.saturating_sub(1));
-                vec![topic.clone(), entry.partition.to_string(), Style::Bad.paint(range)]
+                row(&[topic, &entry.partition, &Style::Bad.paint(range)])
             }));
         }
         rendered(&rows)
@@ -276,24 +273,25 @@ impl Printable for Vec<ResyncedTopic> {
 impl Printable for CheckReport {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["TOPIC", "PARTITIONS", "RECORDS", "SIZE"])];
-        rows.extend(self.topics.iter().map(|topic| {
-            let (partitions, records) = (topic.partitions.to_string(), topic.records.to_string());
-            vec![topic.name.clone(), partitions, records, or_unknown(topic.bytes.map(size))]
-        }));
+        for it in &self.topics {
+            rows.push(row(&[
+                &it.name,
+                &it.partitions,
+                &it.records,
+                &or_unknown(it.bytes.map(size)),
+            ]));
+        }
         let duration = self.estimated_seconds.zip(self.bytes_per_second).map(|(seconds, speed)| {
             format!("about {} at {}", time_left(seconds.saturating_mul(1000)), rate(speed))
         });
-        let (topics, groups) = (counted(self.topics.len(), "topic"), counted(self.groups, "group"));
+        let brokers = counted(self.brokers, "broker");
+        let selected = [counted(self.topics.len(), "topic"), counted(self.groups, "group")];
         let totals = [
-            (
-                "Source cluster",
-                format!("{}, {}", self.source_cluster_id, counted(self.brokers, "broker")),
-            ),
-            ("Selected", format!("{topics}, {groups}")),
-            ("Size per replica", or_unknown(self.bytes.map(size))),
-            ("Time to copy", or_unknown(duration)),
+            property("Source cluster", format!("{}, {brokers}", self.source_cluster_id)),
+            property("Selected", selected.join(", ")),
+            property("Size per replica", or_unknown(self.bytes.map(size))),
+            property("Time to copy", or_unknown(duration)),
         ];
-        let totals = totals.map(|(name, value)| vec![Style::Heading.paint(name), value]);
         let mut out = format!("{}\n{}\n", rendered(&rows), rendered(&totals));
         out.extend(self.findings.iter().map(|finding| match finding.severity {
             Severity::Blocker => labelled(Style::Bad, "problem", &finding.message),
@@ -308,5 +306,46 @@ impl Printable for CheckReport {
             Some(Severity::Note) | None => Style::Good.paint("Nothing blocks the migration."),
         };
         format!("{out}{conclusion}\n")
+    }
+}
+
+impl Printable for ReturnPlan {
+    fn text(&self) -> String {
+        let mut rows = vec![heading(&["TOPIC", "PARTITION", "CUTOVER OFFSET", "RECORDS TO COPY"])];
+        for it in &self.partitions {
+            rows.push(row(&[&it.topic, &it.partition, &it.cutover, &(it.records - it.copied)]));
+        }
+        let mut partitions = rendered(&rows);
+        let is_unchecked =
+            |it: &PartitionReturn| it.max_message_bytes.is_none() && it.copied < it.records;
+        if self.partitions.iter().any(is_unchecked) {
+            partitions.push_str(
+                "The sizes and timestamps of some records were not checked, because this user cannot read the limits \
+                 of the source. Grant it DescribeConfigs on the topics and the cluster.\n",
+            );
+        }
+        let mut groups = vec![heading(&["GROUP", "TOPIC", "PARTITION", "NEW SOURCE OFFSET"])];
+        for GroupMove { group, topic, partition, offset } in &self.groups {
+            groups.push(row(&[group, topic, partition, offset]));
+        }
+        joined(vec![partitions, unless_empty(&groups)])
+    }
+}
+
+impl Printable for Vec<PartitionRepair> {
+    fn text(&self) -> String {
+        let names =
+            ["TOPIC", "PARTITION", "SOURCE OFFSETS", "TO COPY", "DELETED", "SKIPPED OFFSETS"];
+        let mut rows = vec![heading(&names)];
+        for PartitionRepair { topic, partition, from, until, records, skipped, deleted } in self {
+            let shown: Vec<_> = skipped.iter().take(SKIPPED_MAX).map(i64::to_string).collect();
+            let skipped = match skipped.len() - shown.len() {
+                0 => or_dash(shown.join(",")),
+                more => format!("{} and {more} more", shown.join(",")),
+            };
+            let range = format!("{from} to {}", until - 1);
+            rows.push(row(&[topic, partition, &range, records, deleted, &skipped]));
+        }
+        unless_empty(&rows)
     }
 }

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_admin::mirror::transfer::{
-    GroupMove, PartitionRepair, PartitionReturn, ReturnPlan, Transfer, TransferError,
-};
+use broker_admin::mirror::transfer::{PartitionReturn, ReturnPlan, Transfer, TransferError};
 use broker_admin::schemas::ClusterSource;
 use broker_admin::{mirror, schemas};
 use broker_client::cluster::{Cluster, Route};
@@ -21,12 +19,8 @@ use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::schema::copy::missing_at;
-use crate::cli::session::{OutputArgs, Printable, client_config};
+use crate::cli::session::{OutputArgs, client_config};
 use crate::cli::style::{counted, print_done};
-use crate::cli::table::{heading, table};
-
-/// The number of skipped offsets that the table lists for one partition.
-const SKIPPED_SHOWN_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct TransferArgs {
@@ -209,64 +203,5 @@ impl ReturnArgs {
             counted(done.promoted_topics(), "topic")
         ));
         Ok(())
-    }
-}
-
-impl Printable for ReturnPlan {
-    fn text(&self) -> String {
-        let mut out = String::new();
-        let mut rows = vec![heading(&["TOPIC", "PARTITION", "CUTOVER OFFSET", "RECORDS TO COPY"])];
-        rows.extend(self.partitions.iter().map(|it| {
-            let numbers = [it.partition.into(), it.cutover, it.records - it.copied];
-            [it.topic.clone()].into_iter().chain(numbers.map(|it: i64| it.to_string())).collect()
-        }));
-        table(&mut out, &rows);
-        if self.partitions.iter().any(|it| it.max_message_bytes.is_none() && it.copied < it.records)
-        {
-            out.push_str(
-                "The sizes and timestamps of some records were not checked, because this user cannot read the limits \
-                 of the source. Grant it DescribeConfigs on the topics and the cluster.\n",
-            );
-        }
-        if !self.groups.is_empty() {
-            let mut rows = vec![heading(&["GROUP", "TOPIC", "PARTITION", "NEW SOURCE OFFSET"])];
-            for GroupMove { group, topic, partition, offset } in self.groups.iter().cloned() {
-                rows.push(vec![group, topic, partition.to_string(), offset.to_string()]);
-            }
-            out.push('\n');
-            table(&mut out, &rows);
-        }
-        out
-    }
-}
-
-impl Printable for Vec<PartitionRepair> {
-    fn text(&self) -> String {
-        if self.is_empty() {
-            return String::new();
-        }
-        let names =
-            ["TOPIC", "PARTITION", "SOURCE OFFSETS", "TO COPY", "DELETED", "SKIPPED OFFSETS"];
-        let mut rows = vec![heading(&names)];
-        for entry in self {
-            let shown = entry.skipped.iter().take(SKIPPED_SHOWN_MAX).map(i64::to_string);
-            let shown = shown.collect::<Vec<_>>().join(",");
-            let skipped = match entry.skipped.len().saturating_sub(SKIPPED_SHOWN_MAX) {
-                _ if shown.is_empty() => "-".to_owned(),
-                0 => shown,
-                more => format!("{shown} and {more} more"),
-            };
-            rows.push(vec![
-                entry.topic.clone(),
-                entry.partition.to_string(),
-                format!("{} to {}", entry.from, entry.until - 1),
-                entry.records.to_string(),
-                entry.deleted.to_string(),
-                skipped,
-            ]);
-        }
-        let mut out = String::new();
-        table(&mut out, &rows);
-        out
     }
 }
