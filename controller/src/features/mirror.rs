@@ -132,7 +132,7 @@ impl ChangeDecision<'_> {
         expected: Option<&Arc<Mirror>>,
         mirror: &Arc<Mirror>,
     ) -> Result<(), ApiError> {
-        let (name, source) = (&mirror.name, &mirror.source_cluster_id);
+        let Mirror { name, source_cluster_id: source, .. } = &**mirror;
         let current = self.image.mirrors.get(name);
         if current == Some(mirror) {
             return Ok(());
@@ -180,12 +180,11 @@ impl ChangeDecision<'_> {
     }
 
     fn remove_acls(&mut self, name: &str, ids: &[Uuid]) -> Result<(), ApiError> {
-        let (mirror, image) = (self.acl_owner(name)?, self.image);
-        if !image.mirrors.has_begun_cutover(name) {
+        let mirror = self.acl_owner(name)?;
+        if !self.image.mirrors.has_begun_cutover(name) {
             let ids: BTreeSet<&Uuid> = ids.iter().collect();
-            let found =
-                image.acls.iter().filter(|entry| ids.contains(&entry.id) && mirror.owns_acl(entry));
-            let found = found.map(|entry| entry.id);
+            let owned = self.image.acls.iter().filter(|entry| mirror.owns_acl(entry));
+            let found = owned.map(|entry| entry.id).filter(|id| ids.contains(id));
             self.out.extend(found.map(|id| MetadataRecord::RemoveAccessControlEntry { id }));
         }
         Ok(())

@@ -5,7 +5,11 @@
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
 use super::commands::{
-    MirrorChange, MirrorReport, MirrorTopicChange, TruncatePartition, TruncateTopic,
+    MirrorChange, MirrorReport, MirrorTopicChange as Change, TruncatePartition, TruncateTopic,
+};
+use super::image::MirrorState::{
+    Blocked, CuttingOver, Draining, Failed, Mirroring, Repairing, Returned, Returning, Truncating,
+    Writable,
 };
 use super::{ChangeDecision, conflict, raised};
 use crate::config_rules::ConfigMap;
@@ -21,159 +25,144 @@ use crate::image::topics::{PartitionRegistration, TopicImage};
 use crate::state::alter_configs::{ConfigChange, ConfigOperation, ConfigOperations};
 use crate::state::{alter_configs, create_partitions, elections};
 
+/// Returns the state to which `change` leads, or `None` if `state` does not allow it.
+fn next_state(state: &MirrorState, change: &Change) -> Option<MirrorState> {
+    Some(match (change, state) {
+        (Change::Drain(..), Mirroring | Draining) => Draining,
+        (Change::CancelDrain, Draining) => Mirroring,
+        (Change::Promote, Draining) => CuttingOver,
+        (Change::Failover, _) if state.is_copying() => CuttingOver,
+        (Change::Fail(reason), _) if state.is_copying() => Failed { reason: reason.clone() },
+        (Change::CancelResync, Blocked) => Writable,
+        (Change::BeginRepair, Writable | Repairing | Returning) => Repairing,
+        (Change::FinishRepair(_), Repairing) => Writable,
+        (Change::BeginReturn, Writable) => Returning,
+        (Change::FinishReturn, Returning) => Returned,
+        (Change::CancelTransfer, Repairing | Returning | Returned) => Writable,
+        _ => return None,
+    })
+}
+
+/// Returns whether `topic` already shows the effect of `change`, which then succeeds in any state epoch.
+fn is_repeated(topic: &MirrorTopic, change: &Change) -> bool {
+    let is_fence_wanted =
+        topic.source_fence.as_ref().is_some_and(|it| it.state == FenceState::Wanted);
+    match (change, &topic.state) {
+        (Change::Drain(promotion, configs), Draining) => {
+            topic.promotion == Some(*promotion) && (configs.is_none() || is_fence_wanted)
+        }
+        (Change::LiftSourceFence, _) => !is_fence_wanted,
+        (Change::ReplaceSourceFence(_, fence), _) => *fence == topic.source_fence,
+        (Change::CancelDrain, Mirroring)
+        | (Change::CancelResync | Change::CancelTransfer, Writable)
+        | (Change::BeginReturn, Returning)
+        | (Change::FinishReturn, Returned)
+        | (Change::Promote | Change::Failover, CuttingOver | Writable)
+        | (Change::Fail(_), Failed { .. }) => true,
+        _ => false,
+    }
+}
+
 impl ChangeDecision<'_> {
     pub(super) fn change_topic(
         &mut self,
         topic_id: Uuid,
         state_epoch: u64,
-        change: &MirrorTopicChange,
+        change: &Change,
     ) -> Result<(), ApiError> {
-        use MirrorState::{Blocked, CuttingOver, Draining, Failed, Mirroring, Writable};
-        use MirrorTopicChange as Change;
-
         let (topic, current) = find(self.image, topic_id)?;
-        let fence = current.source_fence.as_ref();
-        let is_fence_wanted = fence.is_some_and(|it| it.state == FenceState::Wanted);
+        if is_repeated(current, change) {
+            return Ok(());
+        }
+        if state_epoch != current.state_epoch {
+            return Err(conflict(format_args!("The state of mirror topic {}", topic.name)));
+        }
+        let mut next = current.clone();
         match (change, &current.state) {
-            (Change::Drain(promotion, configs), Draining)
-                if current.promotion == Some(*promotion)
-                    && (configs.is_none() || is_fence_wanted) => {}
-            (Change::LiftSourceFence, _) if !is_fence_wanted => {}
-            (Change::ReplaceSourceFence(_, next), _) if *next == current.source_fence => {}
-            (Change::CancelDrain, Mirroring)
-            | (Change::CancelResync | Change::CancelTransfer, Writable)
-            | (Change::BeginReturn, MirrorState::Returning)
-            | (Change::FinishReturn, MirrorState::Returned)
-            | (Change::Promote | Change::Failover, CuttingOver | Writable)
-            | (Change::Fail(_), Failed { .. }) => {}
-            _ if state_epoch != current.state_epoch => {
-                return Err(conflict(format_args!("The state of mirror topic {}", topic.name)));
-            }
             (Change::AddPartitions(epochs), Mirroring | Draining) => {
-                self.add_partitions(topic, epochs)?;
+                self.add_partitions(topic, epochs)?
             }
             (Change::SetConfigs(configs), state) if state.is_copying() => {
-                self.set_configs(topic, configs)?;
+                self.set_configs(topic, configs)?
             }
             (Change::Checkpoint(at_ms), Mirroring | Draining) => {
-                self.checkpoint(topic_id, current, *at_ms);
+                next.complete_at_ms = *at_ms;
+                next.is_initial_copy = false;
             }
             (Change::SetDeleteRetention(ms), _) => {
-                self.set_delete_retention(topic_id, current, *ms);
+                next.delete_retention = Some(delete_retention(current, *ms, self.context.now_ms));
             }
-            (Change::Drain(promotion, configs), Mirroring | Draining) => {
-                let next =
-                    configs.as_ref().map_or_else(|| current.clone(), |it| fencing(current, it));
-                self.enter(
-                    topic_id,
-                    &MirrorTopic { promotion: Some(*promotion), ..next },
-                    Draining,
-                );
-            }
-            (Change::CancelDrain, Draining) => self.enter(topic_id, &lifting(current), Mirroring),
             (Change::LiftSourceFence, state) if *state != Draining => {
-                self.write(MirrorRecord::Topic(topic_id, lifting(current)));
+                next.source_fence = lifting(current)
             }
-            (Change::ReplaceSourceFence(version, next), _) => {
-                if fence.map(|it| it.version) != Some(*version) {
+            (Change::ReplaceSourceFence(version, fence), _) => {
+                if current.source_fence.as_ref().map(|it| it.version) != Some(*version) {
                     return Err(conflict(format_args!("The source fence of topic {}", topic.name)));
                 }
-                let next = MirrorTopic { source_fence: next.clone(), ..current.clone() };
-                self.write(MirrorRecord::Topic(topic_id, next));
+                next.source_fence.clone_from(fence);
             }
-            (Change::Promote, Draining) => self.stop(topic, current),
-            (Change::CancelResync, Blocked) => {
-                self.advance_epochs(topic);
-                self.enter(topic_id, current, Writable);
-            }
-            (Change::Failover, state) if state.is_copying() => {
-                self.stop(topic, &MirrorTopic { is_forced: true, ..current.clone() });
-            }
-            (Change::Fail(reason), state) if state.is_copying() => {
-                self.enter(topic_id, current, Failed { reason: reason.clone() });
-            }
-            _ => self.change_transfer(topic, current, change)?,
+            _ => return self.change_state(topic, next, change),
         }
-        Ok(())
-    }
-
-    fn change_transfer(
-        &mut self,
-        topic: &TopicImage,
-        current: &MirrorTopic,
-        change: &MirrorTopicChange,
-    ) -> Result<(), ApiError> {
-        use MirrorState::{Repairing, Returned, Returning, Writable};
-        use MirrorTopicChange as Change;
-
-        let next = match (change, &current.state) {
-            (Change::BeginRepair, Writable | Repairing | Returning) => Repairing,
-            (Change::FinishRepair(offsets), Repairing) => {
-                for (index, offset) in (0..topic.partition_count()).zip(offsets) {
-                    let entry = self.image.mirrors.partition((topic.id, index));
-                    let repaired_to = Some(*offset);
-                    let entry =
-                        MirrorPartition { repaired_to, ..entry.cloned().unwrap_or_default() };
-                    self.write(MirrorRecord::Partition((topic.id, index), entry));
-                }
-                Writable
-            }
-            (Change::BeginReturn, Writable) => Returning,
-            (Change::FinishReturn, Returning) => Returned,
-            (Change::CancelTransfer, Repairing | Returning | Returned) => Writable,
-            _ => return Err(wrong_state(topic, current)),
-        };
-        self.advance_epochs(topic);
-        self.enter(topic.id, current, next);
-        Ok(())
-    }
-
-    fn checkpoint(&mut self, topic_id: Uuid, current: &MirrorTopic, complete_at_ms: i64) {
-        let next = MirrorTopic { complete_at_ms, is_initial_copy: false, ..current.clone() };
         if next != *current {
             self.write(MirrorRecord::Topic(topic_id, next));
         }
+        Ok(())
     }
 
-    fn set_delete_retention(&mut self, topic_id: Uuid, current: &MirrorTopic, current_ms: i64) {
-        let next = match current.delete_retention {
-            None => DeleteRetention::new(current_ms),
-            Some(known) if known.current_ms == current_ms => return,
-            Some(known) => DeleteRetention {
-                current_ms,
-                earlier_ms: known.lowest_since(current.complete_at_ms),
-                changed_at_ms: self.context.now_ms,
-            },
-        };
-        let next = MirrorTopic { delete_retention: Some(next), ..current.clone() };
-        self.write(MirrorRecord::Topic(topic_id, next));
+    fn change_state(
+        &mut self,
+        topic: &TopicImage,
+        mut next: MirrorTopic,
+        change: &Change,
+    ) -> Result<(), ApiError> {
+        let state = next_state(&next.state, change).ok_or_else(|| wrong_state(topic, &next))?;
+        match change {
+            Change::Drain(promotion, configs) => {
+                next.promotion = Some(*promotion);
+                if let Some(configs) = configs {
+                    next.source_fence = Some(fencing(&next, configs));
+                }
+            }
+            Change::CancelDrain => next.source_fence = lifting(&next),
+            Change::Promote | Change::Failover => {
+                next.is_forced |= *change == Change::Failover;
+                next.cutover_ms = self.context.now_ms;
+                for (index, partition) in topic.numbered_partitions() {
+                    let mut entry = self.entry((topic.id, index));
+                    if entry.truncate_to.is_some() {
+                        // An interrupted truncation leaves records from the time of the previous cutover.
+                        next.cutover_ms = next.complete_at_ms;
+                    }
+                    entry.first_local_epoch = Some(partition.leader_epoch.next());
+                    self.write(MirrorRecord::Partition((topic.id, index), entry));
+                }
+            }
+            Change::FinishRepair(offsets) => {
+                for (index, offset) in (0..topic.partition_count()).zip(offsets) {
+                    let id = (topic.id, index);
+                    let entry = MirrorPartition { repaired_to: Some(*offset), ..self.entry(id) };
+                    self.write(MirrorRecord::Partition(id, entry));
+                }
+            }
+            _ => {}
+        }
+        if !state.is_copying() {
+            self.advance_epochs(topic);
+        }
+        self.enter(topic.id, &next, state);
+        Ok(())
     }
 
     fn enter(&mut self, topic_id: Uuid, current: &MirrorTopic, state: MirrorState) {
-        let (state_epoch, state_since_ms) = (current.state_epoch + 1, self.context.now_ms);
-        let promotion = current.promotion.filter(|_| state == MirrorState::Draining);
+        let state_epoch = current.state_epoch + 1;
+        let state_since_ms = self.context.now_ms;
+        let promotion = current.promotion.filter(|_| state == Draining);
         let next = MirrorTopic { state, state_epoch, state_since_ms, promotion, ..current.clone() };
         self.write(MirrorRecord::Topic(topic_id, next));
     }
 
-    fn stop(&mut self, topic: &TopicImage, current: &MirrorTopic) {
-        for (index, partition) in topic.numbered_partitions() {
-            let epoch = partition.leader_epoch.next();
-            self.set_epoch((topic.id, index), partition, epoch);
-            let entry =
-                self.image.mirrors.partition((topic.id, index)).cloned().unwrap_or_default();
-            let entry = MirrorPartition { first_local_epoch: Some(epoch), ..entry };
-            self.write(MirrorRecord::Partition((topic.id, index), entry));
-        }
-        // An interrupted truncation leaves records from the time of the previous cutover.
-        let is_truncating =
-            self.image.mirrors.partitions_of(topic.id).any(|(_, it)| it.truncate_to.is_some());
-        let cutover_ms = if is_truncating { current.complete_at_ms } else { self.context.now_ms };
-        self.enter(
-            topic.id,
-            &MirrorTopic { cutover_ms, ..current.clone() },
-            MirrorState::CuttingOver,
-        );
+    fn entry(&self, id: PartitionId) -> MirrorPartition {
+        self.image.mirrors.partition(id).cloned().unwrap_or_default()
     }
 
     /// Makes the logs reject the appends that are in progress, and restarts the tasks of their leaders.
@@ -209,7 +198,8 @@ impl ChangeDecision<'_> {
             replicas,
             self.random,
         )?;
-        let (topic_id, indexes) = (topic.id, topic.partition_count()..);
+        let topic_id = topic.id;
+        let indexes = topic.partition_count()..;
         for ((partition_id, mut registration), epoch) in indexes.zip(added).zip(epochs) {
             registration.leader_epoch = super::initial_epoch(self.image, *epoch)?;
             self.out.push(MetadataRecord::Partition { topic_id, partition_id, registration });
@@ -218,7 +208,8 @@ impl ChangeDecision<'_> {
     }
 
     fn set_configs(&mut self, topic: &TopicImage, configs: &ConfigMap) -> Result<(), ApiError> {
-        let (image, resource) = (self.image, ConfigResource::topic(topic.name.clone()));
+        let image = self.image;
+        let resource = ConfigResource::topic(topic.name.clone());
         let existing = image.configs.get(&resource).into_iter().flatten();
         let removed = existing
             .filter(|(name, _)| !is_local_config(name) && !configs.contains_key(*name))
@@ -238,49 +229,48 @@ impl ChangeDecision<'_> {
         let topic = image.topics.by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
         if let Some(current) = image.mirrors.read_only(&topic.id)
-            && current.state != MirrorState::Returned
+            && current.state != Returned
         {
-            let is_repeated = current.state == MirrorState::Blocked;
+            let is_repeated = current.state == Blocked;
             return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
         }
         check_truncation(image, topic, request)?;
         self.advance_epochs(topic);
         // Existing cutover points belong to the topic's previous mirror.
         let current = image.mirrors.topic(&topic.id).unwrap_or(&initial);
-        self.enter(topic.id, current, MirrorState::Blocked);
+        self.enter(topic.id, current, Blocked);
         Ok(())
     }
 
     pub(super) fn truncate(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
         let (topic, current) = find(self.image, request.topic_id)?;
         let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
-        if current.state != MirrorState::Blocked {
-            let is_repeated = current.mirror == request.mirror
-                && matches!(current.state, MirrorState::Truncating | MirrorState::Mirroring);
+        if current.state != Blocked {
+            let is_repeated =
+                current.mirror == request.mirror && matches!(current.state, Truncating | Mirroring);
             return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
         }
         check_truncation(self.image, topic, request)?;
         for ((index, partition), requested) in topic.numbered_partitions().zip(&request.partitions)
         {
             let TruncatePartition { point, source_first_epoch } = *requested;
-            let (id, local) = ((topic.id, index), partition.leader_epoch);
+            let id = (topic.id, index);
             let source = source_first_epoch.max(point.last_epoch).unwrap_or(LeaderEpoch(0));
-            self.set_epoch(id, partition, raised(source)?.max(local.next()));
+            self.set_epoch(id, partition, raised(source)?.max(partition.leader_epoch.next()));
             let entry = MirrorPartition { truncate_to: Some(point), ..Default::default() };
             self.write(MirrorRecord::Partition(id, entry));
         }
-        let state_epoch = current.state_epoch;
         let has_same_source = current.mirror == request.mirror;
         let previous = MirrorTopic {
-            state_epoch,
+            state_epoch: current.state_epoch,
             complete_at_ms: request.complete_at_ms,
             is_initial_copy: has_same_source && current.is_forced && current.is_initial_copy,
             delete_retention: current.delete_retention.filter(|_| has_same_source),
             // The source receives the writes again. The source of a previous mirror stays fenced.
-            source_fence: lifting(current).source_fence.filter(|_| has_same_source),
+            source_fence: lifting(current).filter(|_| has_same_source),
             ..initial
         };
-        self.enter(topic.id, &previous, MirrorState::Truncating);
+        self.enter(topic.id, &previous, Truncating);
         Ok(())
     }
 
@@ -313,11 +303,10 @@ impl ChangeDecision<'_> {
             let message = format!("Expected leader epoch {expected}, but got {leader_epoch}.");
             return Err(ApiError::new(ErrorCode::FencedLeaderEpoch, message));
         }
-        let entry = self.image.mirrors.partition(id).cloned().unwrap_or_default();
+        let entry = self.entry(id);
         let (entry, next) = match (report, &current.state) {
             (MirrorReport::Failed(reason), _) => {
-                let change = MirrorTopicChange::Fail(reason.clone());
-                return self.change_topic(id.0, current.state_epoch, &change);
+                return self.change_topic(id.0, current.state_epoch, &Change::Fail(reason.clone()));
             }
             (MirrorReport::Transactional, _) => {
                 if !current.has_transactions {
@@ -328,7 +317,7 @@ impl ChangeDecision<'_> {
             }
             (MirrorReport::CutOver(_), _) if entry.cutover.is_some() => return Ok(()),
             (MirrorReport::Truncated, _) if entry.truncate_to.is_none() => return Ok(()),
-            (MirrorReport::CutOver(Cutover { point, aborted }), MirrorState::CuttingOver) => {
+            (MirrorReport::CutOver(Cutover { point, aborted }), CuttingOver) => {
                 let aborted = aborted.iter().take(Cutover::ABORTED_MAX).copied().collect();
                 // A failover keeps the records that were not truncated yet, but the source does not have them.
                 let common = entry.truncate_to.unwrap_or(*point);
@@ -337,11 +326,9 @@ impl ChangeDecision<'_> {
                     last_epoch: point.last_epoch.min(common.last_epoch),
                 };
                 let cutover = Some(Cutover { point, aborted });
-                (MirrorPartition { cutover, truncate_to: None, ..entry }, MirrorState::Writable)
+                (MirrorPartition { cutover, truncate_to: None, ..entry }, Writable)
             }
-            (MirrorReport::Truncated, MirrorState::Truncating) => {
-                (MirrorPartition::default(), MirrorState::Mirroring)
-            }
+            (MirrorReport::Truncated, Truncating) => (MirrorPartition::default(), Mirroring),
             _ => return Err(wrong_state(topic, current)),
         };
         self.write(MirrorRecord::Partition(id, entry));
@@ -352,20 +339,28 @@ impl ChangeDecision<'_> {
     }
 }
 
-fn lifting(topic: &MirrorTopic) -> MirrorTopic {
-    let mut topic = topic.clone();
-    if let Some(fence) = topic.source_fence.as_mut().filter(|it| it.state == FenceState::Wanted) {
-        *fence = fence.with_state(FenceState::Lifting);
+/// Returns the history of `delete.retention.ms` after the source has reported `current_ms`.
+fn delete_retention(topic: &MirrorTopic, current_ms: i64, now_ms: i64) -> DeleteRetention {
+    let known = topic.delete_retention.unwrap_or(DeleteRetention::new(current_ms));
+    if known.current_ms == current_ms {
+        return known;
     }
-    topic
+    let earlier_ms = known.lowest_since(topic.complete_at_ms);
+    DeleteRetention { current_ms, earlier_ms, changed_at_ms: now_ms }
 }
 
-fn fencing(topic: &MirrorTopic, original_configs: &FencedConfigs) -> MirrorTopic {
-    let fence = match &topic.source_fence {
+fn lifting(topic: &MirrorTopic) -> Option<SourceFence> {
+    topic.source_fence.as_ref().map(|fence| match fence.state {
+        FenceState::Wanted => fence.with_state(FenceState::Lifting),
+        FenceState::Lifting | FenceState::Lifted => fence.clone(),
+    })
+}
+
+fn fencing(topic: &MirrorTopic, original_configs: &FencedConfigs) -> SourceFence {
+    match &topic.source_fence {
         Some(fence) => fence.with_state(FenceState::Wanted),
         None => SourceFence { original_configs: original_configs.clone(), ..Default::default() },
-    };
-    MirrorTopic { source_fence: Some(fence), ..topic.clone() }
+    }
 }
 
 fn check_truncation(
@@ -408,8 +403,10 @@ fn find(image: &MetadataImage, topic_id: Uuid) -> Result<(&TopicImage, &MirrorTo
 }
 
 fn wrong_state(topic: &TopicImage, current: &MirrorTopic) -> ApiError {
-    let (name, mirror, state) = (&topic.name, &current.mirror, current.state.name());
     ApiError::invalid(format!(
-        "Topic {name} is in the state `{state}`, which does not allow this change. See `barnabas mirror describe {mirror}`."
+        "Topic {} is in the state `{}`, which does not allow this change. See `barnabas mirror describe {}`.",
+        topic.name,
+        current.state.name(),
+        current.mirror
     ))
 }
