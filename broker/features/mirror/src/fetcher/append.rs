@@ -26,7 +26,7 @@ const INLINE_BYTES_MAX: usize = 256 << 10;
 const PARTITION_BYTES: usize = 4 << 10;
 
 /// The records of one response, by partition.
-pub(super) type Appends = Vec<(Arc<Assignment>, Accepted)>;
+pub(super) type Appends = VecDeque<(Arc<Assignment>, Accepted)>;
 
 /// Returns the position at which the local log ends. It reads the last batch.
 pub(super) fn position(assignment: &Assignment) -> Result<Position, Problem> {
@@ -64,8 +64,7 @@ pub(super) fn position(assignment: &Assignment) -> Result<Position, Problem> {
 
 /// Appends the response to a request that was sent at `sent_at`, at the pace of the rate limit. It interrupts the
 /// partitions that have an error.
-pub(super) async fn append_in_steps(shared: &Shared, appends: Appends, sent_at: Instant) {
-    let mut rest = VecDeque::from(appends);
+pub(super) async fn append_in_steps(shared: &Shared, mut rest: Appends, sent_at: Instant) {
     while !rest.is_empty() {
         let step_bytes = shared.limit.lock().step_bytes();
         let (step, bytes) = take_step(&mut rest, step_bytes);
@@ -81,11 +80,8 @@ pub(super) async fn append_in_steps(shared: &Shared, appends: Appends, sent_at: 
 }
 
 /// Removes batches until they have `bytes_min` bytes, and returns them with their size.
-fn take_step(
-    rest: &mut VecDeque<(Arc<Assignment>, Accepted)>,
-    bytes_min: usize,
-) -> (Appends, usize) {
-    let mut step = Vec::new();
+fn take_step(rest: &mut Appends, bytes_min: usize) -> (Appends, usize) {
+    let mut step = Appends::new();
     let mut bytes = 0;
     while bytes < bytes_min
         && let Some((assignment, mut accepted)) = rest.pop_front()
@@ -97,7 +93,7 @@ fn take_step(
             rest.push_front((assignment.clone(), later));
         }
         bytes += accepted.records.len();
-        step.push((assignment, accepted));
+        step.push_back((assignment, accepted));
     }
     (step, bytes)
 }
@@ -223,14 +219,11 @@ fn abort_deleted_transactions(
         let batch = marker.to_batch(0, producer.producer_id().0, producer.producer_epoch());
         let batch = batch.map_err(local_error)?;
         let header = BatchHeader::read(&batch).map_err(local_error)?;
-        markers
-            .extend(BatchHeader { base_offset, partition_leader_epoch: -1, ..header }.to_bytes());
+        let header = BatchHeader { base_offset, partition_leader_epoch: -1, ..header };
+        markers.extend(header.to_bytes());
         markers.extend_from_slice(batch.get(BATCH_OVERHEAD..).unwrap_or_default());
     }
-    leader
-        .partition
-        .append_copied(leader.epoch, &Bytes::from(markers), now_ms)
-        .map_err(local_error)?;
+    leader.partition.append_copied(leader.epoch, &markers.into(), now_ms).map_err(local_error)?;
     Ok(())
 }
 

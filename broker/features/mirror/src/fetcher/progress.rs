@@ -1,5 +1,6 @@
 //! The progress of the partitions that this broker leads, for the Mirror API, the metrics and the log.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -24,13 +25,10 @@ pub(super) fn of_topics(leaders: &Leaders) -> Vec<TopicProgress> {
     by_topic(leaders).into_iter().map(topic).collect()
 }
 
-fn by_topic(leaders: &Leaders) -> Vec<(&str, Vec<&Leader>)> {
-    let mut topics: Vec<(&str, Vec<&Leader>)> = Vec::new();
+fn by_topic(leaders: &Leaders) -> BTreeMap<&str, Vec<&Leader>> {
+    let mut topics: BTreeMap<&str, Vec<&Leader>> = BTreeMap::new();
     for leader in leaders.values() {
-        match topics.last_mut() {
-            Some((topic, leaders)) if *topic == leader.topic() => leaders.push(leader),
-            _ => topics.push((leader.topic(), vec![leader.as_ref()])),
-        }
+        topics.entry(leader.topic()).or_default().push(leader);
     }
     topics
 }

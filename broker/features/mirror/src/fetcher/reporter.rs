@@ -42,13 +42,8 @@ pub(super) async fn run(shared: Arc<Shared>, leaders: watch::Receiver<Leaders>) 
 }
 
 async fn submit_changes(shared: &Shared, leaders: &Leaders) {
-    let (mut senders, mut changes) = (Vec::new(), Vec::new());
-    for leader in leaders.values() {
-        if let Some(change) = leader.status.lock().change.as_deref() {
-            senders.push(leader);
-            changes.push(change.clone());
-        }
-    }
+    let pending = leaders.values().filter_map(|it| Some((it, *it.status.lock().change.clone()?)));
+    let (senders, changes): (Vec<_>, Vec<_>) = pending.unzip();
     if changes.is_empty() {
         return;
     }

@@ -284,7 +284,9 @@ impl FetchTask {
     /// Advances the positions. Returns the records to append, the partitions whose offset is out of range, and those
     /// whose epoch must be validated.
     fn inspect(&mut self, response: Response) -> (Appends, Vec<Key>, Vec<Key>) {
-        let (mut appends, mut out_of_range, mut unvalidated) = (Vec::new(), Vec::new(), Vec::new());
+        let mut appends = Appends::new();
+        let mut out_of_range = Vec::new();
+        let mut unvalidated = Vec::new();
         let (now, mut bytes) = (Instant::now(), 0);
         if !self.is_probing {
             self.session.on_response(response.session_id);
@@ -305,7 +307,7 @@ impl FetchTask {
                 match entry.advance(&data, self.is_probing && throttle_ms == 0, now) {
                     Ok(Some(accepted)) => {
                         entry.is_established = true;
-                        appends.push((entry.assignment.clone(), accepted));
+                        appends.push_back((entry.assignment.clone(), accepted));
                     }
                     Ok(None) => unvalidated.extend(entry.position.unvalidated_epoch().map(|_| key)),
                     Err(problem) => entry.assignment.interrupt(problem),
