@@ -28,7 +28,6 @@ use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::topic_partition::is_legal_topic_name;
 
 pub(crate) use self::brokers::check_this_broker;
-pub(crate) use self::clients::Visibility;
 use self::findings::Findings;
 use crate::context::{Context, message, source_error};
 use crate::selection::Matcher;

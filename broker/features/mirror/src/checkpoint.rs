@@ -9,7 +9,8 @@ use controller::image::configs::ConfigResource;
 use protocol_codec::Uuid;
 use tokio::time::Instant;
 
-use crate::context::{Context, LocalTopic, message};
+use crate::context::{Context, message};
+use crate::local::LocalTopic;
 
 /// The bounds of the time between two rounds of a topic. A round writes a metadata record with the time of the previous one.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);

@@ -5,7 +5,8 @@ use broker_client::cluster::Cluster;
 use broker_client::configs::{self, Config, ConfigTarget};
 use controller::command::MirrorTopicChange;
 
-use crate::context::{Context, LocalTopic, message};
+use crate::context::{Context, message};
+use crate::local::LocalTopic;
 
 pub(crate) const KEY: &str = "delete.retention.ms";
 

@@ -11,7 +11,8 @@ use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::metadata::MetadataResponsePartition;
 
-use crate::topics::{SourceId, SourceTopics};
+use crate::local::SourceId;
+use crate::topics::SourceTopics;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

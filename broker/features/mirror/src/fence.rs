@@ -18,7 +18,8 @@ use protocol_codec::{ApiKey, ErrorCode};
 
 use self::requests::{Change, Failure, explicit};
 use crate::configs::FENCE_SIZE_LIMIT;
-use crate::context::{Context, LocalTopic, message, source_error};
+use crate::context::{Context, message, source_error};
+use crate::local::LocalTopic;
 use crate::producers::may_have_transactions;
 use crate::rules::{TopicFacts, steps};
 use crate::topics::SourceTopics;

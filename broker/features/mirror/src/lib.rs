@@ -18,6 +18,7 @@
 //! | `resync.rs`, `rewind.rs` | mirroring a writable topic again, and preparing its groups and transactions |
 //! | `transfer.rs` | the brokers' part of a repair or a return |
 //! | `source.rs`, `context.rs` | access to the source clusters, and to the brokers of this one |
+//! | `local.rs` | the mirror topics of this cluster in the metadata |
 //! | `definition.rs`, `selection.rs` | the settings of a mirror, and its patterns |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
@@ -33,6 +34,7 @@ mod delete_retention;
 mod ends;
 mod fence;
 mod fetcher;
+mod local;
 mod offsets;
 mod producers;
 mod reader;

@@ -12,6 +12,7 @@ mod round;
 pub(crate) mod share;
 pub(crate) mod share_state;
 mod target;
+pub(crate) mod visibility;
 mod write;
 
 use std::cmp::Reverse;
@@ -34,8 +35,8 @@ use self::report::Report;
 pub(crate) use self::report::Scope;
 use self::round::Round;
 use self::target::is_synced;
+use self::visibility::Visibility;
 pub(crate) use self::write::{commit, send};
-use crate::check::Visibility;
 use crate::context::Context;
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.

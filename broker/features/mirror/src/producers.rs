@@ -8,7 +8,8 @@ use node_common::clock::Clock;
 use protocol_codec::messages::describe_producers::{ProducerState, Request, TopicRequest};
 use protocol_codec::messages::list_transactions;
 
-use crate::topics::{SourceId, SourceTopics};
+use crate::local::SourceId;
+use crate::topics::SourceTopics;
 use crate::writes::Sample;
 
 const TIMEOUT: Duration = Duration::from_secs(10);

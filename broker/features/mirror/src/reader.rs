@@ -12,7 +12,8 @@ use controller::features::mirror::image::{FenceState, Mirror, MirrorState};
 use protocol_codec::Uuid;
 use tokio::time::Instant;
 
-use crate::context::{Context, LocalTopic, may_retire_source, message};
+use crate::context::{Context, message};
+use crate::local::{LocalTopic, may_retire_source};
 use crate::offsets::{OffsetSync, Scope};
 use crate::selection::Matcher;
 use crate::source::Source;

@@ -14,7 +14,8 @@ use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
-use crate::context::{Context, LocalTopic, cutover_points, has_cutover, source_error};
+use crate::context::{Context, source_error};
+use crate::local::{LocalTopic, cutover_points, has_cutover};
 use crate::selection::{Matcher, check_schedules};
 use crate::topics::SourceTopics;
 use crate::{cutover, rewind};

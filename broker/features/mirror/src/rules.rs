@@ -34,7 +34,7 @@ use node_common::units::age;
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
-use crate::context::{LocalTopic, cutover_points, may_retire_source};
+use crate::local::{LocalTopic, cutover_points, may_retire_source};
 use crate::selection::Matcher;
 use crate::writes::PAUSE_FACTOR;
 

@@ -8,7 +8,7 @@ use controller::image::configs::{ConfigResource, DELIVER_TO};
 use controller::{ApiError, MetadataImage};
 use node_common::pattern::Pattern;
 
-use crate::context::LocalTopic;
+use crate::local::LocalTopic;
 
 /// The prefixes of topics that hold the state of the source's own brokers.
 const INTERNAL_PREFIXES: [&str; 11] = [

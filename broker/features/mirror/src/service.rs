@@ -23,10 +23,9 @@ use protocol_codec::ErrorCode;
 use storage::fs::Fs;
 use tokio::runtime::Handle;
 
-use crate::context::{
-    Context, CreateTopic, LocalPeer, ShareStore, may_retire_source, syncing_broker,
-};
+use crate::context::{Context, CreateTopic, LocalPeer, ShareStore, syncing_broker};
 use crate::fetcher::Fetchers;
+use crate::local::may_retire_source;
 use crate::rules::{Facts, goals, status};
 use crate::selection::Matcher;
 use crate::source::Sources;

@@ -20,8 +20,9 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::checkpoint::Checkpoints;
-use crate::context::{Context, LocalTopic, message};
+use crate::context::{Context, message};
 use crate::fence;
+use crate::local::LocalTopic;
 use crate::reader::{INTERVAL, Reader};
 use crate::rules::steps::{self, Step};
 use crate::rules::{Facts, TopicFacts, promotion};

@@ -14,12 +14,10 @@ use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
 use crate::configs::{self, Described};
-use crate::context::{Context, LocalTopic, message, source_error};
+use crate::context::{Context, message, source_error};
+use crate::local::{LocalTopic, SourceId};
 use crate::selection::Matcher;
 use crate::{acls, definition, delete_retention};
-
-/// The name of a topic, and its ID on the source. [`Uuid::ZERO`] matches any ID.
-pub(crate) type SourceId<'a> = (&'a str, Uuid);
 
 /// The source's topics by name, with their partitions in index order.
 #[derive(Debug)]

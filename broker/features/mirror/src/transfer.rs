@@ -17,7 +17,8 @@ use controller::features::mirror::image::{Cutover, Mirror, MirrorState};
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, Offset};
 
-use crate::context::{Context, LocalTopic, cutover_points, has_cutover, source_error};
+use crate::context::{Context, source_error};
+use crate::local::{LocalTopic, cutover_points, has_cutover};
 use crate::offsets::share_state::corrected_starts;
 use crate::resync::Ranges;
 use crate::selection::{Matcher, select};

@@ -2,24 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::access::{self, Entity, Quota, allows};
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_client::features;
+use broker_client::access::{self, Entity, Quota};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Feature, Permission, Source, User,
 };
 use broker_client::list_groups::{self, Gap, Listing};
 use broker_config::BrokerConfig;
-use broker_security::Operation;
 use controller::MetadataImage;
 use controller::acl::AclBinding;
-use protocol_codec::messages::{describe_cluster, describe_groups};
-use protocol_codec::{ApiKey, ErrorCode};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::describe_groups;
 use tokio::time::{Instant, sleep};
 
 use super::findings::Findings;
 use crate::context::Context;
-use crate::fence::supports;
+use crate::offsets::visibility::Visibility;
 use crate::offsets::{GRACE_PERIOD, GRACE_POLL_INTERVAL};
 use crate::selection::Matcher;
 use crate::{acls, offsets};
@@ -65,34 +63,6 @@ pub(super) async fn check_groups(
         }
     }
     groups.len()
-}
-
-/// The state of groups that the source hides from the mirror's user without an error.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Visibility {
-    /// Whether ListGroups omits the groups that the user may not describe.
-    pub(crate) hides_groups: bool,
-    /// Whether the sync of share groups needs ReadShareGroupState, and the source would deny it.
-    pub(crate) hides_share_state: bool,
-}
-
-impl Visibility {
-    pub(crate) async fn read(source: &Cluster) -> Result<Self, ClusterError> {
-        let request = describe_cluster::Request {
-            include_cluster_authorized_operations: true,
-            ..Default::default()
-        };
-        let response = source.send(SendTo::Any, &request).await?;
-        check(response.error_code, response.error_message.as_deref())?;
-        let lacks =
-            |operation| allows(response.cluster_authorized_operations, operation) != Some(true);
-        // Barnabas reports exact start offsets without that request.
-        let is_kafka = !supports(&features::describe(source).await?, ApiKey::Mirror, 0);
-        Ok(Self {
-            hides_groups: lacks(Operation::Describe),
-            hides_share_state: is_kafka && lacks(Operation::ClusterAction),
-        })
-    }
 }
 
 /// Returns the listed groups, and adds a finding if the listing is incomplete.

@@ -20,7 +20,8 @@ use protocol_codec::{ApiKey, ErrorCode};
 
 use super::{CONFIGS, OLD_FORMATS};
 use crate::context::{message, source_error};
-use crate::topics::{SourceId, SourceTopics};
+use crate::local::SourceId;
+use crate::topics::SourceTopics;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -8,7 +8,8 @@ use controller::MetadataImage;
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 
-use crate::context::{Context, LocalTopic, message};
+use crate::context::{Context, message};
+use crate::local::LocalTopic;
 
 /// Limits the size of a metadata log entry.
 const GROUPS_PER_REQUEST: usize = 200;

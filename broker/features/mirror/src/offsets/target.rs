@@ -11,8 +11,7 @@ use controller::features::mirror::image::{MirrorState, MirrorTopic};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, Uuid};
 
-use crate::context::LocalTopic;
-use crate::topics::SourceId;
+use crate::local::{LocalTopic, SourceId};
 
 /// By topic name.
 pub(super) type Targets = BTreeMap<String, Target>;
