@@ -83,12 +83,13 @@ fn omits_figures_that_acls_hide() {
         let [all, of_alice, of_bob] =
             [&mut admin, &mut alice, &mut bob].map(|client| client.call(0, &REQUEST));
         let has_topics = ["public", "secret"].iter().all(|name| topics(&all).contains(name));
-        (has_topics && all.groups.len() == 2).then_some((all, of_alice, of_bob))
+        // The lag is measured separately, and enters the next sample.
+        let has_lag = all.samples.iter().flatten().last().is_some_and(|sample| sample.lag == 5);
+        (has_topics && has_lag && all.groups.len() == 2).then_some((all, of_alice, of_bob))
     });
     let sample = all.samples.as_ref().unwrap().last().unwrap();
     assert!(sample.records_in > 0.0 && sample.produce_p99_us > 0, "{sample:?}");
     assert_eq!(lags(&all), [("audit", 3), ("billing", 2)]);
-    assert_eq!(sample.lag, 5);
 
     let visible = topics(&of_alice);
     assert!(visible.contains(&"public") && !visible.contains(&"secret"), "{visible:?}");
