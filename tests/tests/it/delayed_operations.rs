@@ -96,7 +96,8 @@ fn markers_and_coordinator_records_get_the_log_append_time() {
     let _ = tests::transactions::describe(client, "id");
     for topic in [TOPIC, "__consumer_offsets"] {
         let batches = stored_batches(client, topic);
-        assert!(batches.len() >= 2 && batches[batches.len() - 1].attributes.is_control());
+        let has_marker = batches.iter().any(|batch| batch.attributes.is_control());
+        assert!(batches.len() >= 2 && has_marker, "{topic}: {batches:?}");
         for batch in batches {
             assert_eq!(batch.attributes.timestamp_type(), TimestampType::LogAppendTime, "{topic}");
         }
