@@ -8,6 +8,7 @@ mod positions;
 mod reader;
 mod repair;
 mod returning;
+mod survey;
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 pub use self::positions::GroupMove;
 use self::reader::Log;
 pub use self::repair::{PartitionRepair, RepairPlan};
-pub use self::returning::{PartitionReturn, ReturnPlan};
+pub use self::returning::ReturnPlan;
+pub use self::survey::PartitionReturn;
 use super::submit;
 use broker_records::consumer::ConsumeError;
 use broker_records::offsets::{OffsetSpec, Offsets};
