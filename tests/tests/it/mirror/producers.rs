@@ -165,6 +165,18 @@ fn a_topic_that_is_created_during_a_promotion_is_named() {
 }
 
 #[test]
+fn a_promotion_fails_if_its_topic_is_deleted() {
+    let pair = Pair::mirroring(&["orders"]);
+    thread::scope(|scope| {
+        let promotion = scope.spawn(|| pair.mirror.try_run("promote --no-fence --idle 1h --yes"));
+        pair.mirror.wait_for_state("orders", "promoting");
+        pair.mirror.run("alter --exclude orders");
+        pair.destination.run("topic delete orders --yes");
+        assert_contains(promotion.join().unwrap().failed(), "has failed or was cancelled: orders;");
+    });
+}
+
+#[test]
 fn a_topic_that_appears_on_the_source_after_the_last_promotion_is_reported() {
     let pair = Pair::mirroring(&["orders"]);
     pair.mirror.run("alter --exclude scratch");
