@@ -443,24 +443,47 @@ fn the_dry_run_of_a_return_names_missing_permissions() {
     assert_eq!(run(&pair.source, "consume orders"), "record\n");
 }
 
+/// A new leader that was compacted further than its predecessor has the same effect on a single return.
 #[test]
-fn a_return_is_refused_if_compaction_has_removed_records_that_were_returned_before_a_repair() {
-    let pair = Pair::promoted("--set cleanup.policy=compact");
-    let destination = &pair.destination;
-    put(destination, "a=1 b=1");
+fn a_return_copies_the_latest_values_if_compaction_has_removed_records_of_an_earlier_one() {
+    for repairs in [false, true] {
+        let pair = Pair::promoted("--set cleanup.policy=compact");
+        let Pair { source, destination, .. } = &pair;
+        put(destination, "a=1 b=1 c=1 d=1");
+        let _ = pair.transfer("return --yes").ok();
+        pair.mirror.run("failover --yes");
+        if repairs {
+            let _ = pair.transfer("repair --yes").ok();
+            let _ = pair.transfer("return --dry-run").ok();
+        }
+
+        put(destination, "a=2 b c=2 c=1");
+        destination
+            .run("topic alter orders --set segment.ms=1 --set min.cleanable.dirty.ratio=0 --yes");
+        wait_until("compaction", || {
+            put(destination, "filler=1");
+            (!tail(destination).contains("a=1")).then_some(())
+        });
+        destination.commit("billing", 18);
+        for _ in 0..2 {
+            let _ = pair.transfer("return --yes").ok();
+            assert_eq!(tail(source), "a=1,b=1,c=1,d=1,a=2,b=,filler=1,");
+            assert_eq!(committed_offset(&source.address, "billing", ORDERS), Some(16));
+        }
+    }
+}
+
+#[test]
+fn a_return_is_refused_if_records_of_an_earlier_one_were_deleted() {
+    let pair = Pair::promoted("");
+    put(&pair.destination, "a=1 b=1");
     let _ = pair.transfer("return --yes").ok();
     pair.mirror.run("failover --yes");
-    let _ = pair.transfer("repair --yes").ok();
-    let _ = pair.transfer("return --dry-run").ok();
-
-    destination
-        .run("topic alter orders --set segment.ms=1 --set min.cleanable.dirty.ratio=0 --yes");
-    put(destination, "a=2 b=2");
-    wait_until("compaction", || {
-        put(destination, "filler=1");
-        (!tail(destination).contains("a=1")).then_some(())
-    });
-    assert_contains(pair.transfer("return --yes").failed(), "offset 10 of the source no longer");
+    pair.destination.run("topic trim orders --before 11 --yes");
+    assert_contains(
+        pair.transfer("return --yes --skip-deleted").failed(),
+        "offset 10 of the source no longer",
+    );
 }
 
 #[test]

@@ -41,6 +41,13 @@ pub enum TransferError {
     /// The transfer would lose or repeat records.
     #[error("{0}")]
     Refused(String),
+    /// The copies of an earlier return do not match the records of this cluster from the source's `offset` on.
+    #[error(
+        "partition {partition} has removed records since an earlier return, so offset {offset} of the source no longer \
+         matches and the copy cannot continue; omit the topic with --exclude, and then keep it in this cluster, fail it \
+         back to a Barnabas source, or copy it to a new topic with another tool"
+    )]
+    Mismatch { partition: TopicPartition, offset: i64 },
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     #[error("a request to the source cluster failed: {0}")]

@@ -1,6 +1,7 @@
 //! Reads and writes a topic record by record, so that two clusters can be read side by side.
 
 use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::{Deref, Range};
 use std::time::Duration;
 
@@ -89,6 +90,13 @@ impl Record {
         (&self.key, &self.value, &self.headers)
             == (&original.key, &original.value, &original.headers)
             && (self.has_log_append_time || self.timestamp_ms == original.timestamp_ms)
+    }
+
+    /// Returns a hash of the value and the headers, which is comparable only within this process.
+    pub(super) fn digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.value, &self.headers).hash(&mut hasher);
+        hasher.finish()
     }
 }
 

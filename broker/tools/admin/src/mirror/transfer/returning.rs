@@ -19,7 +19,6 @@ use super::survey::{PartitionReturn, Sides, Translation, sequence_of};
 use super::{Pair, Transfer, TransferError, not_yet, only, step};
 use crate::{mirror, topics};
 use broker_records::offsets::OffsetSpec;
-use broker_records::producer::ProduceError;
 
 /// The work that remains for a return.
 #[derive(Debug, Default, Serialize)]
@@ -237,7 +236,9 @@ impl Transfer<'_> {
             let mut producer = pair.source.producer((topic.return_producer_id, 0), sequence);
             let mut originals = pair.local.read(entry.partition, entry.next_offset..offsets.end);
             while let Some(record) = originals.next().await? {
-                if record.producer_id != topic.repair_producer.0 {
+                let is_missing =
+                    entry.missing.as_ref().is_none_or(|it| it.contains(&record.offset));
+                if is_missing && record.producer_id != topic.repair_producer.0 {
                     record.send(&mut producer, entry.partition).await.map_err(failed)?;
                 }
             }
