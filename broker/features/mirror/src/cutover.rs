@@ -107,7 +107,8 @@ pub(crate) async fn fail_over(
         Ok(facts) => facts?,
         Err(_) => context.local_facts(mirror, None)?,
     };
-    let (plan, changes) = promotion::fail_over(&facts, &Matcher::of(topics)?);
+    let earliest_ms = context.node.clock.read().earliest_ms;
+    let (plan, changes) = promotion::fail_over(&facts, &Matcher::of(topics)?, earliest_ms);
     if !dry_run {
         context.submit_all(changes).await?;
     }

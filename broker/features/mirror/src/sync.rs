@@ -239,8 +239,12 @@ impl Task {
         fence::verify(source, topics).await?;
         let answer = self.reader.final_sync(mirror, source, &ids).await;
         let after = self.facts(&mirror.name, Snapshot { answer, ..self.reader.snapshot() }).await;
-        let changes: Vec<MirrorChange> =
-            promotion::complete(before, &after.unwrap_or_default(), topics)?;
+        let changes: Vec<MirrorChange> = promotion::complete(
+            before,
+            &after.unwrap_or_default(),
+            topics,
+            self.context.node.clock.read().earliest_ms,
+        )?;
         self.context.submit_all(changes).await.map_err(message)?;
         tracing::info!(mirror = %mirror.name, topics = topics.len(), "Promoting mirror topics");
         Ok(())

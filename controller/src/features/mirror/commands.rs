@@ -116,10 +116,11 @@ pub enum MirrorTopicChange {
     ReplaceSourceFence(u64, Option<SourceFence>),
     /// Changes `Blocked` to `Writable`. The topic keeps its cutover points, if it has any.
     CancelResync,
-    /// Changes `Draining` to `CuttingOver`.
-    Promote,
-    /// Changes any state before `CuttingOver` to `CuttingOver`.
-    Failover,
+    /// Changes `Draining` to `CuttingOver`. The value is the earliest time that the sender considers possible, in
+    /// milliseconds since the Unix epoch.
+    Promote(i64),
+    /// Changes any state before `CuttingOver` to `CuttingOver`. The value is like that of [`Self::Promote`].
+    Failover(i64),
     /// Changes any state before `CuttingOver` to `Failed`, with this reason.
     Fail(Arc<str>),
     /// Changes `Writable`, `Repairing` or `Returning` to `Repairing`. A repeated command fails, so that two repairs never

@@ -30,8 +30,8 @@ fn next_state(state: &MirrorState, change: &Change) -> Option<MirrorState> {
     Some(match (change, state) {
         (Change::Drain(..), Mirroring | Draining) => Draining,
         (Change::CancelDrain, Draining) => Mirroring,
-        (Change::Promote, Draining) => CuttingOver,
-        (Change::Failover, _) if state.is_copying() => CuttingOver,
+        (Change::Promote(_), Draining) => CuttingOver,
+        (Change::Failover(_), _) if state.is_copying() => CuttingOver,
         (Change::Fail(reason), _) if state.is_copying() => Failed { reason: reason.clone() },
         (Change::CancelResync, Blocked) => Writable,
         (Change::BeginRepair, Writable | Repairing | Returning) => Repairing,
@@ -57,7 +57,7 @@ fn is_repeated(topic: &MirrorTopic, change: &Change) -> bool {
         | (Change::CancelResync | Change::CancelTransfer, Writable)
         | (Change::BeginReturn, Returning)
         | (Change::FinishReturn, Returned)
-        | (Change::Promote | Change::Failover, CuttingOver | Writable)
+        | (Change::Promote(_) | Change::Failover(_), CuttingOver | Writable)
         | (Change::Fail(_), Failed { .. }) => true,
         _ => false,
     }
@@ -124,9 +124,10 @@ impl ChangeDecision<'_> {
                 }
             }
             Change::CancelDrain => next.source_fence = lifting(&next),
-            Change::Promote | Change::Failover => {
-                next.is_forced |= *change == Change::Failover;
-                next.cutover_ms = self.context.now_ms;
+            Change::Promote(earliest_ms) | Change::Failover(earliest_ms) => {
+                next.is_forced |= matches!(change, Change::Failover(_));
+                // A failback compares this time with the clock of another cluster, so it must not be ahead.
+                next.cutover_ms = (*earliest_ms).max(next.complete_at_ms.saturating_add(1));
                 for (index, partition) in topic.numbered_partitions() {
                     let mut entry = self.entry((topic.id, index));
                     if entry.truncate_to.is_some() {

@@ -130,7 +130,7 @@ fn a_source_fence_keeps_its_original_configs_and_its_late_requests() {
     assert_eq!(cluster.change_mirrored(2, forget(1)), ErrorCode::InvalidUpdateVersion);
 
     assert_eq!(cluster.change_mirrored(2, drain(configs("b"))), OK);
-    assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
+    assert_eq!(cluster.change_mirrored(3, Change::Promote(0)), OK);
     assert_eq!(fence(&cluster), Some(late.with_state(FenceState::Wanted)));
     assert_eq!(cluster.change_mirrored(4, Change::LiftSourceFence), OK);
     assert_eq!(cluster.change_mirrored(4, forget(4)), OK);
@@ -140,12 +140,12 @@ fn a_source_fence_keeps_its_original_configs_and_its_late_requests() {
 #[test]
 fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
     let mut cluster = ScenarioCluster::mirroring();
-    assert_eq!(cluster.change_mirrored(0, Change::Promote), ErrorCode::InvalidRequest);
+    assert_eq!(cluster.change_mirrored(0, Change::Promote(0)), ErrorCode::InvalidRequest);
     for (epoch, change) in (0..).zip([drain(None), Change::CancelDrain, drain(None)]) {
         assert_eq!(cluster.change_mirrored(epoch, change), OK);
     }
-    assert_eq!(cluster.change_mirrored(1, Change::Promote), ErrorCode::InvalidUpdateVersion);
-    assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
+    assert_eq!(cluster.change_mirrored(1, Change::Promote(0)), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(cluster.change_mirrored(3, Change::Promote(0)), OK);
     assert_eq!(cluster.report_mirrored((ID, 1), 1000, cut_over()), ErrorCode::FencedLeaderEpoch);
     assert_eq!(cluster.report_mirrored((ID, 1), 1001, cut_over()), OK);
     assert_eq!(cluster.mirrored(ID), ("promoting", vec![1051, 1001]));
@@ -189,16 +189,26 @@ fn a_failed_topic_can_only_fail_over() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.report_mirrored((ID, 0), 1050, MirrorReport::Failed("gap".into())), OK);
     assert_eq!(cluster.change_mirrored(1, drain(None)), ErrorCode::InvalidRequest);
-    assert_eq!(cluster.change_mirrored(1, Change::Failover), OK);
+    assert_eq!(cluster.change_mirrored(1, Change::Failover(0)), OK);
     assert_eq!(cluster.change_mirrored(2, Change::Fail("late".into())), ErrorCode::InvalidRequest);
     assert!(cluster.image.mirrors.topic(&ID).unwrap().is_forced);
+}
+
+#[test]
+fn the_time_of_a_cutover_is_the_senders_unless_it_precedes_the_checkpoint() {
+    for (earliest_ms, expected) in [(9_000, 9_000), (0, 5_001)] {
+        let mut cluster = ScenarioCluster::mirroring();
+        assert_eq!(cluster.change_mirrored(0, Change::Checkpoint(5_000)), OK);
+        assert_eq!(cluster.change_mirrored(0, Change::Failover(earliest_ms)), OK);
+        assert_eq!(cluster.image.mirrors.topic(&ID).unwrap().cutover_ms, expected);
+    }
 }
 
 #[test]
 fn only_a_writable_topic_is_excluded_when_it_is_deleted() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.mirror(MirrorChange::CreateTopic(new_topic("u"))), OK);
-    assert_eq!(cluster.change_mirrored(0, Change::Failover), OK);
+    assert_eq!(cluster.change_mirrored(0, Change::Failover(0)), OK);
     assert_eq!(cluster.report_mirrored((ID, 0), 1051, cut_over()), OK);
     assert_eq!(cluster.report_mirrored((ID, 1), 1001, cut_over()), OK);
     cluster.run("delete u");
@@ -312,7 +322,7 @@ fn a_failover_does_not_count_untruncated_records_as_mirrored() {
     cluster.run("create old assign=0:1,2,3");
     let topic_id = cluster.image.topics.by_name("old").unwrap().id;
     assert_eq!([fence(topic_id), truncate(topic_id)].map(|it| cluster.mirror(it)), [OK; 2]);
-    let failover = MirrorChange::Topic { topic_id, state_epoch: 2, change: Change::Failover };
+    let failover = MirrorChange::Topic { topic_id, state_epoch: 2, change: Change::Failover(0) };
     assert_eq!(cluster.mirror(failover), OK);
     let point = CutoverPoint { end_offset: Offset(20), last_epoch: Some(LeaderEpoch(3)) };
     let report = MirrorReport::CutOver(Cutover { point, aborted: Vec::new() });

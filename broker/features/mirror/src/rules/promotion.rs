@@ -387,6 +387,7 @@ pub(crate) fn complete(
     before: &Facts,
     after: &Facts,
     topics: &[&TopicFacts],
+    earliest_ms: i64,
 ) -> Result<Vec<MirrorChange>, String> {
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let Obstacles { permanent, transient } = group_obstacles(after, None);
@@ -416,15 +417,21 @@ pub(crate) fn complete(
             ));
         }
     }
-    Ok(topics.iter().map(|topic| topic.change(MirrorTopicChange::Promote)).collect())
+    Ok(topics.iter().map(|topic| topic.change(MirrorTopicChange::Promote(earliest_ms))).collect())
 }
 
 /// Returns the plan of a failover, and the changes that make the selected topics writable.
-pub(crate) fn fail_over(facts: &Facts, matcher: &Matcher) -> (CutoverPlan, Vec<MirrorChange>) {
+pub(crate) fn fail_over(
+    facts: &Facts,
+    matcher: &Matcher,
+    earliest_ms: i64,
+) -> (CutoverPlan, Vec<MirrorChange>) {
     let change = |topic: &&TopicFacts| match topic.mirrored.state {
         MirrorState::CuttingOver | MirrorState::Writable => None,
         MirrorState::Blocked => Some(topic.change(MirrorTopicChange::CancelResync)),
-        ref state if state.is_copying() => Some(topic.change(MirrorTopicChange::Failover)),
+        ref state if state.is_copying() => {
+            Some(topic.change(MirrorTopicChange::Failover(earliest_ms)))
+        }
         _ => Some(topic.change(MirrorTopicChange::CancelTransfer)),
     };
     let mut plan = plan(facts, matcher);

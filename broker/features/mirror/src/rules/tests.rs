@@ -117,7 +117,7 @@ impl World {
         match (command, first) {
             ("promote", _) => return self.promote(rest),
             ("failover", _) => {
-                let (plan, changes) = promotion::fail_over(facts, all);
+                let (plan, changes) = promotion::fail_over(facts, all, 0);
                 return [labelled("warning", plan.warnings), self.apply(changes)].concat();
             }
             ("cancel", _) => {
@@ -128,7 +128,7 @@ impl World {
             ("steps" | "send", _) => return self.steps(command == "send"),
             ("complete", _) => {
                 let topics: Vec<_> = self.before_final_sync.topics.values().collect();
-                let result = promotion::complete(&self.before_final_sync, facts, &topics);
+                let result = promotion::complete(&self.before_final_sync, facts, &topics, 0);
                 return result.map_or_else(|reason| vec![reason], |changes| self.apply(changes));
             }
             ("status", _) => return self.status(),
