@@ -72,6 +72,8 @@ pub(crate) struct OffsetSync {
     history: BTreeMap<String, History>,
     commit_log: CommitLog,
     configs_due: Option<Instant>,
+    /// The groups whose configs have been read since they were last due.
+    configured: BTreeSet<String>,
     /// The end of the first of the consecutive rounds whose listings were incomplete.
     gap_since: Option<Instant>,
 }
@@ -130,14 +132,7 @@ impl OffsetSync {
         let Some(source) = &source else { return mark_unknown(&mut self.status) };
         let now_ms = context.node.clock.wall_ms();
         let round = Round::run(context, mirror, source, Scope::All, &mut self.known).await;
-        if self.configs_due.is_none_or(|due| due <= Instant::now()) {
-            let groups = groups_with_configs(&round);
-            let result = configs::sync(context, &mirror.name, source, &groups, &[], false).await;
-            self.status.config_error = result.err();
-            let count = u32::try_from(groups.len()).unwrap_or(u32::MAX);
-            let interval = CONFIGS_INTERVAL + CONFIGS_INTERVAL_PER_GROUP * count;
-            self.configs_due = (count > 0).then(|| Instant::now() + interval);
-        }
+        self.sync_configs(context, &mirror.name, source, groups_with_configs(&round)).await;
         self.status.error = round.first_error();
         let is_complete = self.status.error.is_none() && round.gap.is_none();
         self.status.is_complete = is_complete;
@@ -160,6 +155,29 @@ impl OffsetSync {
             self.observed_topics = round.topics;
         }
         self.report_gap(round.gap, now);
+    }
+
+    /// Copies the configs of all `groups` if they are due. A new group does not wait, because its configs are no longer
+    /// copied once a failover has moved it.
+    async fn sync_configs(
+        &mut self,
+        context: &Context,
+        mirror: &str,
+        source: &Cluster,
+        mut groups: Vec<&str>,
+    ) {
+        if self.configs_due.is_none_or(|due| due <= Instant::now()) {
+            let count = u32::try_from(groups.len()).unwrap_or(u32::MAX);
+            let interval = CONFIGS_INTERVAL + CONFIGS_INTERVAL_PER_GROUP * count;
+            self.configs_due = Some(Instant::now() + interval);
+            self.configured.clear();
+            self.status.config_error = None;
+        }
+        groups.retain(|group| !self.configured.contains(*group));
+        self.configured.extend(groups.iter().map(|group| (*group).to_owned()));
+        if let Err(error) = configs::sync(context, mirror, source, &groups, &[], false).await {
+            self.status.config_error = Some(error);
+        }
     }
 
     /// Stores a gap in the status once it has lasted for [`GRACE_PERIOD`], so that an election is not reported as an error.
