@@ -171,7 +171,7 @@ fn warnings(facts: &Facts, topics: &[&TopicFacts], no_fence: bool) -> Vec<String
         .filter(|it| it.source.observed_ms < ACTIVE_MS && it.mirrored.promotion.is_none());
     if let Some(observed_ms) = unseen.map(|topic| topic.source.observed_ms).min() {
         warnings.push(format!(
-            "The source has been observed for only {}, so it may have other producers.",
+            "The source has been observed for only {}, so it may have other producers, and their pauses may be longer than the idle time.",
             age(observed_ms)
         ));
     }
@@ -360,8 +360,8 @@ fn not_idle(topic: &TopicFacts, promotion: Promotion) -> Option<String> {
     slow.retain(|producer| producer.writes.idle_ms < draining_ms && !producer.has_open_transaction);
     (promotion.is_idle_estimated && !slow.is_empty()).then(|| {
         format!(
-            "these producers may write to the source again: {}; stop or move them, and then repeat the promotion with \
-             --idle 0s",
+            "these producers may write to the source again: {}; stop or move them, and the promotion continues when \
+             each has been silent for twice its pause",
             describe_all(&slow)
         )
     })

@@ -271,7 +271,11 @@ fn topic_notes(facts: &Facts) -> Vec<String> {
         )
     }));
     notes.extend(about(
-        &topic_names(facts, &|topic| topic.may_reject() && fence_problem(topic).is_none()),
+        &topic_names(facts, &|topic| {
+            // A return lifts the fence itself.
+            let is_returning = topic.mirrored.state == MirrorState::Returning;
+            topic.may_reject() && fence_problem(topic).is_none() && !is_returning
+        }),
         &format!("these topics have a source fence: {{}}; to let the source accept writes again, run barnabas mirror unfence {name}"),
     ));
     notes.extend(about(
