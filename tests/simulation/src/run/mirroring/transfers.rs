@@ -199,6 +199,10 @@ impl Transfers<'_> {
         {
             commit.at(end).send(destination).await?;
         }
+        // A transaction marker can reach the source after the repair.
+        if error.contains("barnabas mirror repair") {
+            self.attempt(Direction::Repair, &mut Vec::new()).await?;
+        }
         // It may have read late records, or moved before its last progress was synced.
         if error.contains(SHARE_GROUP) && error.contains("used in both clusters") {
             let result = groups::delete(&connect(source).await?, SHARE_GROUP).await;
