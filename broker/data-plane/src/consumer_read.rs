@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
-use broker_replication::partition::{Partition, PartitionData};
+use broker_replication::partition_data::PartitionData;
 use broker_tier::Tier;
 use broker_tier::read::{RemoteFetch, RemoteRead, RemoteReadError};
 use node_common::principal::Principal;
@@ -79,7 +80,7 @@ impl ConsumerRead {
         let Self { mut offset, max_bytes, read_committed, min_one_batch, held_bytes } = self;
         loop {
             let local_log_start_offset =
-                match Partition::read(log, offset, max_bytes, read_committed, min_one_batch) {
+                match PartitionData::read(log, offset, max_bytes, read_committed, min_one_batch) {
                     Err(ReadError::Remote { local_log_start_offset, .. }) => local_log_start_offset,
                     Err(ReadError::Segment(error @ SegmentError::Corrupt { .. }))
                         if !partition.has_followers() =>

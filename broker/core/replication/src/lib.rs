@@ -10,6 +10,8 @@
 //! | [`partition::copying`] | a read-only partition whose leader copies a log of another cluster |
 //! | [`partition::isr_changes`] | sends ISR changes to the controller |
 //! | [`partition::isr_checks`] | the periodic check for lagging followers |
+//! | [`partition_data`] | reads the records for a fetch |
+//! | [`readers`] | the fetch offsets of recent consumers |
 //! | [`repair`] | the state and the counters of the repairs of damaged replicas |
 //! | [`fetch_tags`] | the tagged fields of a follower's fetch |
 //! | [`replica_manager::log_reports`] | reports the logs of leaderless partitions for unclean recovery |
@@ -44,8 +46,10 @@ pub mod isr_reason;
 pub mod leader;
 pub mod node;
 pub mod partition;
+pub mod partition_data;
 pub mod produce_wait;
 pub mod purgatory;
+pub mod readers;
 pub mod remote_log;
 pub mod repair;
 pub mod replica_manager;

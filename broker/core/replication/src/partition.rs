@@ -15,7 +15,6 @@ mod initial_copy;
 mod invariants;
 pub mod isr_changes;
 pub mod isr_checks;
-pub mod readers;
 mod remote;
 mod replica_summary;
 mod state;
@@ -40,8 +39,8 @@ use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use storage::fs::watch::IoMutex;
 use storage::{
-    AbortedTxn, Admission, AdvancedOffset, AppendError, AppendInfo, AppendTime, CommittedRead,
-    EndTransaction, Log, LogConfig, LogSlices, ReadError, RequiredAcks, TopicPartition,
+    Admission, AdvancedOffset, AppendError, AppendInfo, AppendTime, EndTransaction, Log, LogConfig,
+    RequiredAcks, TopicPartition,
 };
 use tokio::sync::Notify;
 
@@ -49,11 +48,11 @@ use self::copying::WriteMode;
 use self::initial_copy::FollowerProgress;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::{IsrChecks, ScheduledCheck};
-use self::readers::Readers;
 use self::state::{Role, SharedState};
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
+use crate::readers::Readers;
 use crate::repair::{Health, Repairs};
 
 pub(crate) use remote::LeaderBootstrap;
@@ -123,27 +122,6 @@ pub struct Partition {
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
     traffic: PartitionTraffic,
-}
-
-/// The records and offsets that a fetch reads from a partition.
-#[derive(Debug, Default)]
-pub struct PartitionData {
-    pub slices: LogSlices,
-    /// The aborted transactions that a `read_committed` consumer must skip.
-    pub aborted: Vec<AbortedTxn>,
-    pub high_watermark: Offset,
-    /// Never beyond the high watermark.
-    pub last_stable_offset: Offset,
-}
-
-impl PartitionData {
-    /// Returns the log's offsets without any records.
-    #[inline]
-    pub fn without_records(log: &Log) -> Self {
-        let high_watermark = log.high_watermark();
-        let last_stable_offset = log.last_stable_offset().min(high_watermark);
-        Self { high_watermark, last_stable_offset, ..Self::default() }
-    }
 }
 
 /// The reason that a partition cannot serve a request.
@@ -445,63 +423,6 @@ impl Partition {
         self.waiters.wake(if is_committed { OffsetKind::All } else { OffsetKind::LogEnd });
         self.schedule_isr_check();
         Ok(appended)
-    }
-
-    /// Returns the offset up to which consumers may read.
-    #[inline]
-    pub fn high_watermark(log: &Log) -> Offset {
-        log.high_watermark()
-    }
-
-    /// Reads records for a consumer from `offset`. Transactions are considered only with `read_committed`.
-    ///
-    /// # Errors
-    /// The offset is out of range, or the read failed.
-    #[inline]
-    pub fn read(
-        log: &Log,
-        offset: Offset,
-        max_bytes: usize,
-        read_committed: bool,
-        min_one_batch: bool,
-    ) -> Result<PartitionData, ReadError> {
-        if read_committed {
-            let CommittedRead { slices, aborted, last_stable_offset } =
-                log.read_committed(offset, max_bytes, min_one_batch)?;
-            let high_watermark = Self::high_watermark(log);
-            return Ok(PartitionData { slices, aborted, high_watermark, last_stable_offset });
-        }
-        let high_watermark = Self::high_watermark(log);
-        let slices = log.read(offset, max_bytes, high_watermark, min_one_batch)?;
-        let last_stable_offset = log.last_stable_offset().min(high_watermark);
-        Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
-    }
-
-    /// Reads records for a follower, up to the log end offset. A follower outside the ISR gets only verified batches,
-    /// because it cannot detect a damaged base offset or leader epoch, and reads older data than the others.
-    ///
-    /// # Errors
-    /// The offset is out of range, or the read failed.
-    #[inline]
-    pub fn read_as_follower(
-        &self,
-        log: &Log,
-        follower: BrokerId,
-        offset: Offset,
-        max_bytes: usize,
-        min_one_batch: bool,
-    ) -> Result<PartitionData, ReadError> {
-        let slices = if !log.view().are_replicas_in_sync && !self.is_in_sync(follower) {
-            log.read_checked(offset, max_bytes, Offset::MAX, min_one_batch)?
-        } else if self.replication().is_adding {
-            // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
-            log.read_whole_batches(offset, max_bytes, min_one_batch)?
-        } else {
-            log.read(offset, max_bytes, Offset::MAX, min_one_batch)?
-        };
-        let high_watermark = Self::high_watermark(log);
-        let last_stable_offset = log.last_stable_offset().min(high_watermark);
-        Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
     }
 
     /// Returns the consumers that have recently fetched from this replica.

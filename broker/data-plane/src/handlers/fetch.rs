@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_replication::fetch_session::{FetchSession, SessionOwner};
-use broker_replication::partition::readers::LastRead;
+use broker_replication::readers::LastRead;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, ResourceType};
 use node_common::blocking;

@@ -98,11 +98,11 @@ fn delete_up_to(partition: Arc<Partition>, offset: i64) -> Result<DelayedDeleteR
         return Err(ErrorCode::PolicyViolation);
     }
     let offset = match offset {
-        HIGH_WATERMARK => Partition::high_watermark(log),
+        HIGH_WATERMARK => log.high_watermark(),
         _ => Offset::from_wire(offset).ok_or(ErrorCode::OffsetOutOfRange)?,
     };
     if log.is_tiered() {
-        if offset > Partition::high_watermark(log) {
+        if offset > log.high_watermark() {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         return Ok(DelayedDeleteRecords::tiered(partition, offset, leadership.epoch));

@@ -261,7 +261,7 @@ fn collect_partition(
         size: log.size(),
         log_start_offset: log.log_start_offset().0,
         log_end_offset: log.log_end_offset().0,
-        high_watermark: Partition::high_watermark(log).0,
+        high_watermark: log.high_watermark().0,
         segments: log.segment_count(),
     };
     gauges.collect(out);
@@ -274,7 +274,7 @@ const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
 /// consumers (see `barnabas txn open`).
 fn has_late_transaction(broker: &Broker, partition: &Partition) -> bool {
     let Some(log) = partition.log().filter(|_| partition.is_leader()) else { return false };
-    if log.last_stable_offset() == Partition::high_watermark(log) {
+    if log.last_stable_offset() == log.high_watermark() {
         return false;
     }
     let timeout_ms = i64::from(broker.config().transactions.transaction_max_timeout_ms);

@@ -7,7 +7,8 @@ use broker_replication::fetch_session::{
     CachedPartition, Cursor, FetchPosition, FetchSession, SentOffsets, SessionView,
 };
 use broker_replication::fetch_tags::LeaderTags;
-use broker_replication::partition::{PartitionData, PartitionError};
+use broker_replication::partition::PartitionError;
+use broker_replication::partition_data::PartitionData;
 use broker_replication::purgatory::OffsetKind;
 use broker_replication::{Leadership, Partition};
 use protocol_codec::messages::fetch::Request;
@@ -277,8 +278,9 @@ fn read_partition(
     let found = if let Some(follower) = follower {
         let limit = follower.max_bytes(params.broker, partition, log, wanted);
         let (max_bytes, min_one_batch) = limit.map_or((0, false), |n| (capped(n), min_one_batch));
+        let id = follower.broker_id();
         let data =
-            partition.read_as_follower(log, follower.broker_id(), offset, max_bytes, min_one_batch);
+            PartitionData::read_as_follower(partition, log, id, offset, max_bytes, min_one_batch);
         data.map(|data| (data, Source::Local)).map_err(ConsumerReadError::Local)
     } else {
         let (max_bytes, read_committed) = (capped(wanted.max_bytes), params.read_committed);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use broker_coordinator::share::partition::acquire::{AcquireRequest, Acquired, LogBatch};
 use broker_replication::error_mapping::ToErrorCode;
-use broker_replication::partition::PartitionData;
+use broker_replication::partition_data::PartitionData;
 use broker_tier::Tier;
 use bytes::Bytes;
 use protocol_codec::records::split_batches;

@@ -8,6 +8,7 @@ use storage::NotDurable;
 
 use super::*;
 use crate::partition::fixture::*;
+use crate::partition_data::PartitionData;
 
 /// KIP-392.
 #[tokio::test(start_paused = true)]
@@ -71,8 +72,11 @@ async fn consumers_read_up_to_the_high_watermark_or_the_last_stable_offset() {
     let committed_bytes = log.size();
     append_one_record(log);
 
-    let consume = |read_committed| Partition::read(log, Offset::ZERO, 1_000, read_committed, true);
-    let replicate = |id| partition.read_as_follower(log, BrokerId(id), Offset::ZERO, 1_000, true);
+    let consume =
+        |read_committed| PartitionData::read(log, Offset::ZERO, 1_000, read_committed, true);
+    let replicate = |id| {
+        PartitionData::read_as_follower(&partition, log, BrokerId(id), Offset::ZERO, 1_000, true)
+    };
     for (data, bytes) in [
         (consume(true), stable_bytes),
         (consume(false), committed_bytes),
