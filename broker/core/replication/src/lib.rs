@@ -7,11 +7,15 @@
 //! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
 //! | [`isr_reason`] | the reasons for ISR changes, for the log |
 //! | `changes` | logs leader and ISR changes with their causes |
-//! | [`partition::copying`] | a read-only partition whose leader copies a log of another cluster |
-//! | [`partition::isr_changes`] | sends ISR changes to the controller |
+//! | [`copying`] | a read-only partition whose leader copies a log of another cluster |
+//! | [`alter_partition`] | sends ISR changes to the controller |
 //! | [`partition::isr_checks`] | the periodic check for lagging followers |
 //! | [`partition_data`] | reads the records for a fetch |
 //! | [`readers`] | the fetch offsets of recent consumers |
+//! | [`write_mode`] | the writes that a mirror allows for a partition |
+//! | `divergence` | compares a log with the bucket or with another cluster |
+//! | `leader_reset` | truncates or resets a diverged log before its replica leads |
+//! | `follower_progress` | a follower's lag, and the fsync that completes its first copy |
 //! | [`repair`] | the state and the counters of the repairs of damaged replicas |
 //! | [`fetch_tags`] | the tagged fields of a follower's fetch |
 //! | [`replica_manager::log_reports`] | reports the logs of leaderless partitions for unclean recovery |
@@ -32,18 +36,23 @@
 //! that has not been fsynced.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+pub mod alter_partition;
 mod changes;
 pub mod connectivity;
 pub mod connectivity_monitor;
+pub mod copying;
 pub mod deletion;
 pub mod directory_assignments;
+mod divergence;
 pub mod error_mapping;
 pub mod fetch_session;
 pub mod fetch_tags;
 pub mod follower;
+mod follower_progress;
 pub mod inter_broker;
 pub mod isr_reason;
 pub mod leader;
+mod leader_reset;
 pub mod node;
 pub mod partition;
 pub mod partition_data;
@@ -54,6 +63,7 @@ pub mod remote_log;
 pub mod repair;
 pub mod replica_manager;
 pub mod throttle;
+pub mod write_mode;
 
 pub use partition::{Leadership, Partition};
 pub use replica_manager::{HostedPartition, ReplicaManager};

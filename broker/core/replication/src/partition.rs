@@ -1,42 +1,35 @@
 //! One local replica of a partition.
 //!
-//! Its role is in `partition/state.rs`. The leader's handling of followers is in `partition/followers.rs`, which a
-//! partition with a single replica does not use.
-//!
-//! The callers of [`Partition::update`], [`Partition::set_suspended`] and `reset_to_remote` hold the lock of
-//! [`crate::connectivity::Connectivity::lock_roles`], so only one of them changes the role at a time.
+//! Only this file and three of its children use the fields and the locks of [`Partition`]: `roles.rs` changes the role,
+//! `access.rs` checks it for a request, and `followers.rs` is the leader's side of replication. Code that needs only the
+//! log or the methods of a partition is a sibling of this module.
 
 mod access;
-pub mod copying;
 #[cfg(test)]
-mod fixture;
+pub(crate) mod fixture;
 mod followers;
-mod initial_copy;
-mod invariants;
 pub mod isr_changes;
 pub mod isr_checks;
-mod remote;
 mod replica_summary;
+mod roles;
 mod state;
-mod suspension;
-mod tags;
 #[cfg(test)]
 mod tests;
 
 use std::sync::atomic::{AtomicI8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::Wake;
 
 use broker_config::Durability;
 use broker_metrics::{PartitionRates, PartitionTraffic, TopicCounters};
 use controller::features::mirror::image::CutoverPoint;
-use controller::features::tier::image::is_same_generation;
 use controller::image::topics::PartitionRegistration;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
 use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::records::ValidatedBatch;
-use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use storage::fs::watch::IoMutex;
 use storage::{
     Admission, AdvancedOffset, AppendError, AppendInfo, AppendTime, EndTransaction, Log, LogConfig,
@@ -44,20 +37,18 @@ use storage::{
 };
 use tokio::sync::Notify;
 
-use self::copying::WriteMode;
-use self::initial_copy::FollowerProgress;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::{IsrChecks, ScheduledCheck};
-use self::state::{Role, SharedState};
-use crate::error_mapping::ToErrorCode;
+use self::state::SharedState;
+use crate::follower_progress::FollowerProgress;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
 use crate::readers::Readers;
-use crate::repair::{Health, Repairs};
+use crate::repair::{Health, RepairKind, Repairs};
+use crate::write_mode::WriteMode;
 
-pub(crate) use remote::LeaderBootstrap;
 pub use replica_summary::ReplicaSummary;
-pub use state::Leadership;
+pub use state::{Leadership, PartitionError};
 
 /// The state shared by all replicas of this broker.
 #[derive(Debug)]
@@ -107,13 +98,10 @@ pub struct Partition {
     state: SharedState,
     /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
     followers: IoMutex<Option<Box<LeaderState>>>,
-    /// No other lock is taken while this one is held.
-    progress: Mutex<FollowerProgress>,
+    progress: FollowerProgress,
     isr_check: ScheduledCheck,
     /// See [`WriteMode::common_end`].
     common_end: Mutex<Option<CutoverPoint>>,
-    /// See [`Partition::is_copy_of`].
-    copy_epoch: Mutex<Option<LeaderEpoch>>,
     /// See [`Partition::health`].
     health: AtomicI8,
     this: Weak<Self>,
@@ -122,20 +110,6 @@ pub struct Partition {
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
     traffic: PartitionTraffic,
-}
-
-/// The reason that a partition cannot serve a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PartitionError {
-    /// This broker is not the leader. Holds the current leadership, or `None` if the replica is suspended.
-    #[error("this broker is not the leader")]
-    NotLeader(Option<Leadership>),
-    #[error("the leader epoch of the request is older than the broker's")]
-    Fenced(Leadership),
-    #[error("the leader epoch of the request is newer than the broker's")]
-    UnknownEpoch(Leadership),
-    #[error("the log directory is offline")]
-    Offline,
 }
 
 impl Partition {
@@ -162,10 +136,9 @@ impl Partition {
             log,
             state: SharedState::new(leadership),
             followers: IoMutex::new(None),
-            progress: Mutex::new(FollowerProgress::new(is_in_sync)),
+            progress: FollowerProgress::new(is_in_sync),
             isr_check: ScheduledCheck::default(),
             common_end: Mutex::default(),
-            copy_epoch: Mutex::default(),
             health: AtomicI8::new(health as i8),
             this: this.clone(),
             waiters: Purgatory::default(),
@@ -234,68 +207,6 @@ impl Partition {
     #[inline]
     pub fn is_leader(&self) -> bool {
         self.leadership().leader == Some(self.shared.node_id)
-    }
-
-    /// Applies new metadata. Returns the ISR change if this broker remains the leader.
-    pub fn update(
-        self: &Arc<Self>,
-        registration: &PartitionRegistration,
-        write_mode: WriteMode,
-    ) -> Option<IsrChanged> {
-        let before = self.state.load();
-        let leadership = Leadership::from_registration(registration);
-        let is_new_role = before.leadership() != leadership || before.role() == Role::Resetting;
-        self.set_metadata(registration, write_mode, is_new_role);
-        let isr_changed = if is_new_role {
-            // A copying leader may not have received the markers of all uploaded transactions yet, and a restore
-            // may have replaced the pointer.
-            let has_led = before.role().leads()
-                && before.leadership().epoch >= write_mode.first_local_epoch
-                && is_same_generation(before.leadership().epoch, leadership.epoch);
-            self.state.start_epoch(leadership, self.take_role(registration, has_led));
-            None
-        } else {
-            self.update_leader_state(registration)
-        };
-        self.waiters.wake_all();
-        self.update_hwm_and_isr();
-        isr_changed
-    }
-
-    /// Applies the metadata that can change within a leader epoch.
-    fn set_metadata(
-        &self,
-        registration: &PartitionRegistration,
-        mode: WriteMode,
-        is_new_role: bool,
-    ) {
-        *self.common_end.lock() = mode.common_end;
-        self.state
-            .set_metadata(ReplicaSummary::new(registration, self.shared.node_id), mode.access);
-        self.publish_view(registration, mode.first_local_epoch, is_new_role);
-    }
-
-    /// Sets the log's role, and returns the role that the caller must publish. `matches_remote` is true if the log is
-    /// known to continue tiered storage.
-    fn take_role(&self, registration: &PartitionRegistration, matches_remote: bool) -> Role {
-        let is_leader = registration.leader == Some(self.shared.node_id);
-        let Some(log) = &self.log else {
-            return if is_leader { Role::Leader } else { Role::Follower };
-        };
-        let epoch = registration.leader_epoch;
-        if is_leader {
-            // This precedes the check, because it stops the truncations of a fetcher.
-            log.become_leader(epoch);
-            let needs_reset = self.may_need_truncation(log)
-                || !matches_remote && remote::may_need_reset(log, epoch);
-            if !needs_reset {
-                self.init_leader_state(log, registration);
-                return Role::Leader;
-            }
-        }
-        *self.followers.lock() = None;
-        log.become_follower(epoch);
-        if is_leader { Role::Resetting } else { Role::Follower }
     }
 
     /// Applies a changed log config.
@@ -425,6 +336,45 @@ impl Partition {
         Ok(appended)
     }
 
+    /// Wakes the followers after the leader has appended batches of another cluster directly to the log.
+    pub(crate) fn note_copied(&self) {
+        self.waiters.wake(OffsetKind::LogEnd);
+        self.schedule_isr_check();
+    }
+
+    /// Returns the damage of this replica's open log.
+    #[inline]
+    pub(crate) fn health(&self) -> Health {
+        Health::from_wire(self.health.load(Ordering::Acquire))
+    }
+
+    /// Sets the result of [`Partition::health`], and returns the previous one.
+    pub(crate) fn set_health(&self, health: Health) -> Health {
+        Health::from_wire(self.health.swap(health as i8, Ordering::AcqRel))
+    }
+
+    /// Records that this follower has discarded its log in order to repair it.
+    pub(crate) fn note_recopy(&self) {
+        self.set_health(Health::Intact);
+        self.shared.repairs.record(RepairKind::Log);
+    }
+
+    /// Returns the progress of this replica as a follower.
+    pub(crate) fn progress(&self) -> &FollowerProgress {
+        &self.progress
+    }
+
+    /// Returns how far this follower is behind the leader's last reported high watermark, or `None` on the leader.
+    pub fn lag(&self) -> Option<i64> {
+        self.log().filter(|_| !self.is_leader()).map(|log| self.progress.lag(log))
+    }
+
+    /// Returns whether the next fetch must wait for the fsync that completes the first copy, and requests that fsync.
+    pub(crate) fn awaits_initial_fsync(&self) -> bool {
+        !self.replication().is_in_sync_here
+            && self.log().is_some_and(|log| self.progress.awaits_initial_fsync(log))
+    }
+
     /// Returns the consumers that have recently fetched from this replica.
     #[inline]
     pub fn readers(&self) -> &Readers {
@@ -464,13 +414,9 @@ impl Partition {
     }
 }
 
-impl ToErrorCode for PartitionError {
-    fn error_code(&self) -> ErrorCode {
-        match self {
-            PartitionError::NotLeader(_) => ErrorCode::NotLeaderOrFollower,
-            PartitionError::Fenced(_) => ErrorCode::FencedLeaderEpoch,
-            PartitionError::UnknownEpoch(_) => ErrorCode::UnknownLeaderEpoch,
-            PartitionError::Offline => ErrorCode::KafkaStorageError,
-        }
+/// A download of remote records wakes the fetches that wait for them.
+impl Wake for Partition {
+    fn wake(self: Arc<Self>) {
+        self.wake_waiters();
     }
 }

@@ -37,12 +37,12 @@ use self::log_reports::LogReporter;
 use crate::changes::ImageTransition;
 use crate::directory_assignments::DirectoryAssignments;
 use crate::leader::IsrChanged;
-use crate::partition::copying::WriteMode;
 use crate::partition::isr_changes::IsrChangeQueue;
 use crate::partition::isr_checks::IsrChecks;
 use crate::partition::{IsrCounters, Partition, ReplicaContext};
 use crate::purgatory::Purgatory;
 use crate::throttle::Throttles;
+use crate::write_mode::WriteMode;
 
 pub use topics::{HostedPartition, LocalTopics, TopicReplicas};
 

@@ -8,6 +8,7 @@ use broker_client::json_api::mirror::{
     MirrorRequest, PartitionCutover, PeerRequest, ResyncedTopic, Selection, TopicCutover,
     Truncation,
 };
+use broker_replication::copying::CopyingLeader;
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
 use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState};
 use controller::image::topics::TopicImage;
@@ -49,7 +50,7 @@ pub(crate) async fn plan_truncations(
             let point = truncation_target(points, partition, false).point;
             if let Some(replica) = context.replicas.partition(&topic.name, partition)
                 && let Some((Offset(offset), Offset(end_offset))) =
-                    replica.plan_truncation(registration.leader_epoch, point)
+                    CopyingLeader::new(&replica, registration.leader_epoch).plan_truncation(point)
             {
                 let log = replica.log();
                 let local = log.as_ref().map_or(Offset::ZERO, |log| log.removal_offset());

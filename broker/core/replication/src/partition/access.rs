@@ -7,6 +7,7 @@ use storage::Log;
 
 use super::state::ReplicaState;
 use super::{Leadership, Partition, PartitionError};
+use crate::write_mode::ClientAccess;
 
 impl Partition {
     /// Returns the log if this broker leads in the request's epoch. An epoch of `None` skips the epoch check.
@@ -39,6 +40,13 @@ impl Partition {
         let found = self.online_log(state)?;
         state.check_not_blocked()?;
         Ok(found)
+    }
+
+    /// Returns whether clients and the broker's own features must not change the log. Call it after reading the leader
+    /// epoch of the write.
+    #[inline]
+    pub fn is_read_only(&self) -> bool {
+        self.state.load().access() != ClientAccess::ReadWrite
     }
 
     /// Returns whether the log is hung, and other brokers serve the partition without this replica or may do so.

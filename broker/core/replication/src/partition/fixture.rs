@@ -1,5 +1,6 @@
 //! A partition on an in-memory file system, for unit tests. No fsync runs unless a test runs the log's sync queue.
 
+use protocol_codec::Offset;
 use protocol_codec::records::BatchBuilder;
 use storage::fs::MemFs;
 use storage::{
@@ -10,11 +11,12 @@ use storage::{
 use super::*;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
 use crate::leader::{FollowerFetch, LastFetch};
-use crate::replica_manager::fetcher::follow::Followup;
+use crate::leader_reset::LeaderReset;
+use crate::replica_manager::fetcher::follow::{Followup, follow};
 
-pub(super) const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
+pub(crate) const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-pub(super) fn open_logs() -> Arc<LogManager> {
+pub(crate) fn open_logs() -> Arc<LogManager> {
     let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
     let config =
         DataDirsConfig { log_dirs, metadata_dir: None, node_id: BrokerId(0), cluster_id: None };
@@ -25,7 +27,7 @@ pub(super) fn open_logs() -> Arc<LogManager> {
 }
 
 /// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
-pub(super) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
+pub(crate) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
     let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
     let shared = ReplicaContext {
@@ -51,7 +53,17 @@ pub(super) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
     Partition::new(name, topic_id, shared, Some(log), &registration, mode, Arc::default())
 }
 
-pub(super) fn append_one_record(log: &Arc<Log>) {
+pub(crate) fn context(partition: &Partition) -> &Arc<ReplicaContext> {
+    &partition.shared
+}
+
+/// Resets the log of a new leader, without a download.
+pub(crate) fn reset(partition: &Arc<Partition>, registration: &PartitionRegistration) {
+    LeaderReset::new(partition.clone(), Arc::new(registration.clone()))
+        .advance(&partition.shared, None);
+}
+
+pub(crate) fn append_one_record(log: &Arc<Log>) {
     let mut builder = BatchBuilder::new();
     builder.append(0, None, Some(b"value"), &[]).unwrap();
     let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
@@ -59,7 +71,7 @@ pub(super) fn append_one_record(log: &Arc<Log>) {
 }
 
 /// Makes `partition` follow broker 1 in `epoch`, and applies a response with one record at `offset`.
-pub(super) fn receive(
+pub(crate) fn receive(
     partition: &Arc<Partition>,
     epoch: i32,
     offset: i64,
@@ -86,17 +98,17 @@ pub(super) fn receive(
         ..Default::default()
     };
     tags.encode(&mut data);
-    partition.follow(LeaderEpoch(epoch), &data, 0)
+    follow(partition, LeaderEpoch(epoch), &data, 0)
 }
 
 /// Appends `count` records and commits the whole log.
-pub(super) fn commit_records(log: &Arc<Log>, count: usize) {
+pub(crate) fn commit_records(log: &Arc<Log>, count: usize) {
     (0..count).for_each(|_| append_one_record(log));
     log.set_committed(CommitLimit::UpTo(log.log_end_offset()));
 }
 
 /// Returns a successor of the metadata of [`lead`]. A `leader` of -1 means that there is none.
-pub(super) fn metadata(leader: i32, leader_epoch: i32, isr: &[i32]) -> PartitionRegistration {
+pub(crate) fn metadata(leader: i32, leader_epoch: i32, isr: &[i32]) -> PartitionRegistration {
     PartitionRegistration {
         replicas: BrokerId::list_from_wire(&[0, 1, 2]),
         isr: BrokerId::list_from_wire(isr),
@@ -108,7 +120,7 @@ pub(super) fn metadata(leader: i32, leader_epoch: i32, isr: &[i32]) -> Partition
 }
 
 /// Returns the fetch of a healthy follower in broker epoch 7, whose log has these offsets.
-pub(super) fn fetch_of(broker_id: i32, offsets: std::ops::Range<i64>) -> FollowerFetch {
+pub(crate) fn fetch_of(broker_id: i32, offsets: std::ops::Range<i64>) -> FollowerFetch {
     FollowerFetch {
         broker_id: BrokerId(broker_id),
         broker_epoch: 7,
@@ -121,12 +133,12 @@ pub(super) fn fetch_of(broker_id: i32, offsets: std::ops::Range<i64>) -> Followe
     }
 }
 
-pub(super) fn serve(partition: &Arc<Partition>, fetch: FollowerFetch) {
+pub(crate) fn serve(partition: &Arc<Partition>, fetch: FollowerFetch) {
     partition.follower_fetched(partition.log().unwrap(), fetch, &LastFetch::default()).unwrap();
 }
 
 /// Returns the remote range after the first leader has uploaded all records before `end`.
-pub(super) fn uploaded_to(end: i64) -> RemoteRange {
+pub(crate) fn uploaded_to(end: i64) -> RemoteRange {
     RemoteRange {
         start_offset: Offset::ZERO,
         end_offset: Offset(end),
@@ -138,6 +150,6 @@ pub(super) fn uploaded_to(end: i64) -> RemoteRange {
 }
 
 /// Returns whether `notify` has a notification, and consumes it.
-pub(super) fn take_notification(notify: &Notify) -> bool {
+pub(crate) fn take_notification(notify: &Notify) -> bool {
     std::pin::pin!(notify.notified()).enable()
 }

@@ -1,6 +1,7 @@
 //! The leader's side of replication: records follower fetches, advances the high watermark and proposes ISR changes.
 //! The decision logic is in [`crate::leader`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use controller::image::topics::PartitionRegistration;
@@ -8,7 +9,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic};
 
 use super::Partition;
-use super::tags::{apply_follower_tags, lacks_remote_tombstones};
+use crate::fetch_tags::LeaderTags;
 use crate::leader::{
     self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
     LeaderState, ProposalResult, ReadableReplica, RegisteredState,
@@ -117,6 +118,34 @@ impl Partition {
         Ok(idle)
     }
 
+    /// Returns the tagged fields for the response to a follower. Call it after reading the records.
+    pub fn leader_tags(&self, follower: BrokerId, fetch_offset: Offset) -> LeaderTags {
+        let Some(log) = self.log() else { return LeaderTags::default() };
+        LeaderTags {
+            removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
+            is_tiered: log.config().remote_storage_enable,
+            local_start: Some(log.local_log_start_offset()).filter(|start| *start > fetch_offset),
+            // Only a follower outside the ISR discards its log, so a healthy partition needs no lock here.
+            must_recopy: !log.view().are_replicas_in_sync
+                && fetch_offset > first_copied_offset(log)
+                && self.followers.lock().as_ref().is_some_and(|state| state.must_discard(follower)),
+        }
+    }
+
+    /// Returns whether this broker leads, and one of `suspects` could replace it and has not fetched for `timeout_ms`.
+    pub fn has_lost_successor(&self, timeout_ms: i64, suspects: &BTreeSet<BrokerId>) -> bool {
+        let since_ms = self.shared.clock.monotonic_ms() - timeout_ms;
+        self.followers.lock().as_mut().is_some_and(|state| {
+            state.apply_idle_fetches();
+            state.has_lost_successor(since_ms, suspects)
+        })
+    }
+
+    /// Returns the followers whose logs do not end at `end`, or `None` unless this broker leads other replicas.
+    pub(crate) fn followers_not_at(&self, end: Offset) -> Option<Vec<BrokerId>> {
+        self.followers.lock().as_ref().map(|state| state.followers_not_at(end))
+    }
+
     /// Returns whether a follower of this leader is in the ISR.
     pub fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.followers.lock().as_ref().is_some_and(|state| state.is_in_sync(broker_id))
@@ -132,7 +161,7 @@ impl Partition {
 
     /// Fails if a producer's records could be committed only with the reserved space of a full follower.
     #[inline]
-    pub(super) fn check_followers_have_space(&self) -> Result<(), AppendError> {
+    pub(crate) fn check_followers_have_space(&self) -> Result<(), AppendError> {
         let is_full = self.state.load().depends_on_full_disks();
         if is_full { Err(AppendError::FollowerFull) } else { Ok(()) }
     }
@@ -293,6 +322,30 @@ impl Partition {
         }
         self.update_hwm_and_isr();
     }
+}
+
+/// Applies the tagged fields of a fetch that `state` has recorded.
+fn apply_follower_tags(log: &Log, state: &mut LeaderState, fetch: &FollowerFetch) {
+    if fetch.tags.removal_offset.is_some() && log.first_dirty_offset().is_none() {
+        log.mark_compacted();
+    }
+    if state.must_discard(fetch.broker_id) && fetch.offset <= first_copied_offset(log) {
+        state.discarded(fetch.broker_id);
+    }
+}
+
+/// Returns whether a follower may lack the tombstone of an uploaded record. It must then stay outside the ISR until the
+/// bucket has that tombstone.
+fn lacks_remote_tombstones(log: &Log, fetch: &FollowerFetch) -> bool {
+    fetch.tags.removal_offset.is_some_and(|offset| {
+        log.remote()
+            .is_some_and(|range| range.start_offset < range.end_offset && range.end_offset < offset)
+    })
+}
+
+/// Returns the highest offset from which a follower with an empty log fetches.
+fn first_copied_offset(log: &Log) -> Offset {
+    log.log_start_offset().max(log.remote().map_or(Offset::ZERO, |range| range.end_offset))
 }
 
 /// Returns whether a follower still has records that the leader has deleted. It must then stay outside the ISR, because

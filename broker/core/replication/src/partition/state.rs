@@ -12,9 +12,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use controller::image::topics::PartitionRegistration;
-use protocol_codec::{BrokerId, LeaderEpoch};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch};
 
-use super::{PartitionError, ReplicaSummary};
+use super::replica_summary::ReplicaSummary;
+use crate::error_mapping::ToErrorCode;
+use crate::write_mode::ClientAccess;
 
 /// A partition's leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,24 +31,28 @@ pub struct Leadership {
 pub(super) enum Role {
     /// Another broker leads, or none does.
     Follower,
-    /// A follower that rejects consumers, because its broker is isolated. See `suspension.rs`.
+    /// A follower that rejects consumers, because its broker is isolated. See `roles.rs`.
     SuspendedFollower,
     /// An elected leader that rejects all requests until its log is truncated or reset. Meanwhile the log has the
-    /// follower role. See `remote.rs`.
+    /// follower role. See [`crate::leader_reset`].
     Resetting,
     Leader,
     /// A leader that serves only its followers, because its broker is isolated. The log has the follower role.
     SuspendedLeader,
 }
 
-/// The requests that clients may send to a partition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum ClientAccess {
-    #[default]
-    ReadWrite,
-    ReadOnly,
-    /// Clients cannot read either. A consumer would get a position among records that may be replaced.
-    Blocked,
+/// The reason that a partition cannot serve a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PartitionError {
+    /// This broker is not the leader. Holds the current leadership, or `None` if the replica is suspended.
+    #[error("this broker is not the leader")]
+    NotLeader(Option<Leadership>),
+    #[error("the leader epoch of the request is older than the broker's")]
+    Fenced(Leadership),
+    #[error("the leader epoch of the request is newer than the broker's")]
+    UnknownEpoch(Leadership),
+    #[error("the log directory is offline")]
+    Offline,
 }
 
 /// A snapshot of a [`SharedState`].
@@ -73,6 +79,17 @@ const SUMMARY_MASK: u64 = (1 << Field::Role as u32) - 1;
 pub(super) struct SharedState {
     leadership: AtomicU64,
     fields: AtomicU64,
+}
+
+impl ToErrorCode for PartitionError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            PartitionError::NotLeader(_) => ErrorCode::NotLeaderOrFollower,
+            PartitionError::Fenced(_) => ErrorCode::FencedLeaderEpoch,
+            PartitionError::UnknownEpoch(_) => ErrorCode::UnknownLeaderEpoch,
+            PartitionError::Offline => ErrorCode::KafkaStorageError,
+        }
+    }
 }
 
 impl Leadership {

@@ -4,6 +4,8 @@ mod isr;
 mod requests;
 mod start_offsets;
 
+use protocol_codec::Offset;
+
 use super::*;
 
 #[test]

@@ -38,7 +38,7 @@ pub struct LogReporter {
 impl LogReporter {
     /// Wakes the task if one of the changed partitions needs a report.
     pub(crate) fn note_changed(&self, partitions: &[Arc<Partition>]) {
-        if partitions.iter().any(|partition| partition.needs_log_report()) {
+        if partitions.iter().any(|partition| needs_log_report(partition)) {
             self.wake.notify_one();
         }
     }
@@ -80,7 +80,7 @@ impl ReplicaManager {
     pub fn log_reports(&self) -> Vec<LogReport> {
         let all_dirs_online = self.logs().all_online();
         let report = |replica: &Arc<Partition>| {
-            let mut report = replica.log_report(all_dirs_online)?;
+            let mut report = log_report(replica, all_dirs_online)?;
             // A log that may still open can have records that all others lack, so an election must wait for it.
             if replica.log().is_none()
                 && !self.shared.repairs.is_patching(replica.topic_partition())
@@ -95,37 +95,35 @@ impl ReplicaManager {
     }
 }
 
-impl Partition {
-    fn needs_log_report(&self) -> bool {
-        let replication = self.replication();
-        let is_in_elr = replication.is_electable_here && !replication.is_in_sync_here;
-        self.leadership().leader.is_none()
-            || (self.is_leader() || is_in_elr) && self.log().is_none()
-    }
+fn needs_log_report(partition: &Partition) -> bool {
+    let replication = partition.replication();
+    let is_in_elr = replication.is_electable_here && !replication.is_in_sync_here;
+    partition.leadership().leader.is_none()
+        || (partition.is_leader() || is_in_elr) && partition.log().is_none()
+}
 
-    /// Returns the state of this replica's log, or `None` if the partition has a working leader.
-    /// `all_dirs_online` is false if an offline log directory could contain the log.
-    pub fn log_report(&self, all_dirs_online: bool) -> Option<LogReport> {
-        // The log changes its role before the epoch is published, so it cannot grow after this read.
-        let leader_epoch = self.leadership().epoch;
-        if !self.needs_log_report() {
-            return None;
-        }
-        let state = match self.log() {
-            None if all_dirs_online => LogState::Absent,
-            // A hung log may have deferred its role change, and may still complete an append.
-            Some(log) if log.failure().is_none() && !self.is_hung() => {
-                // A leader discards a log that has diverged from tiered storage, so it counts as empty.
-                let agreement = log.remote().and_then(|remote| log.check_remote(&remote).ok());
-                let has_diverged = agreement == Some(RemoteAgreement::Diverged);
-                let end_offset = if has_diverged { Offset::ZERO } else { log.log_end_offset() };
-                let last_epoch = log.epoch_for_offset(end_offset - 1);
-                let high_watermark = log.high_watermark().min(end_offset);
-                LogState::Present(LogEnd { last_epoch, end_offset, high_watermark })
-            }
-            None | Some(_) => LogState::Offline,
-        };
-        let (topic_id, partition_id) = (self.topic_id(), self.topic_partition().partition);
-        Some(LogReport { topic_id, partition_id, leader_epoch, state })
+/// Returns the state of a replica's log, or `None` if the partition has a working leader.
+/// `all_dirs_online` is false if an offline log directory could contain the log.
+fn log_report(partition: &Partition, all_dirs_online: bool) -> Option<LogReport> {
+    // The log changes its role before the epoch is published, so it cannot grow after this read.
+    let leader_epoch = partition.leadership().epoch;
+    if !needs_log_report(partition) {
+        return None;
     }
+    let state = match partition.log() {
+        None if all_dirs_online => LogState::Absent,
+        // A hung log may have deferred its role change, and may still complete an append.
+        Some(log) if log.failure().is_none() && !partition.is_hung() => {
+            // A leader discards a log that has diverged from tiered storage, so it counts as empty.
+            let agreement = log.remote().and_then(|remote| log.check_remote(&remote).ok());
+            let has_diverged = agreement == Some(RemoteAgreement::Diverged);
+            let end_offset = if has_diverged { Offset::ZERO } else { log.log_end_offset() };
+            let last_epoch = log.epoch_for_offset(end_offset - 1);
+            let high_watermark = log.high_watermark().min(end_offset);
+            LogState::Present(LogEnd { last_epoch, end_offset, high_watermark })
+        }
+        None | Some(_) => LogState::Offline,
+    };
+    let (topic_id, partition_id) = (partition.topic_id(), partition.topic_partition().partition);
+    Some(LogReport { topic_id, partition_id, leader_epoch, state })
 }

@@ -5,23 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::features::tier::image::PartitionId;
-use controller::image::topics::PartitionRegistration;
 use controller::{MetadataDelta, MetadataImage};
 use node_common::blocking;
 use storage::{RemoteRange, catch_panic};
 
 use super::ReplicaManager;
 use crate::Partition;
+use crate::leader_reset::LeaderReset;
 use crate::node::NodeContext;
-use crate::partition::LeaderBootstrap;
 use crate::remote_log::RemoteLog;
 
 /// The interval between attempts to reset a log on a hung or full disk.
 const RESET_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The leaders that await a reset, with their current metadata.
-pub(super) type PendingResets =
-    BTreeMap<PartitionId, (Arc<Partition>, Arc<PartitionRegistration>, Option<LeaderBootstrap>)>;
+/// The leaders that await a reset.
+pub(super) type PendingResets = BTreeMap<PartitionId, LeaderReset>;
 
 /// Returns the range of a partition that is in the bucket, or `None` if it has never been tiered.
 pub(super) fn remote_range(image: &MetadataImage, id: PartitionId) -> Option<RemoteRange> {
@@ -67,20 +65,22 @@ impl ReplicaManager {
         for partition in changed.iter().filter(|partition| partition.awaits_reset()) {
             let id = (partition.topic_id(), partition.topic_partition().partition);
             let registration = image.topics.by_id(&id.0).and_then(|topic| topic.partition(id.1));
-            pending
-                .extend(registration.map(|found| (id, (partition.clone(), found.clone(), None))));
+            pending.extend(
+                registration.map(|it| (id, LeaderReset::new(partition.clone(), it.clone()))),
+            );
         }
         // Earlier metadata may name this broker as the leader that its previous process was. If a power failure has
         // shortened the log, the broker is about to become a follower, and a reset would discard its local records.
         let own = image.brokers.get(self.shared.node_id);
         let is_registered = own.is_some_and(|own| own.epoch == self.shared.epoch.get());
         let mut delay = RESET_RETRY_INTERVAL;
-        pending.retain(|_, (partition, registration, bootstrap)| {
+        pending.retain(|_, reset| {
+            let partition = &reset.partition().clone();
             let is_pending = || partition.awaits_reset() && self.contains(partition);
             if is_registered && is_pending() {
                 let activity = format_args!("resetting the log of {}", partition.topic_partition());
-                let reset = || partition.reset_to_remote(registration, remote_log, bootstrap);
-                delay = catch_panic(activity, reset).flatten().map_or(delay, |it| it.min(delay));
+                let advance = || reset.advance(&self.shared, remote_log);
+                delay = catch_panic(activity, advance).flatten().map_or(delay, |it| it.min(delay));
             }
             is_pending()
         });

@@ -8,7 +8,7 @@ use imbl::HashMap;
 use protocol_codec::Uuid;
 
 use crate::Partition;
-use crate::partition::copying::WriteMode;
+use crate::write_mode::WriteMode;
 
 /// A snapshot of all topics with local replicas.
 #[derive(Clone, Debug, Default)]

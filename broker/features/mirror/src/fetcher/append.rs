@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker_replication::partition::copying::CopyError;
+use broker_replication::copying::CopyError;
 use bytes::Bytes;
 use node_common::blocking;
 use protocol_codec::Offset;
@@ -169,15 +169,15 @@ fn check_transactions(leader: &Leader, records: &Bytes) -> Result<(), Problem> {
 }
 
 fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
-    let (partition, offsets) = (&leader.partition, &accepted.offsets);
+    let offsets = &accepted.offsets;
     let now_ms = leader.shared.node.clock.wall_ms();
     if accepted.skipped > 0 && leader.log.blocking_producer(Offset::MAX).is_some() {
         abort_deleted_transactions(leader, accepted, now_ms)?;
     }
     if accepted.records.is_empty() {
-        return partition.skip_to(leader.epoch, offsets.end, None, now_ms).map_err(local_error);
+        return leader.copying().skip_to(offsets.end, None, now_ms).map_err(local_error);
     }
-    match partition.append_copied(leader.epoch, &accepted.records, now_ms) {
+    match leader.copying().append_copied(&accepted.records, now_ms) {
         Ok(appended) => {
             leader.shared.bytes.fetch_add(appended.bytes as u64, Relaxed);
             leader.shared.records.fetch_add(appended.records, Relaxed);
@@ -223,7 +223,7 @@ fn abort_deleted_transactions(
         markers.extend(header.to_bytes());
         markers.extend_from_slice(batch.get(BATCH_OVERHEAD..).unwrap_or_default());
     }
-    leader.partition.append_copied(leader.epoch, &markers.into(), now_ms).map_err(local_error)?;
+    leader.copying().append_copied(&markers.into(), now_ms).map_err(local_error)?;
     Ok(())
 }
 

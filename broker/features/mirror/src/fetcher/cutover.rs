@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_replication::copying::{CopyEnd, CopyError};
 use broker_replication::deletion::{DelayedDeleteRecords, await_deletions};
-use broker_replication::partition::copying::{CopyEnd, CopyError};
 use controller::command::MirrorReport;
 use controller::features::mirror::image::{AbortedTransaction, Cutover, CutoverPoint};
 use node_common::backoff::Backoff;
@@ -60,7 +60,7 @@ async fn cut_over(
 ) -> Result<Option<MirrorReport>, CopyError> {
     let leader = &assignment.leader;
     let end = finish_copy(leader, first_local_epoch)?;
-    let mut durable = pin!(leader.partition.wait_durable(leader.epoch));
+    let mut durable = pin!(leader.copying().wait_durable());
     loop {
         match timeout(STALLED_AFTER, &mut durable).await {
             Ok(result) => break result?,
@@ -99,13 +99,13 @@ async fn wait_for_durable_start(leader: &Leader) {
 fn finish_copy(leader: &Leader, first_local_epoch: LeaderEpoch) -> Result<CopyEnd, CopyError> {
     let (image, now_ms) = (leader.shared.node.image(), leader.shared.node.clock.wall_ms());
     let must_fence = |producer_id| image.mirrors.may_collide(producer_id);
-    leader.partition.finish_copy(leader.epoch, first_local_epoch, &must_fence, now_ms)
+    leader.copying().finish_copy(first_local_epoch, &must_fence, now_ms)
 }
 
 /// Returns the report once all replicas have truncated their logs, which the replica manager does.
 fn check_truncation(assignment: &Assignment) -> Result<Option<MirrorReport>, CopyError> {
     let leader = &assignment.leader;
-    let untruncated = leader.partition.untruncated_replicas(leader.epoch)?;
+    let untruncated = leader.copying().untruncated_replicas()?;
     let Some(broker) = untruncated.first() else { return Ok(Some(MirrorReport::Truncated)) };
     if leader.elected_at.elapsed() > STALLED_AFTER {
         assignment.set_error(format!(

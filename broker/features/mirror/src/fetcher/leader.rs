@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use broker_replication::Partition;
+use broker_replication::copying::CopyingLeader;
 use broker_replication::node::NodeContext;
 use controller::command::{MirrorChange, MirrorReport};
 use controller::features::mirror::image::{
@@ -176,6 +177,10 @@ impl Status {
 }
 
 impl Leader {
+    pub(super) fn copying(&self) -> CopyingLeader<'_> {
+        CopyingLeader::new(&self.partition, self.epoch)
+    }
+
     pub(super) fn new(
         shared: &Arc<Shared>,
         partition: &Arc<Partition>,

@@ -71,7 +71,7 @@ fn advance_start(leader: &Leader) -> Option<StartAdvance> {
     if start <= leader.log.log_start_offset() || leader.partition.is_hung() {
         return None;
     }
-    let result = blocking::allow(|| leader.partition.advance_start(leader.epoch, start));
+    let result = blocking::allow(|| leader.copying().advance_start(start));
     result.unwrap_or_else(|error| {
         leader.status.lock().error = Some(error.to_string());
         None

@@ -10,6 +10,7 @@ use std::time::Duration;
 use broker_client::cluster::{Broker, ClusterError, check};
 use broker_client::list_offsets::{self, Isolation};
 use broker_client::{ClientError, PendingResponse};
+use broker_replication::copying::has_room_to_copy;
 use broker_replication::replica_manager::fetcher::session::FetchSessionHandler;
 use node_common::blocking;
 use parking_lot::Mutex;
@@ -499,7 +500,7 @@ impl Entry {
     /// Returns the reason why no further records may be fetched now.
     fn hold_reason(&mut self, now: Instant) -> Option<&'static str> {
         let partition = &self.assignment.leader.partition;
-        if !partition.has_room_to_copy() {
+        if !has_room_to_copy(partition) {
             return Some("the disk of a replica is almost full; free or add space");
         }
         if partition.is_committed() {

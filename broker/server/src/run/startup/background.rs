@@ -12,6 +12,7 @@ use broker_coordinator::share::coordinator::{ShareCoordinator, ShareCoordinatorC
 use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
 use broker_metrics::RATE_INTERVAL;
 use broker_replication::ReplicaManager;
+use broker_replication::alter_partition;
 use broker_replication::partition::isr_changes::IsrChangeQueue;
 use broker_replication::partition::isr_checks::IsrChecks;
 use broker_replication::partition::{IsrCounters, ReplicaContext};
@@ -112,7 +113,8 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     let (isr_broker, controller, own) =
         (broker.clone(), broker.controller().clone(), broker.node().epoch.clone());
     spawn(async move {
-        isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
+        let queue = isr_broker.replicas().isr_changes();
+        alter_partition::run(queue, controller, isr_broker.node_id(), own).await;
     });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     spawn(async move { replicas.context().repairs.run(&node, &replicas).await });

@@ -1,17 +1,15 @@
 //! A race between threads in `update_hwm_and_isr`, which the cluster simulation cannot produce, and
 //! the tagged fields of a fetch.
 
-mod copying;
-
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use storage::{LogConfig, RequiredAcks};
 
 use super::*;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
-use crate::partition::copying::WriteMode;
 use crate::partition::fixture::*;
 use crate::produce_wait::{DelayedProduce, NotCommitted};
-use crate::replica_manager::fetcher::follow::Followup;
+use crate::replica_manager::fetcher::follow::{Followup, follow};
+use crate::write_mode::WriteMode;
 
 /// An append or an fsync on another thread can advance the high watermark while `update_hwm_and_isr` runs. The follower
 /// then lacks a committed record, and the controller could elect it if it joined the ISR.
@@ -185,7 +183,7 @@ async fn a_follower_that_ends_before_the_leaders_start_keeps_no_files() {
         log_start_offset: 10,
         ..Default::default()
     };
-    assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
+    assert_eq!(follow(&partition, LeaderEpoch(1), &data, 0), Followup::Advanced);
     assert_eq!(partition.log().unwrap().log_start_offset(), Offset(10));
     assert_eq!(logs.truncations_below_high_watermark(), 0);
 }
@@ -212,7 +210,7 @@ async fn only_a_follower_outside_the_isr_discards_its_log() {
             },
             WriteMode::default(),
         );
-        partition.follow(LeaderEpoch(1), &data, 0);
+        follow(&partition, LeaderEpoch(1), &data, 0);
         assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end), "ISR {isr:?}");
     }
 }
@@ -303,7 +301,7 @@ async fn a_leader_is_not_reset_to_the_uploads_of_a_later_leader() {
             leader_epoch: epoch,
             ..PartitionRegistration::default()
         };
-        partition.reset_to_remote(&registration, None, &mut None);
+        reset(&partition, &registration);
         assert_eq!(log.log_end_offset(), Offset(expected_end));
     }
 }

@@ -13,6 +13,7 @@ use storage::{CommitLimit, Log, LogJob};
 use super::session::FollowerPosition;
 use super::{RETRY_BACKOFF, key};
 use crate::Partition;
+use crate::copying::{must_defer_copy, must_recopy_instead};
 use crate::fetch_tags::{FollowerTags, LeaderTags};
 use crate::follower::{FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action};
 use crate::remote_log::{Bootstrap, RemoteLog};
@@ -68,142 +69,146 @@ pub(crate) fn optional_bootstrap(
     remote.should_skip(key(partition), log).then(|| remote.clone().bootstrap(key(partition)))
 }
 
-impl Partition {
-    /// Applies a response from the leader of `epoch`.
-    pub(crate) fn follow(&self, epoch: LeaderEpoch, data: &PartitionData, now_ms: i64) -> Followup {
-        let Some(log) = self.log() else { return Followup::Backoff(WRITE_FAILURE_BACKOFF) };
-        let diverging = &data.diverging_epoch;
-        let response = LeaderResponse {
-            error: ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError),
-            diverging: LeaderEpoch::from_wire(diverging.epoch)
-                .map(|epoch| EpochEndOffset { epoch, end_offset: Offset(diverging.end_offset) }),
-            log_start_offset: Offset::from_wire(data.log_start_offset),
-            high_watermark: Offset::from_wire(data.high_watermark),
-        };
-        let leader =
-            LeaderLog { epoch, start: response.log_start_offset, tags: LeaderTags::decode(data) };
-        let (start, end) = (log.local_log_start_offset(), log.log_end_offset());
-        let verified_end =
-            if self.replication().is_electable_here { end } else { log.high_watermark() };
-        let own = LocalOffsets { start, end, verified_end };
-        match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
-            FollowerAction::Append { high_watermark, log_start_offset } => {
-                self.note_leader_high_watermark(high_watermark);
-                if let Some(followup) = self.check_tombstones(log, &leader, high_watermark) {
-                    return followup;
-                }
-                let records = data.records.as_ref().and_then(|records| records.in_memory());
-                let records = records.cloned().unwrap_or_default();
-                let followup = self.append_from_leader(log, epoch, &records, now_ms);
-                // A full disk may have rejected the records, and only these offsets let it delete older ones.
-                if !matches!(followup, Followup::Backoff(_))
-                    || (log.dir().is_full() || self.must_defer_copy(log))
-                        && self.leadership().epoch == epoch
-                {
-                    log.set_committed(CommitLimit::UpTo(high_watermark));
-                    follow_log_start(log, log_start_offset);
-                }
-                followup
+/// Applies a response from the leader of `epoch`.
+pub(crate) fn follow(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    data: &PartitionData,
+    now_ms: i64,
+) -> Followup {
+    let Some(log) = partition.log() else { return Followup::Backoff(WRITE_FAILURE_BACKOFF) };
+    let diverging = &data.diverging_epoch;
+    let response = LeaderResponse {
+        error: ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError),
+        diverging: LeaderEpoch::from_wire(diverging.epoch)
+            .map(|epoch| EpochEndOffset { epoch, end_offset: Offset(diverging.end_offset) }),
+        log_start_offset: Offset::from_wire(data.log_start_offset),
+        high_watermark: Offset::from_wire(data.high_watermark),
+    };
+    let leader =
+        LeaderLog { epoch, start: response.log_start_offset, tags: LeaderTags::decode(data) };
+    let (start, end) = (log.local_log_start_offset(), log.log_end_offset());
+    let verified_end =
+        if partition.replication().is_electable_here { end } else { log.high_watermark() };
+    let own = LocalOffsets { start, end, verified_end };
+    match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
+        FollowerAction::Append { high_watermark, log_start_offset } => {
+            partition.progress().note_leader_high_watermark(high_watermark);
+            if let Some(followup) = check_tombstones(partition, log, &leader, high_watermark) {
+                return followup;
             }
-            FollowerAction::Truncate { to } if self.must_recopy_instead(log, to) => {
-                restart(log, &leader, to, "compaction may have applied the removed records")
+            let records = data.records.as_ref().and_then(|records| records.in_memory());
+            let records = records.cloned().unwrap_or_default();
+            let followup = append_from_leader(partition, log, epoch, &records, now_ms);
+            // A full disk may have rejected the records, and only these offsets let it delete older ones.
+            if !matches!(followup, Followup::Backoff(_))
+                || (log.dir().is_full() || must_defer_copy(partition, log))
+                    && partition.leadership().epoch == epoch
+            {
+                log.set_committed(CommitLimit::UpTo(high_watermark));
+                follow_log_start(log, log_start_offset);
             }
-            FollowerAction::Truncate { to } => {
-                let (end, committed) = (own.end.0, log.high_watermark().0);
-                tracing::info!(
-                    partition = %self.topic_partition(), epoch = epoch.0, end, committed,
-                    "Truncating to offset {to}, where the log diverges from the leader's"
-                );
-                if log.dir().is_full() {
-                    // The truncation may have to wait for the space that this frees.
-                    follow_log_start(log, leader.start);
-                }
-                Followup::Truncate { to }
-            }
-            // This response may have been delayed while another fetcher completed the copy and rejoined the ISR.
-            _ if leader.tags.must_recopy && self.replication().is_in_sync_here => {
-                Followup::Backoff(RETRY_BACKOFF)
-            }
-            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.recopy(log, &leader),
-            FollowerAction::StartAt(offset) => {
-                restart(log, &leader, offset, "no local record is known to match the leader's log")
-            }
-            FollowerAction::Bootstrap => leader
-                .tags
-                .local_start
-                .map_or(Followup::Backoff(RETRY_BACKOFF), Followup::Bootstrap),
-            FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
-                Followup::Backoff(RETRY_BACKOFF)
-            }
+            followup
         }
-    }
-
-    /// Discards a damaged log at the request of the leader.
-    fn recopy(&self, log: &Arc<Log>, leader: &LeaderLog) -> Followup {
-        let followup = restart(log, leader, Offset::MAX, "a segment is damaged");
-        if followup == Followup::Advanced {
-            self.note_recopy();
+        FollowerAction::Truncate { to } if must_recopy_instead(partition, log, to) => {
+            restart(log, &leader, to, "compaction may have applied the removed records")
         }
-        followup
-    }
-
-    /// Keeps this log from missing tombstones or markers. Returns `None` if the records of the response may be appended.
-    fn check_tombstones(
-        &self,
-        log: &Arc<Log>,
-        leader: &LeaderLog,
-        high_watermark: Offset,
-    ) -> Option<Followup> {
-        if leader.tags.is_tiered && !log.is_tiered() {
-            // Until the metadata arrives, local compaction could remove the tombstone of an uploaded record.
-            return Some(Followup::Backoff(RETRY_BACKOFF));
-        }
-        let (removal_offset, epoch) = (leader.tags.removal_offset?, leader.epoch);
-        if self.is_copy_of(epoch) && log.removal_offset() >= removal_offset {
-            // All local records are from this leader, which has removed no tombstone since the first of them.
-            return None;
-        }
-        // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it. The high
-        // watermark of a restarted leader can be too old to show that, so the metadata counts too.
-        let is_dispensable =
-            log.log_end_offset() < high_watermark || !self.replication().is_electable_here;
-        if log.size() > 0 && is_dispensable {
-            let cause = format!(
-                "the leader has removed tombstones or transaction markers below offset {removal_offset}"
+        FollowerAction::Truncate { to } => {
+            let (end, committed) = (own.end.0, log.high_watermark().0);
+            tracing::info!(
+                partition = %partition.topic_partition(), epoch = epoch.0, end, committed,
+                "Truncating to offset {to}, where the log diverges from the leader's"
             );
-            return Some(restart(log, leader, Offset::MAX, &cause));
-        }
-        let is_empty = log.size() == 0;
-        let inherit = move |log: LogJob<'_>| log.inherit_removal_offset(removal_offset, epoch);
-        if !run_job(log, "store the leader's removal offset", inherit) {
-            return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
-        }
-        if is_empty {
-            self.begin_copy(epoch);
-        }
-        None
-    }
-
-    fn append_from_leader(
-        &self,
-        log: &Arc<Log>,
-        epoch: LeaderEpoch,
-        records: &Bytes,
-        now_ms: i64,
-    ) -> Followup {
-        if records.is_empty() {
-            return Followup::UpToDate;
-        }
-        if self.must_defer_copy(log) {
-            return Followup::Backoff(WRITE_FAILURE_BACKOFF);
-        }
-        self.note_initial_copy(log);
-        match log.append_as_follower(records, epoch, now_ms) {
-            Ok(_) => Followup::Advanced,
-            Err(error) => {
-                tracing::warn!(partition = %self.topic_partition(), epoch = epoch.0, "Failed to append records from the leader: {error}");
-                Followup::Backoff(WRITE_FAILURE_BACKOFF)
+            if log.dir().is_full() {
+                // The truncation may have to wait for the space that this frees.
+                follow_log_start(log, leader.start);
             }
+            Followup::Truncate { to }
+        }
+        // This response may have been delayed while another fetcher completed the copy and rejoined the ISR.
+        _ if leader.tags.must_recopy && partition.replication().is_in_sync_here => {
+            Followup::Backoff(RETRY_BACKOFF)
+        }
+        FollowerAction::StartAt(_) if leader.tags.must_recopy => recopy(partition, log, &leader),
+        FollowerAction::StartAt(offset) => {
+            restart(log, &leader, offset, "no local record is known to match the leader's log")
+        }
+        FollowerAction::Bootstrap => {
+            leader.tags.local_start.map_or(Followup::Backoff(RETRY_BACKOFF), Followup::Bootstrap)
+        }
+        FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
+            Followup::Backoff(RETRY_BACKOFF)
+        }
+    }
+}
+
+/// Discards a damaged log at the request of the leader.
+fn recopy(partition: &Partition, log: &Arc<Log>, leader: &LeaderLog) -> Followup {
+    let followup = restart(log, leader, Offset::MAX, "a segment is damaged");
+    if followup == Followup::Advanced {
+        partition.note_recopy();
+    }
+    followup
+}
+
+/// Keeps this log from missing tombstones or markers. Returns `None` if the records of the response may be appended.
+fn check_tombstones(
+    partition: &Partition,
+    log: &Arc<Log>,
+    leader: &LeaderLog,
+    high_watermark: Offset,
+) -> Option<Followup> {
+    if leader.tags.is_tiered && !log.is_tiered() {
+        // Until the metadata arrives, local compaction could remove the tombstone of an uploaded record.
+        return Some(Followup::Backoff(RETRY_BACKOFF));
+    }
+    let (removal_offset, epoch) = (leader.tags.removal_offset?, leader.epoch);
+    if partition.progress().is_copy_of(epoch) && log.removal_offset() >= removal_offset {
+        // All local records are from this leader, which has removed no tombstone since the first of them.
+        return None;
+    }
+    // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it. The high
+    // watermark of a restarted leader can be too old to show that, so the metadata counts too.
+    let is_dispensable =
+        log.log_end_offset() < high_watermark || !partition.replication().is_electable_here;
+    if log.size() > 0 && is_dispensable {
+        let cause = format!(
+            "the leader has removed tombstones or transaction markers below offset {removal_offset}"
+        );
+        return Some(restart(log, leader, Offset::MAX, &cause));
+    }
+    let is_empty = log.size() == 0;
+    let inherit = move |log: LogJob<'_>| log.inherit_removal_offset(removal_offset, epoch);
+    if !run_job(log, "store the leader's removal offset", inherit) {
+        return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
+    }
+    if is_empty {
+        partition.progress().begin_copy(epoch);
+    }
+    None
+}
+
+fn append_from_leader(
+    partition: &Partition,
+    log: &Arc<Log>,
+    epoch: LeaderEpoch,
+    records: &Bytes,
+    now_ms: i64,
+) -> Followup {
+    if records.is_empty() {
+        return Followup::UpToDate;
+    }
+    if must_defer_copy(partition, log) {
+        return Followup::Backoff(WRITE_FAILURE_BACKOFF);
+    }
+    if !partition.replication().is_in_sync_here && log.size() == 0 {
+        partition.progress().note_initial_copy();
+    }
+    match log.append_as_follower(records, epoch, now_ms) {
+        Ok(_) => Followup::Advanced,
+        Err(error) => {
+            tracing::warn!(partition = %partition.topic_partition(), epoch = epoch.0, "Failed to append records from the leader: {error}");
+            Followup::Backoff(WRITE_FAILURE_BACKOFF)
         }
     }
 }

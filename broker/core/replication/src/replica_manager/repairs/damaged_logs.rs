@@ -17,11 +17,11 @@ use storage::{
 };
 
 use crate::node::NodeContext;
-use crate::partition::copying::WriteMode;
 use crate::repair::{PatchStep, RepairKind, UnopenedLog};
 use crate::replica_manager::{
     LocalChanges, LocalTopics, PlacementContext, ReplicaManager, TopicReplicas, remote,
 };
+use crate::write_mode::WriteMode;
 
 impl ReplicaManager {
     /// Repeats `open` if a damaged log can be opened without losing anything, or if `accepts_loss` is set after an

@@ -14,7 +14,7 @@ use storage::{Truncation, catch_panic, with_group_commit};
 use super::ReplicaFetcher;
 use crate::Partition;
 use crate::remote_log::BootstrapRole;
-use crate::replica_manager::fetcher::follow::{Followup, WRITE_FAILURE_BACKOFF};
+use crate::replica_manager::fetcher::follow::{Followup, WRITE_FAILURE_BACKOFF, follow};
 use crate::replica_manager::fetcher::stream::ResponseAction;
 use crate::replica_manager::fetcher::{PartitionKey, RETRY_BACKOFF};
 use crate::throttle::Transfer;
@@ -87,7 +87,7 @@ impl ReplicaFetcher {
             ResponseAction::Ignore => return,
             ResponseAction::Restart => return self.restart(key),
         }
-        match partition.follow(leadership.epoch, data, self.node.clock.wall_ms()) {
+        match follow(partition, leadership.epoch, data, self.node.clock.wall_ms()) {
             Followup::UpToDate => {
                 let log_start = partition.log().map(|log| log.log_start_offset());
                 if log_start != followed.sent_log_start {

@@ -1,4 +1,4 @@
-//! The fsync with which a follower completes its first copy of a log.
+//! The progress of a follower, and the fsync with which it completes its first copy of a log.
 //!
 //! A new replica replaces one that had the old records on stable storage. If it joined the ISR with those records only
 //! in its page cache, a series of reassignments or disk replacements could leave no fsynced copy at all. The follower
@@ -7,24 +7,29 @@
 //!
 //! A restart may have interrupted the first copy, so every replica that starts outside the ISR counts as copying.
 
-use protocol_codec::Offset;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use protocol_codec::{LeaderEpoch, Offset};
 use storage::Log;
 
-use super::Partition;
+/// A follower's progress towards its leader. No other lock is taken while its lock is held.
+#[derive(Debug)]
+pub(crate) struct FollowerProgress(Mutex<Progress>);
 
-/// A follower's progress towards its leader. This type performs no I/O.
-///
 /// Invariant: a first copy ends only with a durable log that has reached a high watermark of the leader.
 #[derive(Debug)]
-pub(super) struct FollowerProgress {
+struct Progress {
     /// The last high watermark received from a leader, or zero.
     leader_high_watermark: Offset,
     is_initial_copy: bool,
+    /// See [`FollowerProgress::is_copy_of`].
+    copy_epoch: Option<LeaderEpoch>,
 }
 
-impl FollowerProgress {
-    pub(super) fn new(is_in_sync: bool) -> Self {
-        Self { leader_high_watermark: Offset::ZERO, is_initial_copy: !is_in_sync }
+impl Progress {
+    fn new(is_in_sync: bool) -> Self {
+        Self { leader_high_watermark: Offset::ZERO, is_initial_copy: !is_in_sync, copy_epoch: None }
     }
 
     /// Returns whether a follower outside the ISR must make its log durable up to `end` before it fetches again.
@@ -41,35 +46,44 @@ impl FollowerProgress {
     }
 }
 
-impl Partition {
-    /// Returns how far this follower is behind the leader's last reported high watermark, or `None` on the leader.
-    pub fn lag(&self) -> Option<i64> {
-        let log = self.log().filter(|_| !self.is_leader())?;
-        Some((self.progress.lock().leader_high_watermark - log.log_end_offset()).max(0))
+impl FollowerProgress {
+    pub(crate) fn new(is_in_sync: bool) -> Self {
+        Self(Mutex::new(Progress::new(is_in_sync)))
+    }
+
+    /// Returns how far `log` is behind the leader's last reported high watermark.
+    pub(crate) fn lag(&self, log: &Log) -> i64 {
+        (self.0.lock().leader_high_watermark - log.log_end_offset()).max(0)
     }
 
     /// Records the high watermark of a response from the leader.
     pub(crate) fn note_leader_high_watermark(&self, high_watermark: Offset) {
-        self.progress.lock().leader_high_watermark = high_watermark;
+        self.0.lock().leader_high_watermark = high_watermark;
     }
 
-    /// Records the start of a first copy if `log` is empty. Call it before an append as follower.
-    pub(crate) fn note_initial_copy(&self, log: &Log) {
-        if !self.replication().is_in_sync_here && log.size() == 0 {
-            self.progress.lock().is_initial_copy = true;
-        }
+    /// Records that a follower outside the ISR is about to append to an empty log.
+    pub(crate) fn note_initial_copy(&self) {
+        self.0.lock().is_initial_copy = true;
     }
 
-    /// Returns whether the next fetch must wait for the fsync that completes the first copy, and requests that fsync.
-    pub(crate) fn awaits_initial_fsync(&self) -> bool {
-        let Some(log) = self.log().filter(|_| !self.replication().is_in_sync_here) else {
-            return false;
-        };
-        let awaits = self.progress.lock().awaits_fsync(log.log_end_offset(), log.durable_end());
+    /// Returns whether a follower outside the ISR must wait for the fsync that completes its first copy, and requests
+    /// that fsync.
+    pub(crate) fn awaits_initial_fsync(&self, log: &Arc<Log>) -> bool {
+        let awaits = self.0.lock().awaits_fsync(log.log_end_offset(), log.durable_end());
         if awaits {
             log.sync_queue().push(log);
         }
         awaits
+    }
+
+    /// Returns whether this process has copied the whole log from the leader of `epoch`.
+    pub(crate) fn is_copy_of(&self, epoch: LeaderEpoch) -> bool {
+        self.0.lock().copy_epoch == Some(epoch)
+    }
+
+    /// Records that the log is empty, and is about to copy the leader of `epoch`.
+    pub(crate) fn begin_copy(&self, epoch: LeaderEpoch) {
+        self.0.lock().copy_epoch = Some(epoch);
     }
 }
 
@@ -79,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_new_follower_waits_for_one_fsync_when_it_has_caught_up() {
-        let mut progress = FollowerProgress::new(false);
+        let mut progress = Progress::new(false);
         assert!(!progress.awaits_fsync(Offset(0), Offset(0)));
         progress.leader_high_watermark = Offset(10);
         assert!(!progress.awaits_fsync(Offset(5), Offset(0)));
@@ -90,6 +104,6 @@ mod tests {
 
     #[test]
     fn a_follower_that_starts_in_sync_never_waits() {
-        assert!(!FollowerProgress::new(true).awaits_fsync(Offset(10), Offset(0)));
+        assert!(!Progress::new(true).awaits_fsync(Offset(10), Offset(0)));
     }
 }

@@ -4,14 +4,17 @@ use controller::MetadataImage;
 use controller::features::mirror::image::{
     CutoverPoint, MirrorPartition, MirrorState, MirrorTopic,
 };
+use controller::image::topics::PartitionRegistration;
+use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ProducerId, Uuid};
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::producer_state::{ProducerStateManager, snapshot};
-use storage::{LogManager, RemoteRange};
+use storage::{CommitLimit, LogConfig, LogManager, RemoteRange};
 
 use super::*;
-use crate::partition::copying::CopyError;
-use crate::partition::state::ClientAccess;
+use crate::leader::FollowerFetch;
+use crate::partition::fixture::*;
+use crate::write_mode::{ClientAccess, WriteMode};
 
 /// Starts a read-only `epoch`, with the same leader and ISR.
 fn elect(
@@ -48,9 +51,12 @@ async fn a_leader_removes_its_own_records_before_it_serves_requests() {
         let point = CutoverPoint { end_offset: Offset(2), last_epoch: Some(LEADER_EPOCH) };
         let registration = elect(&partition, 9, i32::MAX, Some(point));
         assert!(partition.log_for_follower(None).is_err());
-        partition.reset_to_remote(&registration, None, &mut None);
+        reset(&partition, &registration);
         assert_eq!((log.log_end_offset(), log.high_watermark(), log.failure()), (end, end, None));
-        assert_eq!(partition.untruncated_replicas(LeaderEpoch(9)).unwrap(), [1, 2].map(BrokerId));
+        assert_eq!(
+            CopyingLeader::new(&partition, LeaderEpoch(9)).untruncated_replicas().unwrap(),
+            [1, 2].map(BrokerId)
+        );
     }
 }
 
@@ -61,14 +67,17 @@ async fn a_fenced_leader_rejects_clients_and_reports_where_its_log_diverges() {
     (0..3).for_each(|_| append_one_record(partition.log().unwrap()));
     // Offset 3 has a later epoch than on the source.
     elect(&partition, 9, i32::MAX, None);
-    partition.skip_to(LeaderEpoch(9), Offset(4), Some(LEADER_EPOCH.next()), 0).unwrap();
+    CopyingLeader::new(&partition, LeaderEpoch(9))
+        .skip_to(Offset(4), Some(LEADER_EPOCH.next()), 0)
+        .unwrap();
     let registration = elect(&partition, 10, 0, None);
     assert!(partition.leader_log(None).is_ok());
     let mode = WriteMode { access: ClientAccess::Blocked, ..WriteMode::default() };
     partition.update(&registration, mode);
     assert!(partition.leader_log(None).is_err());
     let point = CutoverPoint { end_offset: Offset(4), last_epoch: Some(LEADER_EPOCH) };
-    let plans = [10, 11].map(|epoch| partition.plan_truncation(LeaderEpoch(epoch), point));
+    let plans = [10, 11]
+        .map(|epoch| CopyingLeader::new(&partition, LeaderEpoch(epoch)).plan_truncation(point));
     assert_eq!(plans, [Some((Offset(3), Offset(4))), None]);
 }
 
@@ -84,10 +93,15 @@ async fn finishing_a_copy_writes_each_marker_once() {
         builder.append(0, None, None, &[]).unwrap();
         let mut batch = builder.build().unwrap().to_vec();
         batch[..8].copy_from_slice(&id.to_be_bytes());
-        partition.append_copied(LeaderEpoch(9), &batch.into(), 0).unwrap();
+        CopyingLeader::new(&partition, LeaderEpoch(9)).append_copied(&batch.into(), 0).unwrap();
     }
-    let finish =
-        |epoch| partition.finish_copy(LeaderEpoch(epoch), LeaderEpoch(10), &|id| id.0 == 1, 0);
+    let finish = |epoch| {
+        CopyingLeader::new(&partition, LeaderEpoch(epoch)).finish_copy(
+            LeaderEpoch(10),
+            &|id| id.0 == 1,
+            0,
+        )
+    };
     for epoch in [10, 11] {
         elect(&partition, epoch, 10, None);
         let end = finish(epoch).unwrap();
@@ -111,9 +125,9 @@ async fn a_leader_does_not_truncate_uploaded_records() {
         log.set_remote(Some(uploaded_to(uploaded)));
         let point = CutoverPoint { end_offset: Offset(1), last_epoch: Some(LEADER_EPOCH) };
         let registration = elect(&partition, 9, i32::MAX, Some(point));
-        partition.reset_to_remote(&registration, None, &mut None);
+        reset(&partition, &registration);
         assert_eq!(log.log_end_offset(), Offset(end));
-        let result = partition.untruncated_replicas(LeaderEpoch(9));
+        let result = CopyingLeader::new(&partition, LeaderEpoch(9)).untruncated_replicas();
         assert_eq!(matches!(result, Err(CopyError::Uploaded { .. })), end == 3, "{result:?}");
     }
 }
@@ -133,7 +147,7 @@ async fn a_follower_discards_its_log_only_if_a_failback_truncates_compacted_reco
         log.roll().unwrap();
         partition
             .update(&metadata(1, 1, &[0, 1]), WriteMode { common_end, ..WriteMode::default() });
-        assert_eq!(partition.must_recopy_instead(log, Offset(1)), discards);
+        assert_eq!(must_recopy_instead(&partition, log, Offset(1)), discards);
     }
 }
 
@@ -194,7 +208,7 @@ async fn a_follower_without_space_defers_a_copy_but_not_a_failover_or_a_truncati
         let mode = mode_in(state, MirrorPartition { truncate_to, ..Default::default() });
         partition.update(&metadata(1, 1, &[0, 1]), mode);
         log.dir().set_full(is_full);
-        assert_eq!(partition.must_defer_copy(log), defers, "{mode:?}, full: {is_full}");
+        assert_eq!(must_defer_copy(&partition, log), defers, "{mode:?}, full: {is_full}");
     }
 }
 
@@ -210,7 +224,7 @@ async fn a_leader_copies_only_while_it_and_the_required_followers_have_space() {
     {
         log.dir().set_full(is_leader_full);
         serve(&partition, FollowerFetch { is_disk_full, ..fetch_of(1, 0..0) });
-        assert_eq!(partition.has_room_to_copy(), has_room);
+        assert_eq!(has_room_to_copy(&partition), has_room);
     }
 }
 
@@ -227,8 +241,14 @@ async fn a_leader_follows_the_start_offset_of_its_source_up_to_the_high_watermar
         commit_records(log, 2);
         append_one_record(log);
         elect(&partition, 9, i32::MAX, None);
-        assert!(partition.advance_start(LEADER_EPOCH, Offset(source_start)).is_err());
-        let advance = partition.advance_start(LeaderEpoch(9), Offset(source_start)).unwrap();
+        assert!(
+            CopyingLeader::new(&partition, LEADER_EPOCH)
+                .advance_start(Offset(source_start))
+                .is_err()
+        );
+        let advance = CopyingLeader::new(&partition, LeaderEpoch(9))
+            .advance_start(Offset(source_start))
+            .unwrap();
         assert_eq!(advance.map(|it| it.start_offset.0), requested);
         assert_eq!(log.log_start_offset(), Offset(start));
     }
@@ -262,8 +282,13 @@ async fn a_failback_waits_for_lost_epochs() {
     let (logs, epoch) = (open_logs(), LeaderEpoch(9));
     let partition = with_lost_epochs(&logs, 5);
     let point = CutoverPoint { end_offset: Offset(3), last_epoch: Some(LEADER_EPOCH) };
-    partition.reset_to_remote(&elect(&partition, 9, i32::MAX, Some(point)), None, &mut None);
-    let check = || (partition.plan_truncation(epoch, point), partition.untruncated_replicas(epoch));
+    reset(&partition, &elect(&partition, 9, i32::MAX, Some(point)));
+    let check = || {
+        (
+            CopyingLeader::new(&partition, epoch).plan_truncation(point),
+            CopyingLeader::new(&partition, epoch).untruncated_replicas(),
+        )
+    };
     assert!(matches!(check(), (None, Err(CopyError::Partition(_)))), "{:?}", check());
     restore_epochs(&partition);
     assert!(matches!(check(), (Some((Offset(2), _)), Err(CopyError::Uploaded { .. }))));
@@ -273,8 +298,10 @@ async fn a_failback_waits_for_lost_epochs() {
 async fn a_failover_takes_a_lost_last_epoch_from_the_remote_range() {
     let logs = open_logs();
     let partition = with_lost_epochs(&logs, 5);
-    partition.reset_to_remote(&elect(&partition, 9, 9, None), None, &mut None);
-    let end = partition.finish_copy(LeaderEpoch(9), LeaderEpoch(9), &|_| false, 0).unwrap();
+    reset(&partition, &elect(&partition, 9, 9, None));
+    let end = CopyingLeader::new(&partition, LeaderEpoch(9))
+        .finish_copy(LeaderEpoch(9), &|_| false, 0)
+        .unwrap();
     assert_eq!((end.offset, end.last_epoch), (Offset(3), Some(LeaderEpoch(5))));
 }
 
@@ -282,8 +309,10 @@ async fn a_failover_takes_a_lost_last_epoch_from_the_remote_range() {
 async fn a_failover_waits_for_lost_epochs_if_its_markers_are_uploaded() {
     let logs = open_logs();
     let partition = with_lost_epochs(&logs, 5);
-    partition.reset_to_remote(&elect(&partition, 9, 5, None), None, &mut None);
-    let finish = || partition.finish_copy(LeaderEpoch(9), LeaderEpoch(5), &|_| false, 0);
+    reset(&partition, &elect(&partition, 9, 5, None));
+    let finish = || {
+        CopyingLeader::new(&partition, LeaderEpoch(9)).finish_copy(LeaderEpoch(5), &|_| false, 0)
+    };
     finish().unwrap_err();
     restore_epochs(&partition);
     let end = finish().unwrap();

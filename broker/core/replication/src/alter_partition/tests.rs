@@ -1,5 +1,6 @@
 //! Tests of the AlterPartition commands that a leader sends, and of their results.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,9 +33,9 @@ async fn a_proposal_without_a_response_is_repeated_without_another_fetch() {
     let peers = Arc::new(LostResponses(sender));
     let (controller, _publisher) =
         ControllerHandle::manual(BrokerId(0), BrokerId(1), peers).unwrap();
-    let shared = partition.shared.clone();
+    let shared = context(&partition).clone();
     tokio::spawn(async move {
-        let changes = shared.isr_changes.run(controller, shared.node_id, shared.epoch.clone());
+        let changes = run(&shared.isr_changes, controller, shared.node_id, shared.epoch.clone());
         tokio::join!(changes, shared.isr_checks.run())
     });
     serve(&partition, fetch_of(2, 0..0));
@@ -56,7 +57,7 @@ async fn only_a_member_that_has_not_fetched_gets_its_broker_epoch_from_the_metad
     });
     let image =
         controller::apply(&MetadataImage::default(), LogPosition::default(), &records).unwrap();
-    let change = partition.shared.isr_changes.take()[0].change(&image);
+    let change = isr_change(&context(&partition).isr_changes.take(1).await[0], &image);
     let isr: Vec<_> = change.isr.iter().map(|it| (it.broker_id.0, it.broker_epoch)).collect();
     assert_eq!(isr, [(0, 9), (1, -1), (2, 7)]);
 }
