@@ -6,7 +6,7 @@
 //! the client does not read its responses or is throttled (KIP-219).
 
 pub mod acceptor;
-mod close_log;
+mod close_reason;
 pub mod pending;
 
 use std::future::poll_fn;
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use broker_security::context::ConnectionInfo;
 use broker_transport::auth_deadline::AuthDeadline;
-use broker_transport::input::{FrameError, Input};
+use broker_transport::input::Input;
 use broker_transport::min_read_rate;
 use broker_transport::min_read_rate::SlowRequest;
 use broker_transport::output::{Output, WriteStatus};
@@ -33,6 +33,7 @@ use node_common::watchdog::Registration;
 use storage::GroupCommitScope;
 use tokio::time::{Instant, Sleep};
 
+use self::close_reason::is_disconnect;
 use self::pending::InFlightRequests;
 use crate::broker::Broker;
 use crate::dispatch;
@@ -40,6 +41,8 @@ use crate::dispatch::backlog::BacklogWait;
 use crate::net::NetContext;
 use crate::net::open_connections::ConnectionPermit;
 use crate::response::Fault;
+
+pub use close_reason::CloseReason;
 
 /// No new request starts while more than this many bytes are unsent.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
@@ -65,43 +68,6 @@ const LINGER_TIME: Duration = Duration::from_secs(2);
 /// Requests up to this size that may wait for a long time are copied, which frees the read buffer. Consumers spend most
 /// of their time in such waits.
 const COPIED_FRAME_BYTES_MAX: usize = 4 << 10;
-
-/// The reason why a connection is closed.
-#[derive(Debug, thiserror::Error)]
-pub enum CloseReason {
-    #[error("the client closed it")]
-    ByClient,
-    #[error("it continues with the identity of a console user")]
-    Assumed,
-    #[error("the broker is shutting down")]
-    Shutdown,
-    #[error("idle for too long (connections.max.idle.ms)")]
-    Idle,
-    #[error("the client did not authenticate in time")]
-    AuthTimeout,
-    #[error("a hung disk blocked it")]
-    HungDisk,
-    #[error(transparent)]
-    SlowRequest(#[from] SlowRequest),
-    #[error("the client does not read its responses")]
-    SlowReader,
-    #[error(
-        "the client reads its responses too slowly while other requests wait for memory (queued.max.request.bytes)"
-    )]
-    BlocksOthers,
-    #[error(
-        "no memory for a response of {bytes} bytes, because too many responses are unread (queued.max.request.bytes)"
-    )]
-    NoMemory { bytes: usize },
-    #[error("{}", .0.advice())]
-    WrongProtocol(WrongProtocol),
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error(transparent)]
-    Request(#[from] Fault),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
 
 /// Serves one connection until it closes. `auth_deadline` is the time that the client has left to authenticate.
 /// Returns the transport if the connection has assumed another identity instead.
@@ -148,7 +114,7 @@ pub async fn serve(
     if let CloseReason::Assumed = reason {
         return Some(connection.transport);
     }
-    close_log::log_close(&info, &reason);
+    close_reason::log_close(&info, &reason);
     if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
         connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
         let _ = connection.output.try_write(&mut connection.transport);
@@ -592,9 +558,4 @@ impl Connection<'_> {
             CloseReason::Idle
         })
     }
-}
-
-fn is_disconnect(error: &io::Error) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset};
-    matches!(error.kind(), ConnectionReset | BrokenPipe | ConnectionAborted)
 }
