@@ -12,6 +12,7 @@ mod ignored;
 mod lexer;
 mod line_endings;
 mod modules;
+mod partition;
 mod profiles;
 mod project_files;
 
