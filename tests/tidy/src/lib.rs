@@ -15,6 +15,7 @@ mod modules;
 mod partition;
 mod profiles;
 mod project_files;
+mod tuples;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
