@@ -2,7 +2,11 @@
 //!
 //! This layer does the checks that need no group (empty IDs, timeout bounds) and hides version differences from the
 //! state machine. Handlers resolve topics and authorize requests first. Protocol-specific entry points are in
-//! `consumer/api.rs`, `streams/api.rs` and `share/api.rs`.
+//! [`consumer`], [`streams`] and [`share`].
+
+mod consumer;
+mod share;
+mod streams;
 
 use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::messages::{
@@ -83,7 +87,7 @@ impl GroupCoordinator {
     }
 
     /// Submits a heartbeat of a KIP-848 style group. The response may wait for a running assignor.
-    pub(super) async fn submit_heartbeat(
+    async fn submit_heartbeat(
         &self,
         group_id: StrBytes,
         member_id: StrBytes,
@@ -279,7 +283,7 @@ impl GroupCoordinator {
     }
 
     /// Describes each group through its shard, in request order.
-    pub(super) async fn describe_each<D: GroupDescription>(
+    async fn describe_each<D: GroupDescription>(
         &self,
         group_ids: Vec<StrBytes>,
         event: impl Fn(Token, Vec<StrBytes>) -> Event,
@@ -349,7 +353,7 @@ impl GroupCoordinator {
 }
 
 /// Returns the error code for a failed reply or a response of the wrong type.
-pub(super) fn reply_error(reply: Reply<GroupResponse>) -> ErrorCode {
+fn reply_error(reply: Reply<GroupResponse>) -> ErrorCode {
     match reply {
         Err(error) => error,
         Ok(_) => ErrorCode::UnknownServerError,

@@ -5,10 +5,9 @@
 //! - [`heartbeat`]: the ConsumerGroupHeartbeat request
 //! - [`assigning`]: assignor input and heartbeat responses
 //! - [`classic`]: members that still use the classic protocol; [`conversion`]: online upgrade and downgrade
-//! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
+//! - [`describe`]: the describe APIs
 //! - [`record`], [`replay`]: writing and replaying records
 
-mod api;
 pub(super) mod assigning;
 pub(super) mod classic;
 pub(super) mod conversion;

@@ -54,7 +54,6 @@ use super::record::GroupRecord;
 use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;
 use super::timer::{TimerKey, Timers};
-use super::view::GroupView;
 use crate::runtime::StateMachine;
 use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
@@ -349,8 +348,8 @@ impl GroupMachine {
         self.finish(now, out, replayed)
     }
 
-    pub(super) fn views(&self) -> impl Iterator<Item = GroupView<'_>> {
-        self.groups.values().map(|group| GroupView::new(group, self))
+    pub(super) fn groups(&self) -> impl Iterator<Item = &Group> {
+        self.groups.values()
     }
 
     pub(super) fn offsets(&self) -> &Offsets {

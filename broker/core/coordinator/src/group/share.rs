@@ -7,10 +7,9 @@
 //! - [`group`]: the group's share partitions; [`states`]: their initialization before the first fetch
 //! - [`heartbeat`]: the ShareGroupHeartbeat request
 //! - [`assigning`]: assignor input and heartbeat responses
-//! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
+//! - [`describe`]: the describe APIs
 //! - [`record`], [`replay`]: writing and replaying records
 
-mod api;
 pub(super) mod assigning;
 pub(super) mod describe;
 pub mod group;

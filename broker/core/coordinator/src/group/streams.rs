@@ -8,10 +8,9 @@
 //! - [`topology`]: task counts and internal topics
 //! - [`assigning`]: assignor input and heartbeat responses; [`assignor`]: the task assignor
 //! - [`endpoints`]: partitions by endpoint, for interactive queries
-//! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
+//! - [`describe`]: the describe APIs
 //! - [`record`], [`replay`]: writing and replaying records
 
-mod api;
 pub mod assigning;
 pub(crate) mod assignor;
 pub(super) mod describe;

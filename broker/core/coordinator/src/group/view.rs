@@ -66,7 +66,7 @@ pub struct GroupView<'a> {
 impl GroupCoordinator {
     /// Calls `visit` with every group that this broker coordinates.
     pub fn visit(&self, mut visit: impl FnMut(GroupView<'_>)) {
-        self.visit_machines(|machine| machine.views().for_each(&mut visit));
+        self.visit_machines(|machine| views(machine).for_each(&mut visit));
     }
 
     /// Returns a sample of every group that this broker coordinates. Together, they have at most `uncommitted_max`
@@ -85,9 +85,7 @@ impl GroupCoordinator {
         &self,
         mut visit: impl FnMut(i32, i32, &mut dyn Iterator<Item = GroupView<'_>>),
     ) {
-        self.visit_shards(|partition, epoch, machine| {
-            visit(partition, epoch, &mut machine.views())
-        });
+        self.visit_shards(|partition, epoch, machine| visit(partition, epoch, &mut views(machine)));
     }
 
     /// Returns a producer whose open transaction has a pending offset for this group and partition.
@@ -105,11 +103,12 @@ impl GroupCoordinator {
     }
 }
 
-impl<'a> GroupView<'a> {
-    pub(super) fn new(group: &'a Group, machine: &'a GroupMachine) -> Self {
-        Self { group, offsets: machine.offsets().group(group.id()), machine }
-    }
+fn views(machine: &GroupMachine) -> impl Iterator<Item = GroupView<'_>> {
+    let offsets = machine.offsets();
+    machine.groups().map(|group| GroupView { group, offsets: offsets.group(group.id()), machine })
+}
 
+impl GroupView<'_> {
     /// Returns the group ID.
     pub fn id(&self) -> &str {
         self.group.id()

@@ -8,9 +8,7 @@ use protocol_codec::messages::consumer_group_heartbeat::{Assignment, Response, T
 use protocol_codec::{StrBytes, Uuid};
 use tracing::{error, info};
 
-use super::classic::respond_to_join;
 use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind, ResolvedRegex};
-use super::heartbeat::error_response;
 use super::member::Subscription;
 use super::record;
 use crate::group::assignor;
@@ -164,27 +162,24 @@ pub(super) fn assignment_task(ctx: &Context<'_>, group: &ConsumerGroup) -> TaskS
     TaskSpec::Partitions(assignor, Box::new(assignor::GroupSpec { members, topics }))
 }
 
-/// Responds to a member with its epoch and assignment.
+/// Responds to a heartbeat with the member's epoch and assignment.
 pub(super) fn respond(
     ctx: &mut Context<'_>,
     group: &ConsumerGroup,
     member_id: &StrBytes,
-    pending: &PendingRequest,
-    has_changed: bool,
+    token: Token,
+    sends_assignment: bool,
 ) {
-    let RequestKind::Heartbeat { wants_assignment } = pending.kind else {
-        return respond_to_join(ctx, group, member_id, pending.token);
-    };
     let Some(member) = group.members.get(member_id) else { return };
     let assigned = &member.assignment.assigned;
     let response = Response {
         member_id: Some(member_id.clone()),
         member_epoch: member.assignment.epochs.current,
         heartbeat_interval_ms: Consumer::heartbeat_interval_ms(ctx, &group.id),
-        assignment: (wants_assignment || has_changed).then(|| assignment(assigned)),
+        assignment: sends_assignment.then(|| assignment(assigned)),
         ..Response::default()
     };
-    ctx.out.reply(pending.token, GroupResponse::ConsumerHeartbeat(response));
+    ctx.out.reply(token, GroupResponse::ConsumerHeartbeat(response));
 }
 
 fn assignment(assigned: &PartitionEpochs<Uuid>) -> Assignment {
@@ -211,4 +206,13 @@ pub(super) fn reject_pending(
 /// Fails a heartbeat.
 pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, error: &ApiError) {
     ctx.out.reply(token, GroupResponse::ConsumerHeartbeat(error_response(error)));
+}
+
+/// Builds an error response.
+pub(crate) fn error_response(error: &ApiError) -> Response {
+    Response {
+        error_code: error.code.into(),
+        error_message: error.message.as_deref().map(StrBytes::from),
+        ..Response::default()
+    }
 }

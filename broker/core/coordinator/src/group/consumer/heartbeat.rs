@@ -125,15 +125,6 @@ pub(crate) fn leave(
     Ok(Response { member_id: Some(member_id), member_epoch, ..Response::default() })
 }
 
-/// Builds an error response.
-pub(super) fn error_response(error: &ApiError) -> Response {
-    Response {
-        error_code: error.code.into(),
-        error_message: error.message.as_deref().map(StrBytes::from),
-        ..Response::default()
-    }
-}
-
 /// Writes the member's metadata if it has changed, and `new_epoch` as the group epoch if that affects the assignment.
 pub(super) fn write_subscription(
     ctx: &mut Context<'_>,

@@ -10,7 +10,7 @@ use super::group::{
     Consumer, ConsumerGroup, ConsumerLiveState, Member, PendingRequest, RequestKind,
 };
 use super::member::Subscription;
-use super::{assigning, replay};
+use super::{assigning, classic, replay};
 use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
@@ -122,7 +122,10 @@ impl Protocol for Consumer {
         pending: &PendingRequest,
         has_changed: bool,
     ) {
-        assigning::respond(ctx, group, member_id, pending, has_changed);
+        let RequestKind::Heartbeat { wants_assignment } = pending.kind else {
+            return classic::respond_to_join(ctx, group, member_id, pending.token);
+        };
+        assigning::respond(ctx, group, member_id, pending.token, wants_assignment || has_changed);
     }
 
     fn reject(

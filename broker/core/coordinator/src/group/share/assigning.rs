@@ -10,7 +10,6 @@ use protocol_codec::{StrBytes, Uuid};
 use tracing::info;
 
 use super::group::{PendingRequest, Share, ShareGroup};
-use super::heartbeat::error_response;
 use super::record;
 use crate::group::assignor;
 use crate::group::background_task::TaskSpec;
@@ -97,4 +96,13 @@ fn assignment(assigned: &PartitionEpochs<Uuid>) -> Assignment {
 /// Fails a heartbeat.
 pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, error: &ApiError) {
     ctx.out.reply(token, GroupResponse::ShareHeartbeat(error_response(error)));
+}
+
+/// Builds an error response.
+pub(crate) fn error_response(error: &ApiError) -> Response {
+    Response {
+        error_code: error.code.into(),
+        error_message: error.message.as_deref().map(StrBytes::from),
+        ..Response::default()
+    }
 }

@@ -142,12 +142,3 @@ pub(crate) fn leave(
     let member_id = Some(beat.request.member_id.clone());
     Ok(Response { member_id, member_epoch: LEAVE_EPOCH, ..Response::default() })
 }
-
-/// Builds an error response.
-pub(super) fn error_response(error: &ApiError) -> Response {
-    Response {
-        error_code: error.code.into(),
-        error_message: error.message.as_deref().map(StrBytes::from),
-        ..Response::default()
-    }
-}

@@ -7,7 +7,6 @@ use protocol_codec::messages::streams_group_heartbeat::{Response, Status, TaskId
 use super::assignor::{self, TaskRole};
 use super::endpoints;
 use super::group::{PendingRequest, Streams, StreamsGroup};
-use super::heartbeat::error_response;
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::record;
 use super::topology::TopologyError;
@@ -200,4 +199,14 @@ fn delay_cause(ctx: &Context<'_>, group: &StreamsGroup) -> Option<&'static str> 
 /// Fails a heartbeat.
 pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, error: &ApiError) {
     ctx.out.reply(token, GroupResponse::StreamsHeartbeat(Box::new(error_response(error))));
+}
+
+/// Builds an error response.
+pub(crate) fn error_response(error: &ApiError) -> StreamsResponse {
+    let response = Response {
+        error_code: error.code.into(),
+        error_message: error.message.as_deref().map(StrBytes::from),
+        ..Response::default()
+    };
+    StreamsResponse { response, missing: Vec::new() }
 }

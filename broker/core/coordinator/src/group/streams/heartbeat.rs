@@ -157,16 +157,6 @@ pub(crate) fn leave(
     Ok(StreamsResponse { response, missing: Vec::new() })
 }
 
-/// Builds an error response.
-pub(super) fn error_response(error: &ApiError) -> StreamsResponse {
-    let response = Response {
-        error_code: error.code.into(),
-        error_message: error.message.as_deref().map(StrBytes::from),
-        ..Response::default()
-    };
-    StreamsResponse { response, missing: Vec::new() }
-}
-
 /// Returns the member's metadata after this heartbeat. Null fields keep their previous value except on a join, because
 /// a restarted application may no longer have an endpoint.
 fn updated(

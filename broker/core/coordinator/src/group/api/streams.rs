@@ -4,10 +4,11 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_describe::DescribedGroup;
 use protocol_codec::messages::streams_group_heartbeat::Request;
 
-use super::heartbeat::{StreamsHeartbeat, check, error_response};
+use super::reply_error;
 use crate::group::GroupCoordinator;
-use crate::group::api::reply_error;
 use crate::group::event::{ClientInfo, Event, GroupResponse, StreamsResponse};
+use crate::group::streams::assigning::error_response;
+use crate::group::streams::heartbeat::{StreamsHeartbeat, check};
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {

@@ -6,10 +6,11 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::consumer_group_describe::DescribedGroup;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 
-use super::heartbeat::{ConsumerHeartbeat, check, error_response};
+use super::reply_error;
 use crate::group::GroupCoordinator;
-use crate::group::api::reply_error;
 use crate::group::background_task::Subscriber;
+use crate::group::consumer::assigning::error_response;
+use crate::group::consumer::heartbeat::{ConsumerHeartbeat, check};
 use crate::group::event::{ClientInfo, Event, GroupResponse};
 use crate::runtime::owned::owned_str;
 

@@ -6,12 +6,13 @@ use protocol_codec::messages::share_group_describe::DescribedGroup;
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use super::group::StatePartitions;
-use super::heartbeat::{ShareHeartbeat, check, error_response};
-use super::states::{Deletion, InitializedPartition, StatesError};
+use super::reply_error;
 use crate::group::GroupCoordinator;
-use crate::group::api::reply_error;
 use crate::group::event::{ClientInfo, Event, GroupResponse};
+use crate::group::share::assigning::error_response;
+use crate::group::share::group::StatePartitions;
+use crate::group::share::heartbeat::{ShareHeartbeat, check};
+use crate::group::share::states::{Deletion, InitializedPartition, StatesError};
 use crate::runtime::await_reply;
 use crate::runtime::owned::owned_str;
 
