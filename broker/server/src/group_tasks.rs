@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::background_task::{
-    BackgroundTask, Subscriber, TaskResult, TaskSpec,
+    BackgroundTask, ShareStateUpdate, Subscriber, TaskResult, TaskSpec,
 };
 use broker_coordinator::group::event::Event;
-use broker_coordinator::group::share::states::ShareStateUpdate;
 use broker_coordinator::runtime::ShardTask;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;

@@ -24,7 +24,7 @@ use std::sync::LazyLock;
 const FILE_LINES_MAX: usize = 600;
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
-const PURE: [&str; 16] = [
+const PURE: [&str; 17] = [
     "protocol-codec/src",
     "controller/src/state",
     "controller/src/image",
@@ -37,6 +37,7 @@ const PURE: [&str; 16] = [
     "broker/core/coordinator/src/group/offsets",
     "broker/core/coordinator/src/group/share",
     "broker/core/coordinator/src/group/streams",
+    "broker/core/coordinator/src/group/task_assignor",
     "broker/core/coordinator/src/share/partition",
     "broker/core/coordinator/src/transaction/machine",
     "storage/src/log/producer_state",

@@ -4,7 +4,7 @@
 //! serve it. The group therefore records the deletion first. After an interruption, either new members initialize the
 //! topic again or the deletion is repeated.
 
-use broker_coordinator::group::share::states::Deletion;
+use broker_coordinator::group::share_states::Deletion;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};

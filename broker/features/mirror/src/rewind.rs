@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::TruncatedTopic;
+use broker_coordinator::group::comparison::CopyMode;
 use broker_coordinator::group::event::OffsetFetch;
-use broker_coordinator::group::offsets::copy::CopyMode;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::transaction::view::TransactionFilter;
 use controller::ApiError;

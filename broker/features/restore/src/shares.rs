@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use broker_client::json_api::tier::{GroupOffsets, TopicOffsets};
-use broker_coordinator::group::share::states::InitializedPartition;
+use broker_coordinator::group::share_states::InitializedPartition;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_coordinator::group::GroupCoordinator;
-use broker_coordinator::group::share::states::{InitializedPartition, StatesError};
+use broker_coordinator::group::share_states::{InitializedPartition, StatesError};
 use broker_coordinator::runtime::owned::owned_str;
 use broker_coordinator::share::key::ShareKey;
 use broker_replication::error_mapping::default_message;

@@ -1,6 +1,6 @@
 //! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
-use broker_coordinator::group::share::group::StatePartitions;
+use broker_coordinator::group::share_states::StatePartitions;
 use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};

@@ -1,6 +1,6 @@
 //! DescribeShareGroupOffsets: returns the start offset and lag of share groups for each partition.
 
-use broker_coordinator::group::share::states::StatesError;
+use broker_coordinator::group::share_states::StatesError;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::NO_OFFSET;
 use broker_replication::error_mapping::default_message;

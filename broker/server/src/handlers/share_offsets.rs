@@ -1,6 +1,6 @@
 //! The error messages of DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets.
 
-use broker_coordinator::group::share::states::StatesError;
+use broker_coordinator::group::share_states::StatesError;
 use broker_replication::error_mapping::default_message;
 use protocol_codec::StrBytes;
 

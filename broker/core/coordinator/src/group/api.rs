@@ -19,12 +19,13 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::GroupCoordinator;
+use super::comparison::{Comparison, CopyMode};
 use super::describe;
 use super::described::GroupDescription;
-use super::event::{ClientInfo, Event, GroupResponse, JoinRequest, OffsetFetch, Token, TxnCommit};
+use super::event::{
+    ClientInfo, Event, GroupResponse, InitialOffsets, JoinRequest, OffsetFetch, Token, TxnCommit,
+};
 use super::offsets;
-use super::offsets::copy::{Comparison, CopyMode};
-use super::offsets::new_partitions::InitialOffsets;
 use crate::runtime::owned::owned_str;
 use crate::runtime::{Reply, await_reply};
 

@@ -14,10 +14,10 @@ use protocol_codec::{StrBytes, Uuid};
 use super::assignor;
 use super::assignor::Assign as _;
 use super::pattern;
-use super::share::states::ShareStateUpdate;
-use super::streams::assignor as tasks;
+use super::task_assignor;
 use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
+use crate::share::coordinator::event::StateRequest;
 
 /// A task that a group has scheduled.
 #[derive(Debug, Clone, PartialEq)]
@@ -36,11 +36,19 @@ pub enum TaskSpec {
     /// Assigns partitions to members.
     Partitions(Assignor, Box<assignor::GroupSpec>),
     /// Assigns tasks to the members of a streams group.
-    Tasks(Box<tasks::StreamsGroupSpec>),
+    Tasks(Box<task_assignor::StreamsGroupSpec>),
     /// Resolves each regex to the topics that its subscriber may describe.
     Topics { expressions: Vec<(StrBytes, Subscriber)>, image: Arc<MetadataImage> },
     /// Initializes share partitions at their share coordinators.
     ShareState(ShareStateUpdate),
+}
+
+/// The requests to send to the share coordinators, by topic ID and partition.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ShareStateUpdate {
+    pub partitions: Vec<(Uuid, i32, StateRequest)>,
+    /// The requests to send only if the share coordinator has lost the state of their partition.
+    pub repairs: Vec<(Uuid, i32, StateRequest)>,
 }
 
 /// The client whose ACLs apply when the broker resolves a regex subscription.
@@ -73,7 +81,7 @@ pub type RegexMatches = BTreeMap<StrBytes, BTreeSet<StrBytes>>;
 #[derive(Debug, Clone, PartialEq)]
 pub enum TaskResult {
     Partitions(assignor::Assignment),
-    Tasks(tasks::Assignment),
+    Tasks(task_assignor::Assignment),
     /// The matches and the version of the metadata that they are based on.
     Topics(RegexMatches, i64),
     /// The share partitions that were initialized.
@@ -87,7 +95,7 @@ impl TaskSpec {
             TaskSpec::Partitions(assignor, group) => {
                 TaskResult::Partitions(assignor.assign(&group))
             }
-            TaskSpec::Tasks(group) => TaskResult::Tasks(tasks::assign(&group)),
+            TaskSpec::Tasks(group) => TaskResult::Tasks(task_assignor::assign(&group)),
             TaskSpec::Topics { expressions, image } => {
                 let names = image.topics.iter().map(|topic| &topic.name);
                 let mut matches =

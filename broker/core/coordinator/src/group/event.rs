@@ -4,7 +4,7 @@
 //! token. Each token gets exactly one response, possibly from a later event: JoinGroup waits for the other members, and
 //! SyncGroup for the leader's assignment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology::TopicInfo;
@@ -17,16 +17,13 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use storage::{EndTransaction, Verification, VerificationGuard};
 
-use super::background_task::{BackgroundTask, TaskResult};
-use super::consumer::heartbeat::ConsumerHeartbeat;
-use super::kind::Group;
-use super::offsets::copy::{Comparison, CopyMode};
-use super::offsets::new_partitions::InitialOffsets;
+use super::assignor::Partitions;
+use super::background_task::{BackgroundTask, Subscriber, TaskResult};
+use super::comparison::{Comparison, CopyMode};
 use super::record::GroupRecord;
-use super::share;
-use super::share::group::StatePartitions;
-use super::share::states::{Deletion, InitializedPartition, StatesError};
-use super::streams;
+use super::share_states::{Deletion, InitializedPartition, StatePartitions, StatesError};
+use super::task_assignor::{TaskRole, Tasks};
+use crate::runtime::owned::owned_str;
 pub use crate::runtime::{Now, Token};
 
 /// The client that sent a JoinGroup or a KIP-848 style heartbeat.
@@ -53,6 +50,81 @@ pub struct JoinRequest {
     pub client: ClientInfo,
     /// The UUID that ends the member ID, if a new member needs one.
     pub member_id_suffix: StrBytes,
+}
+
+/// A ConsumerGroupHeartbeat request and its sender.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ConsumerHeartbeat {
+    pub request: consumer_group_heartbeat::Request,
+    pub client: ClientInfo,
+    /// The principal that is authorized for the topics that a pattern matches.
+    pub viewer: Subscriber,
+    /// The partitions that the member owns, or `None` if they are unchanged.
+    pub owned: Option<Partitions>,
+}
+
+impl ConsumerHeartbeat {
+    /// Wraps a request and indexes its owned partitions.
+    pub fn new(
+        request: consumer_group_heartbeat::Request,
+        client: ClientInfo,
+        viewer: Subscriber,
+    ) -> Self {
+        let owned = request.topic_partitions.as_ref().map(|topics| {
+            let mut owned = Partitions::new();
+            for topic in topics {
+                let partitions = topic.partitions.iter().copied();
+                owned.entry(topic.topic_id).or_default().extend(partitions);
+            }
+            owned
+        });
+        Self { request, client, viewer, owned }
+    }
+}
+
+/// A StreamsGroupHeartbeat request and its sender.
+#[derive(Debug, Clone, PartialEq)]
+pub struct StreamsHeartbeat {
+    pub request: streams_group_heartbeat::Request,
+    pub client: ClientInfo,
+    /// The connection number, which increases with each new connection.
+    pub connection: u64,
+    /// The tasks that the member owns, or `None` if they are unchanged.
+    pub owned: Option<Tasks>,
+}
+
+impl StreamsHeartbeat {
+    /// Wraps a request and indexes its owned tasks.
+    pub fn new(
+        request: streams_group_heartbeat::Request,
+        client: ClientInfo,
+        connection: u64,
+    ) -> Self {
+        let roles = [
+            (TaskRole::Active, &request.active_tasks),
+            (TaskRole::Standby, &request.standby_tasks),
+            (TaskRole::Warmup, &request.warmup_tasks),
+        ];
+        let has_tasks = request.active_tasks.is_some();
+        let owned = has_tasks.then(|| {
+            let mut owned = Tasks::new();
+            for (role, tasks) in roles {
+                for item in tasks.iter().flatten() {
+                    let key = (role, owned_str(&item.subtopology_id));
+                    owned.entry(key).or_default().extend(&item.partitions);
+                }
+            }
+            owned
+        });
+        Self { request, client, connection, owned }
+    }
+}
+
+/// A ShareGroupHeartbeat request and its sender.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ShareHeartbeat {
+    pub request: share_group_heartbeat::Request,
+    pub client: ClientInfo,
 }
 
 /// An input of the group state machine. Timers use [`crate::runtime::StateMachine::on_time`] instead.
@@ -84,9 +156,9 @@ pub enum Event {
         group_id: StrBytes,
         member_id: StrBytes,
     },
-    StreamsHeartbeat(Token, Box<streams::heartbeat::StreamsHeartbeat>),
+    StreamsHeartbeat(Token, Box<StreamsHeartbeat>),
     DescribeStreams(Token, Vec<StrBytes>),
-    ShareHeartbeat(Token, Box<share::heartbeat::ShareHeartbeat>),
+    ShareHeartbeat(Token, Box<ShareHeartbeat>),
     DescribeShares(Token, Vec<StrBytes>),
     /// Reads a share group's partition metadata. With `is_change`, the group must be empty.
     ShareStates {
@@ -114,45 +186,6 @@ pub enum Event {
     SetHabit(Token, StrBytes, GroupHabitValue),
 }
 
-impl Event {
-    /// Returns whether the event's records are replayed as they are written, as KIP-848 style groups do. Other records
-    /// are replayed at the end of the event.
-    pub(super) fn is_replayed_when_written(&self, groups: &BTreeMap<StrBytes, Group>) -> bool {
-        match self {
-            Event::ConsumerHeartbeat(..)
-            | Event::ShareHeartbeat(..)
-            | Event::StreamsHeartbeat(..)
-            | Event::DeleteShares(..)
-            | Event::BumpShareEpoch(..)
-            | Event::InitializeShares(..)
-            | Event::TaskDone { .. } => true,
-            // In a KIP-848 style group, this comes from a classic member or an admin client.
-            Event::Leave(_, request) => {
-                groups.get(&request.group_id).is_some_and(|group| group.classic().is_none())
-            }
-            Event::Join(..)
-            | Event::Sync(..)
-            | Event::Heartbeat(..)
-            | Event::OffsetCommit(..)
-            | Event::CopyOffsets { .. }
-            | Event::OffsetFetch(..)
-            | Event::OffsetDelete(..)
-            | Event::DescribeGroups(..)
-            | Event::ListGroups(..)
-            | Event::DeleteGroups(..)
-            | Event::DescribeConsumers(..)
-            | Event::RenewSession { .. }
-            | Event::DescribeStreams(..)
-            | Event::DescribeShares(..)
-            | Event::ShareStates { .. }
-            | Event::TxnOffsetCommit(..)
-            | Event::EndTransaction(..)
-            | Event::TopicsDeleted(_)
-            | Event::SetHabit(..) => false,
-        }
-    }
-}
-
 /// A transactional offset commit. Topics have both name and ID, and unknown topics are already rejected.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TxnCommit {
@@ -176,6 +209,9 @@ pub struct OffsetFetch {
     pub member_id: Option<StrBytes>,
     pub member_epoch: i32,
 }
+
+/// The topic names and partitions for which an OffsetFetch response has an initial offset instead of a client's commit.
+pub type InitialOffsets = BTreeSet<(StrBytes, i32)>;
 
 /// A StreamsGroupHeartbeat response and the internal topics to create.
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -23,6 +23,7 @@ mod consumers;
 mod members;
 mod modern;
 mod partition_counts;
+mod replay_order;
 mod shares;
 mod streams;
 #[cfg(test)]
@@ -54,9 +55,12 @@ use super::record::GroupRecord;
 use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;
 use super::timer::{TimerKey, Timers};
-use crate::runtime::StateMachine;
 use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
+use crate::runtime::{CoordinatorRuntime, StateMachine};
+
+/// The group coordinator of this broker.
+pub type GroupCoordinator = CoordinatorRuntime<GroupMachine>;
 
 /// The groups and offsets of one partition of `__consumer_offsets`.
 #[derive(Debug)]
@@ -233,7 +237,7 @@ impl StateMachine for GroupMachine {
             // The cleanup retries the updates that a pending offset or the memory limit has prevented.
             counts_all |= matches!(timer, TimerKey::PartitionCounts | TimerKey::Cleanup);
             let before = out.records.len();
-            let is_replayed = timer.is_replayed_when_written(&self.groups);
+            let is_replayed = replay_order::timer_replays_at_once(&timer, &self.groups);
             self.mark_timer(&timer);
             self.on_timer(now, &mut out, timer);
             let replayed = if is_replayed { out.records.len() } else { before };
@@ -251,7 +255,7 @@ impl GroupMachine {
     #[allow(clippy::too_many_lines, reason = "one arm for each event")]
     fn dispatch(&mut self, now: Now, event: Event) -> Outcome {
         let mut out = Outcome::default();
-        let is_replayed = event.is_replayed_when_written(&self.groups);
+        let is_replayed = replay_order::event_replays_at_once(&event, &self.groups);
         match event {
             Event::Join(token, join) => {
                 let out = self.join(now, token, &join);

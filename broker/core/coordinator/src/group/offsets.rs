@@ -4,11 +4,11 @@
 //! is empty and has no protocol type. A [`pending`] offset also keeps its group alive until the transaction ends.
 
 pub(super) mod commit;
-pub mod copy;
+pub(super) mod copy;
 pub(super) mod delete;
 pub(super) mod expire;
 pub(super) mod fetch;
-pub mod new_partitions;
+pub(super) mod new_partitions;
 pub(super) mod pending;
 pub(super) mod producers;
 
@@ -26,13 +26,6 @@ use super::size;
 use crate::runtime::budget::Size;
 use crate::runtime::owned::owned_str;
 
-/// "No offset" in responses.
-pub(super) const INVALID_OFFSET: i64 = -1;
-/// "Unknown leader epoch" in records and responses.
-pub(super) const NO_LEADER_EPOCH: i32 = -1;
-/// "No explicit expiry", in records; also "default retention" in OffsetCommit requests.
-pub(super) const NO_EXPIRY: i64 = -1;
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
@@ -40,7 +33,7 @@ pub(crate) struct CommittedOffset {
     pub(crate) metadata: StrBytes,
     /// Milliseconds since the epoch.
     pub(crate) commit_timestamp_ms: i64,
-    /// Milliseconds since the epoch, or [`NO_EXPIRY`]. Only OffsetCommit before version 5 sets it.
+    /// Milliseconds since the epoch, or [`super::record::NO_EXPIRY`]. Only OffsetCommit before version 5 sets it.
     pub(crate) expire_timestamp_ms: i64,
     /// Zero if the commit had no topic ID.
     pub(crate) topic_id: Uuid,
@@ -48,7 +41,7 @@ pub(crate) struct CommittedOffset {
     pub(super) is_copied: bool,
     /// Whether this is the initial offset of a [new partition](new_partitions), and not a client's commit.
     is_initial: bool,
-    /// The offset that was last copied for this partition, or [`INVALID_OFFSET`].
+    /// The offset that was last copied for this partition, or [`super::record::INVALID_OFFSET`].
     last_copy: i64,
     /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
     /// it.

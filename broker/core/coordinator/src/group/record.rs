@@ -13,11 +13,17 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 
-use super::offsets::NO_EXPIRY;
 use crate::runtime::machine::MachineRecord;
 
 /// The longest string that the records can hold: lengths are `int16`.
 pub(super) const STRING_BYTES_MAX: usize = i16::MAX as usize;
+
+/// "No offset" in responses.
+pub(super) const INVALID_OFFSET: i64 = -1;
+/// "Unknown leader epoch" in records and responses.
+pub(super) const NO_LEADER_EPOCH: i32 = -1;
+/// "No explicit expiry", in records; also "default retention" in OffsetCommit requests.
+pub(super) const NO_EXPIRY: i64 = -1;
 
 /// Version of the group value that Kafka 4.4 writes.
 const GROUP_VALUE_VERSION: i16 = 3;

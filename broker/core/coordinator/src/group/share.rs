@@ -12,11 +12,11 @@
 
 pub(super) mod assigning;
 pub(super) mod describe;
-pub mod group;
+pub(super) mod group;
 pub(super) mod heartbeat;
 mod protocol;
 pub(super) mod record;
 mod replay;
-pub mod states;
+pub(super) mod states;
 #[cfg(test)]
 mod tests;

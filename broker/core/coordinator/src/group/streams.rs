@@ -6,13 +6,12 @@
 //! - [`group`]: the topology and task ownership; [`member`]: member metadata
 //! - [`heartbeat`]: the StreamsGroupHeartbeat request
 //! - [`topology`]: task counts and internal topics
-//! - [`assigning`]: assignor input and heartbeat responses; [`assignor`]: the task assignor
+//! - [`assigning`]: assignor input and heartbeat responses
 //! - [`endpoints`]: partitions by endpoint, for interactive queries
 //! - [`describe`]: the describe APIs
 //! - [`record`], [`replay`]: writing and replaying records
 
 pub mod assigning;
-pub(crate) mod assignor;
 pub(super) mod describe;
 mod endpoints;
 pub(super) mod group;

@@ -1,10 +1,6 @@
 //! The timers of the group state machine.
 
-use std::collections::BTreeMap;
-
 use protocol_codec::StrBytes;
-
-use super::kind::Group;
 
 /// Identifies a timer. Setting a key again replaces its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,23 +23,6 @@ pub(super) enum TimerKey {
     PartitionCounts,
     /// The periodic expiration of offsets and empty groups.
     Cleanup,
-}
-
-impl TimerKey {
-    /// Like [`super::event::Event::is_replayed_when_written`], for the records that this timer causes.
-    pub(super) fn is_replayed_when_written(&self, groups: &BTreeMap<StrBytes, Group>) -> bool {
-        match self {
-            TimerKey::Session { group, .. } => {
-                groups.get(group).is_some_and(|group| group.classic().is_none())
-            }
-            TimerKey::Revocation { .. }
-            | TimerKey::Assignment { .. }
-            | TimerKey::InitialRebalance { .. }
-            | TimerKey::Refresh
-            | TimerKey::PartitionCounts => true,
-            TimerKey::Join { .. } | TimerKey::Sync { .. } | TimerKey::Cleanup => false,
-        }
-    }
 }
 
 pub(super) type Timers = crate::runtime::timer::Timers<TimerKey>;

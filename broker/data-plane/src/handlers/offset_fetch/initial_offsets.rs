@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
-use broker_coordinator::group::offsets::new_partitions::InitialOffsets;
+use broker_coordinator::group::event::InitialOffsets;
 use broker_replication::inter_broker::send_to_leader;
 use controller::command::Barrier;
 use futures_util::future::join_all;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_coordinator::group::offsets::copy::{Comparison, CopyMode};
-use broker_coordinator::group::share::states::{InitializedPartition, StatesError};
+use broker_coordinator::group::comparison::{Comparison, CopyMode};
+use broker_coordinator::group::share_states::{InitializedPartition, StatesError};
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::NO_OFFSET;
 use futures_util::future::join_all;

@@ -7,7 +7,7 @@ use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::{
     CommitOutcome, GroupActivity, GroupCommit, PartitionCommit,
 };
-use broker_coordinator::group::offsets::copy::CopyMode;
+use broker_coordinator::group::comparison::CopyMode;
 use broker_coordinator::runtime::partition_for;
 use futures_util::future::join_all;
 use node_common::internal_topics::OFFSETS_TOPIC;

@@ -10,8 +10,8 @@ use super::reply_error;
 use crate::group::GroupCoordinator;
 use crate::group::background_task::Subscriber;
 use crate::group::consumer::assigning::error_response;
-use crate::group::consumer::heartbeat::{ConsumerHeartbeat, check};
-use crate::group::event::{ClientInfo, Event, GroupResponse};
+use crate::group::consumer::heartbeat::check;
+use crate::group::event::{ClientInfo, ConsumerHeartbeat, Event, GroupResponse};
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {

@@ -8,11 +8,10 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::reply_error;
 use crate::group::GroupCoordinator;
-use crate::group::event::{ClientInfo, Event, GroupResponse};
+use crate::group::event::{ClientInfo, Event, GroupResponse, ShareHeartbeat};
 use crate::group::share::assigning::error_response;
-use crate::group::share::group::StatePartitions;
-use crate::group::share::heartbeat::{ShareHeartbeat, check};
-use crate::group::share::states::{Deletion, InitializedPartition, StatesError};
+use crate::group::share::heartbeat::check;
+use crate::group::share_states::{Deletion, InitializedPartition, StatePartitions, StatesError};
 use crate::runtime::await_reply;
 use crate::runtime::owned::owned_str;
 

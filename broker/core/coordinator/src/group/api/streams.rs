@@ -6,9 +6,9 @@ use protocol_codec::messages::streams_group_heartbeat::Request;
 
 use super::reply_error;
 use crate::group::GroupCoordinator;
-use crate::group::event::{ClientInfo, Event, GroupResponse, StreamsResponse};
+use crate::group::event::{ClientInfo, Event, GroupResponse, StreamsHeartbeat, StreamsResponse};
 use crate::group::streams::assigning::error_response;
-use crate::group::streams::heartbeat::{StreamsHeartbeat, check};
+use crate::group::streams::heartbeat::check;
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {

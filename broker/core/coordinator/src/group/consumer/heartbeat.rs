@@ -14,10 +14,8 @@ use tracing::info;
 use super::assigning::{remove_unused_patterns, write_epoch};
 use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind};
 use super::member::Subscription;
-use crate::group::assignor::Partitions;
-use crate::group::background_task::Subscriber;
 use crate::group::context::Context;
-use crate::group::event::ClientInfo;
+use crate::group::event::ConsumerHeartbeat;
 use crate::group::modern::assigning::respond_when_ready;
 use crate::group::modern::epochs::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::modern::joining::{
@@ -32,31 +30,7 @@ use crate::runtime::owned::owned_str;
 /// The value of a timeout field that has not changed.
 const UNCHANGED: i32 = -1;
 
-/// A heartbeat request and its sender.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ConsumerHeartbeat {
-    pub request: Request,
-    pub client: ClientInfo,
-    /// The principal that is authorized for the topics that a pattern matches.
-    pub viewer: Subscriber,
-    /// The partitions that the member owns, or `None` if they are unchanged.
-    pub owned: Option<Partitions>,
-}
-
 impl ConsumerHeartbeat {
-    /// Wraps a request and indexes its owned partitions.
-    pub fn new(request: Request, client: ClientInfo, viewer: Subscriber) -> Self {
-        let owned = request.topic_partitions.as_ref().map(|topics| {
-            let mut owned = Partitions::new();
-            for topic in topics {
-                let partitions = topic.partitions.iter().copied();
-                owned.entry(topic.topic_id).or_default().extend(partitions);
-            }
-            owned
-        });
-        Self { request, client, viewer, owned }
-    }
-
     pub(crate) fn sender(&self) -> HeartbeatSender<'_, Consumer> {
         HeartbeatSender {
             member_id: &self.request.member_id,

@@ -6,13 +6,13 @@ use storage::{EndTransaction, ProducerBatch};
 use tracing::info;
 
 use super::GroupMachine;
+use crate::group::comparison::{Comparison, CopyMode};
 use crate::group::describe;
 use crate::group::event::{GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCommit};
 use crate::group::kind::Group;
 use crate::group::offsets;
-use crate::group::offsets::copy::{Comparison, CopyMode};
 use crate::group::offsets::new_partitions::ConsumedTopics;
-use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
+use crate::group::record::{GroupRecord, INVALID_OFFSET, STRING_BYTES_MAX};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::EntryKind;
 
@@ -66,7 +66,7 @@ impl GroupMachine {
         for record in &mut out.records {
             if let GroupRecord::Offset { value: Some(value), .. } = record {
                 value.barnabas_copied = true;
-                value.barnabas_last_copy = offsets::INVALID_OFFSET;
+                value.barnabas_last_copy = INVALID_OFFSET;
                 value.commit_timestamp = copied_ms;
             }
         }

@@ -6,15 +6,16 @@ use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::GroupMachine;
-use crate::group::event::{GroupResponse, Now, Outcome, Token};
+use crate::group::event::{GroupResponse, Now, Outcome, ShareHeartbeat, Token};
 use crate::group::kind::Group;
 use crate::group::modern::assigning::schedule_assignment;
 use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::record::STRING_BYTES_MAX;
 use crate::group::share::assigning::{bump_epoch, reject};
-use crate::group::share::group::{ShareGroup, StatePartitions};
-use crate::group::share::heartbeat::{ShareHeartbeat, heartbeat, leave};
-use crate::group::share::states::{self, Deletion, InitializedPartition, StatesError};
+use crate::group::share::group::ShareGroup;
+use crate::group::share::heartbeat::{heartbeat, leave};
+use crate::group::share::states;
+use crate::group::share_states::{Deletion, InitializedPartition, StatePartitions, StatesError};
 use crate::group::size;
 use crate::runtime::owned::owned_str;
 

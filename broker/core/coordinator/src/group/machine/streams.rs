@@ -4,11 +4,11 @@ use protocol_codec::messages::join_group;
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::GroupMachine;
-use crate::group::event::{GroupResponse, Now, Outcome, Token};
+use crate::group::event::{GroupResponse, Now, Outcome, StreamsHeartbeat, Token};
 use crate::group::kind::Group;
 use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::streams::assigning::reject;
-use crate::group::streams::heartbeat::{StreamsHeartbeat, heartbeat, leave};
+use crate::group::streams::heartbeat::{heartbeat, leave};
 use crate::group::streams::record::tombstones;
 use crate::runtime::StateMachine;
 

@@ -10,7 +10,7 @@ use protocol_codec::messages::offset_commit::{
     OffsetCommitResponseTopic, Request, Response,
 };
 
-use super::{GroupOffsets, NO_EXPIRY, TopicOffsets};
+use super::{GroupOffsets, TopicOffsets};
 use crate::group::GroupConfig;
 use crate::group::classic::group::ClassicGroup;
 use crate::group::classic::state::GroupState;
@@ -18,7 +18,7 @@ use crate::group::classic::static_members;
 use crate::group::context::Context;
 use crate::group::event::Now;
 use crate::group::metrics::GroupEvent;
-use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
+use crate::group::record::{GroupRecord, NO_EXPIRY, STRING_BYTES_MAX};
 use crate::group::size;
 use crate::runtime::budget::Size;
 

@@ -5,11 +5,11 @@
 //! group that never commits loses its [initial offsets](super::new_partitions) early. All other offsets are kept, as are
 //! those with a pending transactional commit.
 
-use super::{CommittedOffset, NO_EXPIRY, Offsets};
+use super::{CommittedOffset, Offsets};
 use crate::group::context::Context;
 use crate::group::kind::Group;
 use crate::group::metrics::GroupEvent;
-use crate::group::record::GroupRecord;
+use crate::group::record::{GroupRecord, NO_EXPIRY};
 
 /// How long a running group without any commit keeps an initial offset. Each new owner of the partition would otherwise
 /// read it from the beginning, for ever. Clients notice a partition within `metadata.max.age.ms`, five minutes by default.

@@ -9,8 +9,9 @@ use protocol_codec::messages::offset_fetch::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::{CommittedOffset, GroupOffsets, INVALID_OFFSET, NO_LEADER_EPOCH, Offsets};
+use super::{CommittedOffset, GroupOffsets, Offsets};
 use crate::group::event::OffsetFetch;
+use crate::group::record::{INVALID_OFFSET, NO_LEADER_EPOCH};
 
 pub(crate) fn fetch(all: &Offsets, request: &OffsetFetch) -> OffsetFetchResponseGroup {
     let group_id = &request.group_id;

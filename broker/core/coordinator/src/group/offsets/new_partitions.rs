@@ -18,6 +18,7 @@ use protocol_codec::{StrBytes, Uuid};
 
 use super::{CommittedOffset, Offsets};
 use crate::group::context::Context;
+use crate::group::event::InitialOffsets;
 use crate::group::kind::Group;
 use crate::group::record::GroupRecord;
 use crate::group::size;
@@ -26,9 +27,6 @@ use crate::runtime::budget::Size;
 /// A group with more subscribed topics stores no count for those that do not exist. A few bytes of a request can name one,
 /// and each would cost a record.
 const SUBSCRIBED_TOPICS_MAX: usize = 1_000;
-
-/// The topic names and partitions for which an OffsetFetch response has an initial offset instead of a client's commit.
-pub type InitialOffsets = BTreeSet<(StrBytes, i32)>;
 
 /// The topics that one group consumes.
 pub(crate) struct ConsumedTopics<'a> {

@@ -1,6 +1,6 @@
-//! State specific to share groups: the partitions that have state at the share coordinator.
+//! State specific to share groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use controller::MetadataImage;
@@ -8,6 +8,7 @@ use protocol_codec::{StrBytes, Uuid};
 
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
+use crate::group::share_states::StatePartitions;
 
 pub(crate) type ShareGroup = ModernGroup<Share>;
 pub(crate) type Member = group::Member<Share>;
@@ -27,42 +28,6 @@ pub(crate) struct ShareMemberMetadata {
     pub(crate) client_id: StrBytes,
     pub(crate) client_host: StrBytes,
     pub(crate) topics: Arc<BTreeSet<StrBytes>>,
-}
-
-/// A topic's name and some of its partitions.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct NamedPartitions {
-    pub name: StrBytes,
-    pub partitions: BTreeSet<i32>,
-}
-
-/// The partitions for which the share coordinator has state (Kafka's `ShareGroupStatePartitionMetadata`).
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct StatePartitions {
-    /// Partitions whose initialization is not confirmed yet.
-    pub initializing: BTreeMap<Uuid, NamedPartitions>,
-    pub initialized: BTreeMap<Uuid, NamedPartitions>,
-    /// Topics whose state is being deleted.
-    pub deleting: BTreeMap<Uuid, StrBytes>,
-}
-
-impl StatePartitions {
-    /// Returns whether a partition is initialized or being initialized.
-    pub fn contains(&self, topic_id: Uuid, partition: i32) -> bool {
-        let topics =
-            self.initialized.get(&topic_id).into_iter().chain(self.initializing.get(&topic_id));
-        topics.map(|topic| &topic.partitions).any(|partitions| partitions.contains(&partition))
-    }
-
-    /// Returns all topics that may have state at a share coordinator.
-    pub fn topics(&self) -> BTreeSet<Uuid> {
-        self.initialized
-            .keys()
-            .chain(self.initializing.keys())
-            .chain(self.deleting.keys())
-            .copied()
-            .collect()
-    }
 }
 
 /// Transient state, which is not stored in records.

@@ -13,7 +13,7 @@ use super::group::{PendingRequest, RequestKind, Share, ShareGroup, ShareMemberMe
 use super::states::needs_verification;
 use crate::group::assignor::Partitions;
 use crate::group::context::Context;
-use crate::group::event::ClientInfo;
+use crate::group::event::ShareHeartbeat;
 use crate::group::modern::assigning::respond_when_ready;
 use crate::group::modern::epochs::{EpochMatch, JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group::modern::joining::{HeartbeatSender, SenderKind, identify};
@@ -22,13 +22,6 @@ use crate::group::modern::protocol::{Protocol, Records};
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
-
-/// A heartbeat request and its sender.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ShareHeartbeat {
-    pub request: Request,
-    pub client: ClientInfo,
-}
 
 impl ShareHeartbeat {
     /// Share group members have no instance ID, and their connections are not tracked.

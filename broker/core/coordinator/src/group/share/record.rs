@@ -14,12 +14,13 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{NamedPartitions, Share, ShareGroup, ShareMemberMetadata, StatePartitions};
+use super::group::{Share, ShareGroup, ShareMemberMetadata};
 use crate::group::assignor::Partitions;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::CurrentAssignment;
 use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;
+use crate::group::share_states::{NamedPartitions, StatePartitions};
 
 record_keys! {
     fn epoch_key(group_id) -> ShareGroupMetadata(ShareGroupMetadataKey);

@@ -10,9 +10,10 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{NamedPartitions, ShareGroup, ShareMemberMetadata, StatePartitions};
+use super::group::{ShareGroup, ShareMemberMetadata};
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::replay::{self, with_epochs};
+use crate::group::share_states::{NamedPartitions, StatePartitions};
 use crate::runtime::owned::owned_str;
 
 /// Returns the group ID of a share group record, or `None` for other records.

@@ -7,64 +7,19 @@
 use std::collections::BTreeSet;
 
 use node_common::internal_topics::SHARE_STATE_TOPIC;
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{NamedPartitions, ShareGroup, StatePartitions};
+use super::group::ShareGroup;
 use super::record;
+use crate::group::background_task::ShareStateUpdate;
 use crate::group::context::Context;
 use crate::group::modern::topics;
+use crate::group::share_states::{
+    Deletion, InitializedPartition, NamedPartitions, StatePartitions,
+};
 use crate::group::size;
 use crate::share::coordinator::event::StateRequest;
 use crate::share::state::NO_OFFSET;
-
-/// The requests to send to the share coordinators, by topic ID and partition.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ShareStateUpdate {
-    pub partitions: Vec<(Uuid, i32, StateRequest)>,
-    /// The requests to send only if the share coordinator has lost the state of their partition.
-    pub repairs: Vec<(Uuid, i32, StateRequest)>,
-}
-
-/// A partition that an offset reset has initialized.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InitializedPartition {
-    pub topic_id: Uuid,
-    pub name: StrBytes,
-    pub partition: i32,
-}
-
-/// Whether the share coordinators have finished deleting a group's state for a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deletion {
-    Pending,
-    Done,
-}
-
-/// Why the partition states of a share group cannot be read or changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StatesError {
-    /// No group has this id.
-    NotFound,
-    /// The id belongs to a group of another type.
-    NotShareGroup,
-    /// The code describes the problem.
-    Other(ErrorCode),
-}
-
-impl From<ErrorCode> for StatesError {
-    fn from(code: ErrorCode) -> Self {
-        Self::Other(code)
-    }
-}
-
-impl From<StatesError> for ErrorCode {
-    fn from(error: StatesError) -> Self {
-        match error {
-            StatesError::NotFound | StatesError::NotShareGroup => ErrorCode::GroupIdNotFound,
-            StatesError::Other(code) => code,
-        }
-    }
-}
 
 /// Marks the uninitialized subscribed partitions as initializing and returns their requests.
 pub(super) fn start_initializing(

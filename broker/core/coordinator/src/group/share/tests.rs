@@ -9,13 +9,12 @@ use controller::{LogPosition, MetadataImage, MetadataRecord};
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, Uuid};
 
-use super::heartbeat::ShareHeartbeat;
-use super::states::{Deletion, InitializedPartition, ShareStateUpdate};
 use crate::group::GroupConfig;
-use crate::group::background_task::{TaskResult, TaskSpec};
-use crate::group::event::{ClientInfo, Event, GroupResponse, Now, Outcome, Token};
+use crate::group::background_task::{ShareStateUpdate, TaskResult, TaskSpec};
+use crate::group::event::{ClientInfo, Event, GroupResponse, Now, Outcome, ShareHeartbeat, Token};
 use crate::group::machine::GroupMachine;
 use crate::group::record::GroupRecord;
+use crate::group::share_states::{Deletion, InitializedPartition};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord;
 use crate::share::coordinator::event::StateRequest;

@@ -4,7 +4,6 @@ use controller::ApiError;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{Response, Status, TaskIds};
 
-use super::assignor::{self, TaskRole};
 use super::endpoints;
 use super::group::{PendingRequest, Streams, StreamsGroup};
 use super::member::{StreamsMemberMetadata, TaskKey};
@@ -18,6 +17,7 @@ use crate::group::modern::assigning::schedule_assignment;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::settings::streams as settings;
+use crate::group::task_assignor::{StreamsGroupSpec, StreamsMemberSpec, TaskRole};
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
 
@@ -69,12 +69,9 @@ pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut StreamsGroup) {
 pub(super) fn assignment_task(ctx: &Context<'_>, group: &StreamsGroup) -> TaskSpec {
     let members = group.members.iter().map(|(member_id, member)| {
         let process_id = member.metadata.process_id.clone();
-        (
-            member_id.clone(),
-            assignor::StreamsMemberSpec { process_id, assigned: group.target(member_id) },
-        )
+        (member_id.clone(), StreamsMemberSpec { process_id, assigned: group.target(member_id) })
     });
-    TaskSpec::Tasks(Box::new(assignor::StreamsGroupSpec {
+    TaskSpec::Tasks(Box::new(StreamsGroupSpec {
         members: members.collect(),
         // No tasks are assigned while topics are missing.
         subtopologies: group

@@ -12,11 +12,11 @@ use protocol_codec::messages::streams_group_describe::{
     TaskIds, TopicInfo, Topology as DescribedTopology,
 };
 
-use super::assignor::{TaskRole, Tasks};
 use super::group::{Member, StreamsGroup};
 use super::topology::Topology;
 use crate::group::described::classic_member;
 use crate::group::modern::reconciliation;
+use crate::group::task_assignor::{TaskRole, Tasks};
 
 /// The only streams assignor.
 const ASSIGNOR: &str = "sticky";

@@ -11,9 +11,9 @@ use protocol_codec::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, TopicPartition,
 };
 
-use super::assignor::TaskRole;
 use super::group::{Member, StreamsGroup};
 use super::topology::Topology;
+use crate::group::task_assignor::TaskRole;
 
 /// Partitions by topic name.
 type Partitions = BTreeMap<StrBytes, BTreeSet<i32>>;

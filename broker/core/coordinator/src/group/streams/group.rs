@@ -6,11 +6,11 @@ use std::sync::Arc;
 use controller::MetadataImage;
 use protocol_codec::StrBytes;
 
-use super::assignor::TaskRole;
 use super::topology::{ConfiguredTopology, Topology, TopologyError, configure};
 use crate::group::modern::epochs::STATIC_LEAVE_EPOCH;
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
+use crate::group::task_assignor::TaskRole;
 
 pub(crate) type StreamsGroup = ModernGroup<Streams>;
 pub(crate) type Member = group::Member<Streams>;

@@ -11,13 +11,12 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
 use super::assigning::{bump_epoch, start_initial_delay};
-use super::assignor::{TaskRole, Tasks};
 use super::group::{PendingRequest, RequestKind, Streams, StreamsGroup};
 use super::member::StreamsMemberMetadata;
 use super::record;
 use super::topology::{Topology, TopologyError, configure};
 use crate::group::context::Context;
-use crate::group::event::{ClientInfo, StreamsResponse};
+use crate::group::event::{StreamsHeartbeat, StreamsResponse};
 use crate::group::modern::assigning::respond_when_ready;
 use crate::group::modern::epochs::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::modern::joining::{
@@ -26,6 +25,7 @@ use crate::group::modern::joining::{
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
 use crate::group::size;
+use crate::group::task_assignor::Tasks;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
@@ -33,39 +33,7 @@ use crate::runtime::owned::owned_str;
 /// The value of a timeout field that has not changed.
 const UNCHANGED: i32 = -1;
 
-/// A heartbeat request and its sender.
-#[derive(Debug, Clone, PartialEq)]
-pub struct StreamsHeartbeat {
-    pub request: Request,
-    pub client: ClientInfo,
-    /// The connection number, which increases with each new connection.
-    pub connection: u64,
-    /// The tasks that the member owns, or `None` if they are unchanged.
-    pub owned: Option<Tasks>,
-}
-
 impl StreamsHeartbeat {
-    /// Wraps a request and indexes its owned tasks.
-    pub fn new(request: Request, client: ClientInfo, connection: u64) -> Self {
-        let roles = [
-            (TaskRole::Active, &request.active_tasks),
-            (TaskRole::Standby, &request.standby_tasks),
-            (TaskRole::Warmup, &request.warmup_tasks),
-        ];
-        let has_tasks = request.active_tasks.is_some();
-        let owned = has_tasks.then(|| {
-            let mut owned = Tasks::new();
-            for (role, tasks) in roles {
-                for item in tasks.iter().flatten() {
-                    let key = (role, owned_str(&item.subtopology_id));
-                    owned.entry(key).or_default().extend(&item.partitions);
-                }
-            }
-            owned
-        });
-        Self { request, client, connection, owned }
-    }
-
     fn sender(&self) -> HeartbeatSender<'_, Streams> {
         HeartbeatSender {
             member_id: &self.request.member_id,

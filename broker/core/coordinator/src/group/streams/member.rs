@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol_codec::StrBytes;
 
-use super::assignor::TaskRole;
+use crate::group::task_assignor::TaskRole;
 
 /// Tasks of a subtopology, in one role.
 pub(crate) type TaskKey = (TaskRole, StrBytes);

@@ -8,7 +8,6 @@ use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 
-use super::assignor::TaskRole;
 use super::group::{
     Member, NOT_VALIDATED, PendingRequest, RequestKind, Streams, StreamsGroup, StreamsLiveState,
 };
@@ -20,6 +19,7 @@ use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::state::ModernGroupState;
+use crate::group::task_assignor::TaskRole;
 
 impl Protocol for Streams {
     const NAME: &'static str = "streams";

@@ -10,7 +10,6 @@ use protocol_codec::coordinator_records::consumer_offsets::{
     streams_group_target_assignment_member as target,
 };
 
-use super::assignor::{TaskRole, Tasks};
 use super::group::{AssignmentBasis, Streams, StreamsGroup};
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::topology::Topology;
@@ -18,6 +17,7 @@ use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;
+use crate::group::task_assignor::{TaskRole, Tasks};
 
 /// Kafka numbers the states of these members from 1 (`streams.MemberState`), those of other groups from 0.
 pub(super) const FIRST_STATE: i8 = 1;

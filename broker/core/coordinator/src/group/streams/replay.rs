@@ -9,13 +9,13 @@ use protocol_codec::coordinator_records::consumer_offsets::{
     streams_group_current_member_assignment as current,
 };
 
-use super::assignor::{TaskRole, Tasks};
 use super::group::{AssignmentBasis, StreamsGroup};
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::record::FIRST_STATE;
 use super::topology::Topology;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::replay::{self, with_epochs};
+use crate::group::task_assignor::{TaskRole, Tasks};
 use crate::runtime::owned::owned_str;
 
 /// Returns the group ID of a streams group record, or `None` for other records.

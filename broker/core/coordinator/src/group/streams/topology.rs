@@ -12,7 +12,7 @@ use protocol_codec::coordinator_records::consumer_offsets::streams_group_topolog
     CopartitionGroup, Subtopology, TopicInfo,
 };
 
-use super::assignor::SubtopologySpec;
+use crate::group::task_assignor::SubtopologySpec;
 
 /// A topology in its record form.
 pub(crate) type Topology = StreamsGroupTopologyValue;

@@ -15,7 +15,7 @@ use super::NOW;
 use super::script::{topics, viewer};
 use crate::group::described::classic_member;
 use crate::group::event::{ClientInfo, Event, OffsetFetch};
-use crate::group::share::states::{Deletion, InitializedPartition, StatesError};
+use crate::group::share_states::{Deletion, InitializedPartition, StatesError};
 use crate::group::{GroupConfig, GroupCoordinator};
 use crate::runtime::log::memory::MemoryLog;
 

@@ -17,8 +17,9 @@ use storage::Verification;
 
 use super::migrations::all_partitions;
 use super::script::viewer;
-use crate::group::consumer::heartbeat::ConsumerHeartbeat;
-use crate::group::event::{ClientInfo, Event, GroupResponse, JoinRequest, Token, TxnCommit};
+use crate::group::event::{
+    ClientInfo, ConsumerHeartbeat, Event, GroupResponse, JoinRequest, Token, TxnCommit,
+};
 use crate::group::modern::epochs::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 
 const GROUP: &str = "g";

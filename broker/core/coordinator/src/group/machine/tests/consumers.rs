@@ -18,8 +18,9 @@ use super::script::{topics, viewer};
 use crate::group::GroupConfig;
 use crate::group::assignor::Partitions;
 use crate::group::background_task::BackgroundTask;
-use crate::group::consumer::heartbeat::ConsumerHeartbeat;
-use crate::group::event::{ClientInfo, Event, GroupResponse, Now, Outcome, Token};
+use crate::group::event::{
+    ClientInfo, ConsumerHeartbeat, Event, GroupResponse, Now, Outcome, Token,
+};
 use crate::group::kind::Group;
 use crate::group::machine::GroupMachine;
 use crate::group::modern::epochs::LEAVE_EPOCH;

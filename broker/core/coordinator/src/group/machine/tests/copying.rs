@@ -12,9 +12,9 @@ use protocol_codec::{ErrorCode, Uuid};
 
 use super::script::topics;
 use crate::group::GroupConfig;
+use crate::group::comparison::{Comparison, CopyMode};
 use crate::group::event::{Event, GroupResponse, Now, Token};
 use crate::group::machine::GroupMachine;
-use crate::group::offsets::copy::{Comparison, CopyMode};
 use crate::group::record::GroupRecord;
 use crate::runtime::StateMachine;
 

@@ -24,12 +24,13 @@ use super::script::topics;
 use super::settings::configured;
 use crate::group::GroupConfig;
 use crate::group::background_task::BackgroundTask;
-use crate::group::event::{ClientInfo, Event, GroupResponse, Now, Outcome, Token};
+use crate::group::event::{
+    ClientInfo, Event, GroupResponse, Now, Outcome, StreamsHeartbeat, Token,
+};
 use crate::group::kind::Group;
 use crate::group::machine::GroupMachine;
 use crate::group::modern::epochs::LEAVE_EPOCH;
-use crate::group::streams::assignor::{TaskRole, Tasks};
-use crate::group::streams::heartbeat::StreamsHeartbeat;
+use crate::group::task_assignor::{TaskRole, Tasks};
 use crate::runtime::StateMachine;
 
 const SESSION_MS: i64 = 45_000;

@@ -12,8 +12,9 @@ use storage::{EndTransaction, TransactionVersion, Verification};
 
 use super::{Args, World, viewer};
 
-use crate::group::consumer::heartbeat::ConsumerHeartbeat;
-use crate::group::event::{ClientInfo, DeletedTopic, Event, JoinRequest, OffsetFetch, TxnCommit};
+use crate::group::event::{
+    ClientInfo, ConsumerHeartbeat, DeletedTopic, Event, JoinRequest, OffsetFetch, TxnCommit,
+};
 
 pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
     let group_id = StrBytes::from(args.text("group", "g"));
