@@ -30,6 +30,7 @@ pub mod event;
 mod follow;
 mod kind;
 pub(crate) mod machine;
+mod measure;
 pub mod metrics;
 mod modern;
 pub mod offsets;

@@ -1,7 +1,7 @@
 //! Charges the groups of one partition to the [`StateBudget`].
 //!
-//! [`Charges::admit`] reserves an estimate before a group grows. At the end of the event, [`Charges::update`] measures each
-//! changed group and replaces the estimate, so a wrong estimate or a request that fails later leaves nothing behind.
+//! [`Charges::admit`] reserves an estimate before a group grows. At the end of the event, [`Charges::update`] replaces the
+//! estimate with the measured size, so a wrong estimate or a request that fails later leaves nothing behind.
 //!
 //! Growth is charged to the principal of the request. Growth without a request, such as a new assignment, is charged to
 //! the principal that grew the group last. When a group shrinks, the most recent charges are released first.
@@ -11,9 +11,6 @@ use std::sync::Arc;
 
 use protocol_codec::StrBytes;
 
-use super::kind::Group;
-use super::offsets::Offsets;
-use super::size;
 use crate::runtime::budget::{Charge, Owner, Size, StateBudget, StateLimitExceeded};
 use crate::runtime::owned::owned_str;
 
@@ -34,11 +31,20 @@ pub(super) enum Change {
     Group,
 }
 
+/// The measured size of a group without its offsets.
+pub(super) struct GroupSize {
+    /// Everything except the assignment.
+    pub(super) state: Size,
+    /// The active bytes of the assignment.
+    pub(super) assignment: usize,
+    pub(super) is_rebalancing: bool,
+}
+
 #[derive(Debug, Default)]
 struct GroupCharges {
-    /// The last result of [`size::of_group`].
+    /// The last [`GroupSize::state`].
     group: Size,
-    /// The last result of [`size::of_assignment`]. It does not fall during a rebalance, so that the partitions of a member
+    /// The last [`GroupSize::assignment`]. It does not fall during a rebalance, so that the partitions of a member
     /// that has left can always be assigned again.
     assignment: usize,
     /// One charge for each owner, the most recent last.
@@ -97,35 +103,39 @@ impl Charges {
         }
     }
 
-    /// Ends an event: sets the charges of all changed groups to their measured size.
-    pub(super) fn update(&mut self, groups: &BTreeMap<StrBytes, Group>, offsets: &Offsets) {
-        while let Some((group_id, change)) = self.changed.pop_first() {
-            let Some(group) = groups.get(&group_id) else {
-                self.by_group.remove(&group_id);
-                continue;
-            };
-            let entry = self.by_group.entry(group.id().clone()).or_default();
-            if change == Change::Group || entry.group == Size::ZERO {
-                entry.group = size::of_group(group);
-                let reserved = if group.is_rebalancing() { entry.assignment } else { 0 };
-                entry.assignment = size::of_assignment(group).max(reserved);
-            }
-            let size = entry.group + Size::active(entry.assignment) + offsets.size(&group_id);
-            entry.resize(&self.budget, &self.requester, size);
-        }
-        self.requester = None;
+    /// Removes and returns one of the marked groups.
+    pub(super) fn pop_marked(&mut self) -> Option<(StrBytes, Change)> {
+        self.changed.pop_first()
     }
 
-    /// Panics unless every group, and nothing else, is charged with its current size.
-    #[cfg(test)]
-    pub(super) fn check(&self, groups: &BTreeMap<StrBytes, Group>, offsets: &Offsets) {
-        assert!(self.by_group.keys().eq(groups.keys()));
-        for ((id, entry), group) in self.by_group.iter().zip(groups.values()) {
-            assert_eq!(offsets.size(id), offsets.measure(id), "offsets of {id}");
-            let size = size::of_group(group) + Size::active(entry.assignment) + offsets.size(id);
-            assert_eq!(entry.total(), size, "charges of {id}");
-            assert!(group.member_count() > 0 || entry.assignment == 0, "assignment of {id}");
+    /// Releases the charges of a deleted group.
+    pub(super) fn remove(&mut self, group_id: &StrBytes) {
+        self.by_group.remove(group_id);
+    }
+
+    /// Sets the charges of a group to its size. `measure` is not called if only the offsets have changed.
+    pub(super) fn update(
+        &mut self,
+        group_id: &StrBytes,
+        change: Change,
+        offsets: Size,
+        measure: impl FnOnce() -> GroupSize,
+    ) {
+        let entry = self.by_group.entry(group_id.clone()).or_default();
+        if change == Change::Group || entry.group == Size::ZERO {
+            let measured = measure();
+            let reserved = if measured.is_rebalancing { entry.assignment } else { 0 };
+            entry.group = measured.state;
+            entry.assignment = measured.assignment.max(reserved);
         }
+        let size = entry.group + Size::active(entry.assignment) + offsets;
+        entry.resize(&self.budget, &self.requester, size);
+    }
+
+    /// Returns the ID, the total charge and the assignment bytes of each group.
+    #[cfg(test)]
+    pub(super) fn charged(&self) -> impl Iterator<Item = (&StrBytes, Size, usize)> {
+        self.by_group.iter().map(|(id, entry)| (id, entry.total(), entry.assignment))
     }
 }
 

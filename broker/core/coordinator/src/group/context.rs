@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use controller::MetadataImage;
 use protocol_codec::ErrorCode;
 use protocol_codec::StrBytes;
@@ -12,8 +11,6 @@ use protocol_codec::records::compression::compress;
 
 use super::GroupConfig;
 use super::charges::Charges;
-use super::classic::group::ClassicGroup;
-use super::classic::member::ClassicMember;
 use super::event::{GroupResponse, Now, Outcome, Token};
 use super::record::{GroupRecord, STRING_BYTES_MAX};
 use super::timer::{TimerKey, Timers};
@@ -52,10 +49,6 @@ impl Context<'_> {
         self.timers.set(key, self.now.ms.saturating_add(i64::from(timeout_ms.max(0))));
     }
 
-    pub(super) fn renew_session(&mut self, group_id: &StrBytes, member: &ClassicMember) {
-        self.set_session(group_id, &member.id, member.session_timeout_ms);
-    }
-
     pub(super) fn cancel_session(&mut self, group_id: &StrBytes, member_id: &StrBytes) {
         let key = TimerKey::Session { group: group_id.clone(), member: member_id.clone() };
         self.timers.cancel(&key);
@@ -63,16 +56,6 @@ impl Context<'_> {
 
     pub(super) fn set_timer(&mut self, key: TimerKey, delay_ms: i32) {
         self.timers.set(key, self.now.ms.saturating_add(i64::from(delay_ms.max(0))));
-    }
-
-    /// Writes the group with its current assignments.
-    pub(super) fn write_group(&mut self, group: &ClassicGroup) {
-        self.out.records.push(group_record(group));
-    }
-
-    /// Whether the group's record is small enough for the log.
-    pub(super) fn fits(&self, group: &ClassicGroup) -> bool {
-        self.record_fits(&group_record(group))
     }
 
     /// Returns whether a record is within `max.message.bytes`. As in Kafka, the limit applies after compression.
@@ -121,36 +104,4 @@ impl Context<'_> {
         let response = heartbeat::Response { error_code: error.into(), ..Default::default() };
         self.out.reply(token, GroupResponse::Heartbeat(response));
     }
-
-    /// Completes a SyncGroup with the member's assignment.
-    pub(super) fn reply_assignment(
-        &mut self,
-        token: Token,
-        group: &ClassicGroup,
-        assignment: Bytes,
-    ) {
-        let response = sync_group::Response {
-            protocol_type: group.protocol_type.clone(),
-            protocol_name: group.protocol.clone(),
-            assignment,
-            ..Default::default()
-        };
-        self.out.reply(token, GroupResponse::Sync(response));
-    }
-
-    /// Cancels a removed member's session and fails its pending requests with `UNKNOWN_MEMBER_ID`. A live client
-    /// rejoins as a new member.
-    pub(super) fn on_member_removed(&mut self, group_id: &StrBytes, mut member: ClassicMember) {
-        self.cancel_session(group_id, &member.id);
-        if let Some(token) = member.awaiting_join.take() {
-            self.reply_join_error(token, &StrBytes::default(), ErrorCode::UnknownMemberId);
-        }
-        if let Some(token) = member.awaiting_sync.take() {
-            self.reply_sync_error(token, ErrorCode::UnknownMemberId);
-        }
-    }
-}
-
-fn group_record(group: &ClassicGroup) -> GroupRecord {
-    GroupRecord::group(&group.id, Some(group.to_record(|member| member.assignment.clone())))
 }

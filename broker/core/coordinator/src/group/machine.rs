@@ -200,7 +200,7 @@ impl StateMachine for GroupMachine {
         let replayed = ctx.out.records.len();
         for group in self.groups.values_mut().filter_map(Group::classic_mut) {
             for member in group.members.values() {
-                ctx.renew_session(&group.id, member);
+                member.renew_session(&mut ctx, &group.id);
             }
             if group.members.len() > ctx.config.max_size {
                 let reason = "the loaded group is larger than group.max.size allows";

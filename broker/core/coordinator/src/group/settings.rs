@@ -4,19 +4,10 @@ pub(super) mod streams;
 
 use std::sync::Arc;
 
-use broker_config::groups::AssignmentInterval;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use protocol_codec::StrBytes;
 
 use super::context::Context;
-use super::modern::protocol::Protocol;
-
-/// Returns the minimum time between two assignments of this group.
-pub(super) fn assignment_interval_ms<P: Protocol>(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-    let AssignmentInterval { ms, ms_min, ms_max } = P::membership(ctx.config).assignment;
-    let name = format!("{}.assignment.interval.ms", P::NAME);
-    group_config(ctx, group_id, &name).map_or(ms, |value| value.min(ms_max).max(ms_min))
-}
 
 /// Returns the numeric value of a config that is set on this group.
 pub(super) fn group_config(ctx: &Context<'_>, group_id: &StrBytes, name: &str) -> Option<i32> {

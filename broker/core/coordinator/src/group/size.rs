@@ -3,23 +3,14 @@
 //! Each estimate is the length of the data that clients choose, plus a constant for the structs, B-tree nodes, timers and
 //! allocator overhead around it. IDs count several times because several maps hold a copy.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol_codec::coordinator_records::consumer_offsets::StreamsGroupTopologyValue;
 use protocol_codec::{StrBytes, Uuid};
 
-use super::classic::group::ClassicGroup;
-use super::consumer::group::ConsumerGroup;
-use super::consumer::member::Subscription;
-use super::event::JoinRequest;
-use super::kind::Group;
-use super::modern::group::ModernGroup;
-use super::modern::protocol::Protocol;
-use super::modern::reconciliation::PartitionSet;
-use super::streams::member::TaskKey;
-use super::streams::topology::Topology;
-use super::{share, streams};
+use super::task_assignor::TaskRole;
 use crate::runtime::budget::Size;
 
 /// A string in a collection, without its text.
@@ -28,9 +19,6 @@ const STRING_BYTES: usize = 80;
 /// The protocols of a classic member and the assignment of a classic group count as at least this much. Their size varies
 /// a little from one rebalance to the next, which should not count as growth.
 const CLASSIC_DATA_BYTES_MIN: usize = 1024;
-
-/// A UUID and the hyphen before it.
-const MEMBER_ID_SUFFIX_BYTES: usize = 37;
 
 /// Returns the size of a group without members and offsets.
 pub(super) fn empty_group(group_id: &str) -> Size {
@@ -77,7 +65,7 @@ pub(super) fn topic_names(topics: &BTreeSet<StrBytes>) -> Size {
 }
 
 /// Returns the size of a topology and of the task counts and missing topics that are derived from it.
-pub(super) fn topology(topology: &Topology) -> Size {
+pub(super) fn topology(topology: &StreamsGroupTopologyValue) -> Size {
     let subtopologies = topology.subtopologies.iter().map(|part| {
         let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
         let internal = internal.map(|topic| {
@@ -97,43 +85,6 @@ pub(super) fn topology(topology: &Topology) -> Size {
     Size::retained(2 * subtopologies.sum::<usize>())
 }
 
-/// Returns the size of a group without its assignment and its offsets.
-pub(super) fn of_group(group: &Group) -> Size {
-    let contents = match group {
-        Group::Classic(group) => classic_group(group),
-        Group::Consumer(group) => {
-            let patterns =
-                group.specific.patterns.values().map(|matches| topic_names(&matches.topics));
-            members(group) + patterns.sum()
-        }
-        Group::Streams(group) => {
-            members(group) + group.specific.topology.as_deref().map_or(Size::ZERO, topology)
-        }
-        Group::Share(group) => {
-            let topics = group
-                .specific
-                .states
-                .initialized
-                .values()
-                .chain(group.specific.states.initializing.values());
-            let count = topics.map(|topic| topic.partitions.len()).sum();
-            members(group) + share_partitions(&group.id, count)
-        }
-    };
-    empty_group(group.id()) + contents
-}
-
-/// Returns the active bytes of a group's assignment.
-pub(super) fn of_assignment(group: &Group) -> usize {
-    match group {
-        Group::Classic(group) if group.members.is_empty() => 0,
-        Group::Classic(group) => classic_assignment(group.members.values().map(|m| &m.assignment)),
-        Group::Consumer(group) => modern_assignment(group),
-        Group::Streams(group) => modern_assignment(group),
-        Group::Share(group) => modern_assignment(group),
-    }
-}
-
 /// Returns the active bytes of the encoded assignments of a classic group.
 pub(super) fn classic_assignment<'a>(assignments: impl Iterator<Item = &'a Bytes>) -> usize {
     assignments.map(Bytes::len).sum::<usize>().max(CLASSIC_DATA_BYTES_MIN)
@@ -141,72 +92,17 @@ pub(super) fn classic_assignment<'a>(assignments: impl Iterator<Item = &'a Bytes
 
 /// Returns the active bytes of a target assignment, including the current assignment that the members will reach.
 pub(super) fn target_assignment<'a, K: AssignedSize + 'a>(
-    targets: impl Iterator<Item = &'a Arc<PartitionSet<K>>>,
+    targets: impl Iterator<Item = &'a Arc<BTreeMap<K, BTreeSet<i32>>>>,
 ) -> usize {
     let parts = targets.flat_map(|target| target.iter());
     parts.map(|(key, parts)| parts.len() * key.bytes_per_part()).sum()
 }
 
-/// A member can delay a revocation, so the members may hold more than the target assignment.
-fn modern_assignment<P: Protocol>(group: &ModernGroup<P>) -> usize {
-    let current = group.members.values().map(|member| &member.assignment);
-    let held = current.flat_map(|current| current.assigned.iter().chain(&current.revoking));
-    let held: usize = held.map(|(key, parts)| parts.len() * key.bytes_per_part()).sum();
-    held.max(target_assignment(group.targets.values()))
-}
-
-/// Returns by how much a JoinGroup request grows a classic group. `None` stands for an empty group.
-pub(super) fn join_growth(group: Option<&ClassicGroup>, join: &JoinRequest) -> Size {
-    let JoinRequest { request, client, .. } = join;
-    let offered =
-        classic_protocols(request.protocols.iter().map(|item| (&item.name, &item.metadata)));
-    let existing = group.and_then(|group| {
-        let static_id =
-            request.group_instance_id.as_ref().and_then(|id| group.static_members.get(id));
-        group.members.get(static_id.unwrap_or(&request.member_id))
-    });
-    if let Some(existing) = existing {
-        let before = existing.protocols.iter().map(|item| (&item.name, &item.metadata));
-        return offered.saturating_sub(classic_protocols(before));
-    }
-    let is_pending = group.is_some_and(|group| group.pending_join.contains(&request.member_id));
-    if !request.member_id.is_empty() && !is_pending {
-        // The request fails with UNKNOWN_MEMBER_ID.
-        return Size::ZERO;
-    }
-    let id_prefix = request.group_instance_id.as_ref().unwrap_or(&client.id);
-    let id_len = request.member_id.len().max(id_prefix.len() + MEMBER_ID_SUFFIX_BYTES);
-    let names = request.group_instance_id.iter().chain([&client.id, &client.host]);
-    let type_before = group.and_then(|group| group.protocol_type.as_deref()).unwrap_or_default();
-    member(id_len)
-        + Size::active(strings(names))
-        + offered
-        + protocol_type(&request.protocol_type).saturating_sub(protocol_type(type_before))
-}
-
-/// The size of an empty group covers a protocol type of ordinary length.
-fn protocol_type(name: &str) -> Size {
-    Size::retained(name.len().saturating_sub(64))
-}
-
-/// Returns by how much a classic group grows when it becomes a consumer group, which decodes the assignments.
-pub(super) fn upgrade_growth(classic: &ClassicGroup, upgraded: &ConsumerGroup) -> Size {
-    let after = members(upgraded) + Size::active(modern_assignment(upgraded));
-    after.saturating_sub(classic_group(classic))
-}
-
-fn classic_group(group: &ClassicGroup) -> Size {
-    let members = group.members.values().map(|item| {
-        let names = item.instance_id.iter().chain([&item.client.id, &item.client.host]);
-        let protocols = item.protocols.iter().map(|protocol| (&protocol.name, &protocol.metadata));
-        member(item.id.len()) + Size::active(strings(names)) + classic_protocols(protocols)
-    });
-    let pending = Size::active(512 * group.pending_join.len() + group.pending_join.id_bytes());
-    protocol_type(group.protocol_type.as_deref().unwrap_or_default()) + members.sum() + pending
-}
-
-/// Includes the topic names that the coordinator decodes from a consumer's subscription when the join phase ends.
-fn classic_protocols<'a>(protocols: impl Iterator<Item = (&'a StrBytes, &'a Bytes)>) -> Size {
+/// Returns the size of a classic member's protocols. It includes the topic names that the coordinator decodes from a
+/// consumer's subscription when the join phase ends.
+pub(super) fn classic_protocols<'a>(
+    protocols: impl Iterator<Item = (&'a StrBytes, &'a Bytes)>,
+) -> Size {
     let bytes = protocols.map(|(name, metadata)| {
         // A subscription starts with an int16 version and the int32 number of topics. Each name has an int16 length.
         let count = metadata.get(2..).and_then(<[u8]>::first_chunk::<4>);
@@ -236,22 +132,13 @@ pub(super) fn member_growth<M: MemberSize>(
     added.saturating_sub(freed)
 }
 
-fn members<P: Protocol>(group: &ModernGroup<P>) -> Size {
-    let mut counted = HashSet::new();
-    let members = group.members.iter().map(|(id, item)| {
-        let topics = item.metadata.topics().filter(|topics| counted.insert(Arc::as_ptr(topics)));
-        member(id.len())
-            + item.metadata.size()
-            + topics.map_or(Size::ZERO, |item| topic_names(item))
-    });
-    members.sum()
-}
-
-fn member(id_len: usize) -> Size {
+/// Returns the size of a member without its metadata.
+pub(super) fn member(id_len: usize) -> Size {
     Size::active(1536 + 6 * id_len)
 }
 
-fn strings<'a>(strings: impl IntoIterator<Item = &'a StrBytes>) -> usize {
+/// Returns the bytes of the strings in a collection.
+pub(super) fn strings<'a>(strings: impl IntoIterator<Item = &'a StrBytes>) -> usize {
     strings.into_iter().map(|text| STRING_BYTES + text.len()).sum()
 }
 
@@ -262,44 +149,6 @@ pub(crate) trait MemberSize {
 
     /// Returns the subscribed topics, which members with equal subscriptions may share.
     fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>>;
-}
-
-impl MemberSize for Subscription {
-    fn size(&self) -> Size {
-        let optional = [&self.instance_id, &self.rack_id, &self.pattern, &self.assignor];
-        let names = optional.into_iter().flatten().chain([&self.client_id, &self.client_host]);
-        let protocols = self.classic.iter().map(|classic| {
-            classic_protocols(classic.protocols.iter().map(|(name, metadata)| (name, metadata)))
-        });
-        Size::active(strings(names)) + protocols.sum()
-    }
-
-    fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>> {
-        Some(&self.topics)
-    }
-}
-
-impl MemberSize for share::group::ShareMemberMetadata {
-    fn size(&self) -> Size {
-        Size::active(strings(self.rack_id.iter().chain([&self.client_id, &self.client_host])))
-    }
-
-    fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>> {
-        Some(&self.topics)
-    }
-}
-
-impl MemberSize for streams::member::StreamsMemberMetadata {
-    fn size(&self) -> Size {
-        let names = [&self.client_id, &self.client_host, &self.process_id].into_iter();
-        let names = names.chain(&self.instance_id).chain(&self.rack_id);
-        let names = names.chain(self.endpoint.as_ref().map(|(host, _)| host));
-        Size::active(strings(names.chain(self.tags.keys()).chain(self.tags.values())))
-    }
-
-    fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>> {
-        None
-    }
 }
 
 /// The size of an assigned partition of a topic, or of an assigned task of a subtopology.
@@ -314,7 +163,7 @@ impl AssignedSize for Uuid {
     }
 }
 
-impl AssignedSize for TaskKey {
+impl AssignedSize for (TaskRole, StrBytes) {
     fn bytes_per_part(&self) -> usize {
         640 + 2 * self.1.len()
     }

@@ -18,6 +18,7 @@ use super::member::ClassicMember;
 use super::pending::PendingMembers;
 use super::state::GroupState;
 use crate::group::event::Now;
+use crate::group::record::GroupRecord;
 use crate::group::subscription;
 use crate::lag::Rebalances;
 use crate::runtime::owned::owned_str;
@@ -282,6 +283,11 @@ impl ClassicGroup {
             current_state_timestamp: self.state_timestamp_ms.unwrap_or(-1),
             members: members.map(|m| m.to_record(&protocol, assignment(m))).collect(),
         }
+    }
+
+    /// Returns the group's record with its current assignments.
+    pub(super) fn current_record(&self) -> GroupRecord {
+        GroupRecord::group(&self.id, Some(self.to_record(|member| member.assignment.clone())))
     }
 
     /// Applies a group metadata record, both after a write and during a load. Transient state (pending requests and the

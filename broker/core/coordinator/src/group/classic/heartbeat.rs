@@ -22,7 +22,7 @@ pub(crate) fn heartbeat(
     if request.generation_id != group.generation {
         return ErrorCode::IllegalGeneration;
     }
-    ctx.renew_session(&group.id, member);
+    member.renew_session(ctx, &group.id);
     match group.state {
         GroupState::PreparingRebalance => ErrorCode::RebalanceInProgress,
         // A heartbeat may arrive while the member's SyncGroup is still pending.

@@ -37,7 +37,7 @@ pub(crate) fn join(
     let request = &join.request;
     if !has_capacity(ctx, group, &request.member_id) || !metadata_fits(ctx, group, request) {
         if let Some(member) = group.remove(&request.member_id) {
-            ctx.on_member_removed(&group.id, member);
+            member.on_removed(ctx, &group.id);
             // The current generation includes the member, so its partitions need a new owner.
             if group.state.can_rebalance() {
                 let reason = format!(

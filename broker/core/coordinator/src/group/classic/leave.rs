@@ -75,7 +75,7 @@ fn leave_member(
 
 fn remove(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBytes) {
     match group.remove(member_id) {
-        Some(member) => ctx.on_member_removed(&group.id, member),
+        Some(member) => member.on_removed(ctx, &group.id),
         // A pending member has only a session timer.
         None => ctx.cancel_session(&group.id, member_id),
     }

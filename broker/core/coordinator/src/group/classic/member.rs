@@ -6,10 +6,11 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::group_metadata::MemberMetadata;
 use protocol_codec::messages::{describe_groups, join_group};
+use protocol_codec::{ErrorCode, StrBytes};
 
+use crate::group::context::Context;
 use crate::group::event::{ClientInfo, Token};
 use crate::runtime::owned::{owned_bytes, owned_str};
 
@@ -158,6 +159,23 @@ impl ClassicMember {
             client_host: self.client.host.clone(),
             member_metadata: protocol.map(|name| self.metadata(name)).unwrap_or_default(),
             member_assignment: self.assignment.clone(),
+        }
+    }
+
+    /// Restarts the member's session timeout.
+    pub(crate) fn renew_session(&self, ctx: &mut Context<'_>, group_id: &StrBytes) {
+        ctx.set_session(group_id, &self.id, self.session_timeout_ms);
+    }
+
+    /// Cancels a removed member's session and fails its pending requests with `UNKNOWN_MEMBER_ID`. A live client
+    /// rejoins as a new member.
+    pub(super) fn on_removed(self, ctx: &mut Context<'_>, group_id: &StrBytes) {
+        ctx.cancel_session(group_id, &self.id);
+        if let Some(token) = self.awaiting_join {
+            ctx.reply_join_error(token, &StrBytes::default(), ErrorCode::UnknownMemberId);
+        }
+        if let Some(token) = self.awaiting_sync {
+            ctx.reply_sync_error(token, ErrorCode::UnknownMemberId);
         }
     }
 }

@@ -96,7 +96,7 @@ pub(crate) fn complete(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     if group.is_in(GroupState::Empty) {
         info!("Group {} with generation {} is now empty", group.id, group.generation);
         group.rebalances.record_empty();
-        ctx.write_group(group);
+        ctx.out.records.push(group.current_record());
     } else {
         send_join_responses(ctx, group);
     }
@@ -119,7 +119,7 @@ fn drop_missing_members(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     }
     for member_id in missing {
         if let Some(member) = group.remove(&member_id) {
-            ctx.on_member_removed(&group.id, member);
+            member.on_removed(ctx, &group.id);
         }
     }
 }
@@ -145,7 +145,7 @@ fn send_join_responses(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
         if let Some(token) = member.awaiting_join.take() {
             ctx.reply_join(token, response);
         }
-        ctx.renew_session(&group.id, member);
+        member.renew_session(ctx, &group.id);
         group.pending_sync.insert(member_id);
     }
     let timeout_ms = group.rebalance_timeout_ms();
@@ -173,7 +173,7 @@ pub(crate) fn cancel_syncs(ctx: &mut Context<'_>, group: &mut ClassicGroup, erro
         member.assignment = Bytes::new();
         if let Some(token) = member.awaiting_sync.take() {
             ctx.reply_sync_error(token, error);
-            ctx.renew_session(&group.id, member);
+            member.renew_session(ctx, &group.id);
         }
     }
 }

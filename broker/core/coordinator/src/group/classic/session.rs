@@ -29,7 +29,7 @@ pub(crate) fn on_session_timer(
         info!("Member {member_id} in group {} has failed, removing it from the group", group.id);
         group.rebalances.record_departure(true);
         if let Some(member) = group.remove(member_id) {
-            ctx.on_member_removed(&group.id, member);
+            member.on_removed(ctx, &group.id);
         }
         if group.state.can_rebalance() && !group.is_in(GroupState::Empty) {
             let reason = format!("removing member {member_id} on heartbeat expiration");
@@ -52,7 +52,7 @@ pub(crate) fn on_sync_timer(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     let reason = format!("removing {} members on pending sync request expiration", missing.len());
     for member_id in &missing {
         if let Some(member) = group.remove(member_id) {
-            ctx.on_member_removed(&group.id, member);
+            member.on_removed(ctx, &group.id);
         }
     }
     prepare(ctx, group, &reason);

@@ -68,12 +68,14 @@ pub(crate) fn replace(
 
     match group.state {
         GroupState::Stable
-            if keeps_topics && group.select_protocol() == group.protocol && ctx.fits(group) =>
+            if keeps_topics
+                && group.select_protocol() == group.protocol
+                && ctx.record_fits(&group.current_record()) =>
         {
             if was_pending_sync {
                 group.pending_sync.insert(new_id.clone());
             }
-            ctx.write_group(group);
+            ctx.out.records.push(group.current_record());
             reply_without_rebalance(ctx, group, token, join.version, &new_id, old_leader);
         }
         GroupState::Stable => {

@@ -16,7 +16,7 @@ use super::rebalance::{cancel_syncs, prepare_or_complete};
 use super::state::GroupState;
 use super::static_members;
 use crate::group::context::Context;
-use crate::group::event::Token;
+use crate::group::event::{GroupResponse, Token};
 use crate::group::metrics::GroupEvent;
 use crate::group::record::GroupRecord;
 use crate::group::size;
@@ -51,7 +51,7 @@ pub(crate) fn sync(
             mark_synced(ctx, group, &request.member_id);
             let member = group.members.get(&request.member_id);
             let assignment = member.map(|m| m.assignment.clone()).unwrap_or_default();
-            ctx.reply_assignment(token, group, assignment);
+            reply_assignment(ctx, token, group, assignment);
         }
         GroupState::Empty | GroupState::Dead => {
             ctx.reply_sync_error(token, ErrorCode::UnknownMemberId);
@@ -113,11 +113,22 @@ fn assign(ctx: &mut Context<'_>, group: &mut ClassicGroup, request: &sync_group:
         if let Some(token) = member.awaiting_sync.take() {
             let member_id = member.id.clone();
             let session_timeout_ms = member.session_timeout_ms;
-            ctx.reply_assignment(token, group, assigned.assignment);
+            reply_assignment(ctx, token, group, assigned.assignment);
             ctx.set_session(&group.id, &member_id, session_timeout_ms);
         }
     }
     // Replaying the record at the end of this event sets the assignments and makes the group stable.
     ctx.out.records.push(record);
     ctx.count(GroupEvent::ClassicRebalance, 1);
+}
+
+/// Completes a SyncGroup with the member's assignment.
+fn reply_assignment(ctx: &mut Context<'_>, token: Token, group: &ClassicGroup, assignment: Bytes) {
+    let response = sync_group::Response {
+        protocol_type: group.protocol_type.clone(),
+        protocol_name: group.protocol.clone(),
+        assignment,
+        ..Default::default()
+    };
+    ctx.out.reply(token, GroupResponse::Sync(response));
 }

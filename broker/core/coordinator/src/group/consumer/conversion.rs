@@ -222,7 +222,7 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
     let mut classic = ClassicGroup::new(&group.id);
     classic.replay(&value);
     for member in classic.members.values() {
-        ctx.renew_session(&classic.id, member);
+        member.renew_session(ctx, &classic.id);
     }
     let reason = "the last member of the consumer protocol has left";
     rebalance::prepare(ctx, &mut classic, reason);

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 
+use crate::group::size::{self, MemberSize};
+use crate::runtime::budget::Size;
+
 /// A member's metadata, as stored in its record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Subscription {
@@ -42,5 +45,22 @@ impl Subscription {
     /// Returns the pattern, unless it is empty, which clears the regex subscription.
     pub(super) fn active_pattern(&self) -> Option<&StrBytes> {
         self.pattern.as_ref().filter(|pattern| !pattern.is_empty())
+    }
+}
+
+impl MemberSize for Subscription {
+    fn size(&self) -> Size {
+        let optional = [&self.instance_id, &self.rack_id, &self.pattern, &self.assignor];
+        let names = optional.into_iter().flatten().chain([&self.client_id, &self.client_host]);
+        let protocols = self.classic.iter().map(|classic| {
+            size::classic_protocols(
+                classic.protocols.iter().map(|(name, metadata)| (name, metadata)),
+            )
+        });
+        Size::active(size::strings(names)) + protocols.sum()
+    }
+
+    fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>> {
+        Some(&self.topics)
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the groups whose size an event may have changed, so that [`crate::group::charges`] measures them again.
+//! Finds the groups whose size an event may have changed, and updates their [charges](crate::group::charges).
 
 use protocol_codec::coordinator_records::consumer_offsets::Key;
 
@@ -6,6 +6,7 @@ use super::GroupMachine;
 use crate::group::charges::Change;
 use crate::group::consumer::group::Consumer;
 use crate::group::event::{Event, Outcome};
+use crate::group::measure;
 use crate::group::modern::protocol::Protocol as _;
 use crate::group::record::GroupRecord;
 use crate::group::share::group::Share;
@@ -69,9 +70,33 @@ impl GroupMachine {
                 }
             }
         }
-        self.charges.update(&self.groups, &self.offsets);
+        while let Some((group_id, change)) = self.charges.pop_marked() {
+            let Some(group) = self.groups.get(&group_id) else {
+                self.charges.remove(&group_id);
+                continue;
+            };
+            let offsets = self.offsets.size(&group_id);
+            // The group's own ID does not keep a request frame in memory.
+            self.charges.update(group.id(), change, offsets, || measure::of_group(group));
+        }
+        self.charges.requester = None;
         #[cfg(test)]
-        self.charges.check(&self.groups, &self.offsets);
+        self.check_charges();
         out
+    }
+
+    /// Panics unless every group, and nothing else, is charged with its current size.
+    #[cfg(test)]
+    fn check_charges(&self) {
+        use crate::runtime::budget::Size;
+
+        assert!(self.charges.charged().map(|(id, ..)| id).eq(self.groups.keys()));
+        for ((id, total, assignment), group) in self.charges.charged().zip(self.groups.values()) {
+            let offsets = self.offsets.size(id);
+            assert_eq!(offsets, self.offsets.measure(id), "offsets of {id}");
+            let size = measure::of_group(group).state + Size::active(assignment) + offsets;
+            assert_eq!(total, size, "charges of {id}");
+            assert!(group.member_count() > 0 || assignment == 0, "assignment of {id}");
+        }
     }
 }

@@ -14,11 +14,11 @@ use crate::group::consumer::record::tombstones;
 use crate::group::context::Context;
 use crate::group::event::{ConsumerHeartbeat, GroupResponse, JoinRequest, Now, Outcome, Token};
 use crate::group::kind::Group;
+use crate::group::measure;
 use crate::group::modern::assigning::reject_all_pending;
 use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::modern::joining::identify;
 use crate::group::modern::leaving::start_timers;
-use crate::group::size;
 use crate::runtime::StateMachine;
 
 impl GroupMachine {
@@ -81,7 +81,7 @@ impl GroupMachine {
             );
             ApiError::new(ErrorCode::GroupIdNotFound, message)
         })?;
-        let growth = size::upgrade_growth(group, &upgraded);
+        let growth = measure::upgrade_growth(group, &upgraded);
         let admitted = identify(&ctx, &upgraded, &beat.sender())
             .and_then(|_| ctx.charges.admit(group_id, growth).map_err(ApiError::from));
         if let Err(error) = admitted {

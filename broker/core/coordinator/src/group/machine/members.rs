@@ -9,7 +9,7 @@ use crate::group::classic::{heartbeat as beat, join, leave, sync};
 use crate::group::event::{GroupResponse, JoinRequest, Now, Outcome, Token};
 use crate::group::kind::Group;
 use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
-use crate::group::{GroupConfig, consumer, size};
+use crate::group::{GroupConfig, consumer, measure, size};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord as _;
 
@@ -65,7 +65,7 @@ impl GroupMachine {
         if group.is_none() && request.member_id.is_empty() && lacks_protocol {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let mut growth = size::join_growth(group, join);
+        let mut growth = measure::join_growth(group, join);
         if request.member_id.is_empty() && !self.groups.contains_key(&request.group_id) {
             growth += size::empty_group(&request.group_id);
         }

@@ -17,7 +17,6 @@ use super::reconciliation::{self, MemberState, PartitionSet};
 use crate::group::background_task::{BackgroundTask, TaskResult};
 use crate::group::context::Context;
 use crate::group::record::GroupRecord;
-use crate::group::settings::assignment_interval_ms;
 use crate::group::size;
 use crate::group::timer::TimerKey;
 use crate::runtime::machine::MachineRecord as _;
@@ -49,7 +48,7 @@ pub(crate) fn schedule_assignment<P: Protocol>(ctx: &mut Context<'_>, group: &mu
 
 /// Returns whether the assignment interval has not elapsed yet. If so, sets a timer for its end.
 fn is_too_soon<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) -> bool {
-    let interval_ms = assignment_interval_ms::<P>(ctx, &group.id);
+    let interval_ms = P::assignment_interval_ms(ctx, &group.id);
     let age_ms = ctx.now.wall_ms.saturating_sub(group.epochs.assigned_at_ms);
     let left_ms = i64::from(interval_ms).saturating_sub(age_ms);
     // An assignment from a clock that was ahead must not delay the next one until its timestamp is reached.

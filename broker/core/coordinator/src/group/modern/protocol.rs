@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use broker_config::groups::MembershipConfig;
+use broker_config::groups::{AssignmentInterval, MembershipConfig};
 use controller::ApiError;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
@@ -95,6 +95,12 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
         value.map_or(config.heartbeat_ms, |ms| {
             ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
         })
+    }
+    /// Returns the minimum time between two assignments of a group.
+    fn assignment_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+        let AssignmentInterval { ms, ms_min, ms_max } = Self::membership(ctx.config).assignment;
+        let name = format!("{}.assignment.interval.ms", Self::NAME);
+        group_config(ctx, group_id, &name).map_or(ms, |value| value.min(ms_max).max(ms_min))
     }
     /// Returns the time that a member has to revoke partitions.
     fn rebalance_timeout_ms(metadata: &Self::MemberMetadata) -> i32;

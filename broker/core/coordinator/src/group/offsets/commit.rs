@@ -55,7 +55,7 @@ pub(crate) fn admit(
         // The member has no assignment in this generation yet, so it has nothing to commit.
         GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
         GroupState::Stable | GroupState::PreparingRebalance => {
-            ctx.renew_session(&group.id, member);
+            member.renew_session(ctx, &group.id);
             Ok(())
         }
         GroupState::Empty | GroupState::Dead => Ok(()),

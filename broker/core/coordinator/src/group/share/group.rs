@@ -9,6 +9,8 @@ use protocol_codec::{StrBytes, Uuid};
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
 use crate::group::share_states::StatePartitions;
+use crate::group::size::{self, MemberSize};
+use crate::runtime::budget::Size;
 
 pub(crate) type ShareGroup = ModernGroup<Share>;
 pub(crate) type Member = group::Member<Share>;
@@ -63,5 +65,15 @@ impl ShareGroup {
     /// Hashes the topic metadata that the assignment depends on.
     pub(super) fn hash_of(&self, image: &MetadataImage) -> i64 {
         topics::hash(image, self.topics(), false)
+    }
+}
+
+impl MemberSize for ShareMemberMetadata {
+    fn size(&self) -> Size {
+        Size::active(size::strings(self.rack_id.iter().chain([&self.client_id, &self.client_host])))
+    }
+
+    fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>> {
+        Some(&self.topics)
     }
 }

@@ -1,10 +1,13 @@
 //! The metadata of a streams group member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use protocol_codec::StrBytes;
 
+use crate::group::size::{self, MemberSize};
 use crate::group::task_assignor::TaskRole;
+use crate::runtime::budget::Size;
 
 /// Tasks of a subtopology, in one role.
 pub(crate) type TaskKey = (TaskRole, StrBytes);
@@ -31,5 +34,18 @@ impl StreamsMemberMetadata {
             || self.rack_id != before.rack_id
             || self.process_id != before.process_id
             || self.tags != before.tags
+    }
+}
+
+impl MemberSize for StreamsMemberMetadata {
+    fn size(&self) -> Size {
+        let names = [&self.client_id, &self.client_host, &self.process_id].into_iter();
+        let names = names.chain(&self.instance_id).chain(&self.rack_id);
+        let names = names.chain(self.endpoint.as_ref().map(|(host, _)| host));
+        Size::active(size::strings(names.chain(self.tags.keys()).chain(self.tags.values())))
+    }
+
+    fn topics(&self) -> Option<&Arc<BTreeSet<StrBytes>>> {
+        None
     }
 }
