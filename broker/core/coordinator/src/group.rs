@@ -1,17 +1,19 @@
 //! The group coordinator: groups of all protocols and their committed offsets, stored in `__consumer_offsets`.
 //!
-//! - [`machine`]: the pure state machine of one partition, with its [`event`] and [`record`] types
+//! A module uses only those on its own line and on the lines below it:
+//!
+//! - [`api`]: entry points for the request handlers; [`follow`]: reactions to metadata changes; [`view`]: group state for
+//!   metrics; [`sample`]: for the causes of lag
+//! - [`machine`]: the pure state machine of one partition
+//! - [`offsets`]: committed offsets; [`describe`]: describing, listing and deleting groups; [`measure`]: their memory use
 //! - [`kind`]: the protocol-independent interface of a group
+//! - [`consumer`] (KIP-848), [`streams`] (KIP-1071) and [`share`] (KIP-932) groups; [`modern`]: the code that they share
 //! - [`classic`]: the classic group protocol, one file per operation
-//! - [`modern`]: code shared by KIP-848 style groups: [`consumer`], [`streams`] (KIP-1071) and [`share`] (KIP-932)
-//! - [`offsets`]: committed offsets
-//! - [`assignor`]: server-side partition assignors
-//! - [`pattern`]: regex subscriptions
-//! - [`background_task`]: runs assignors and regex matching outside the state machine
-//! - [`describe`]: describing, listing and deleting groups; [`described`]: code shared by the describe APIs
-//! - [`api`]: entry points for the request handlers; [`follow`]: reactions to metadata changes
-//! - [`size`]: the memory use of a group; [`charges`]: the principal that it is charged to
-//! - [`view`]: group state for metrics; [`sample`]: for the causes of lag
+//! - [`context`]: what an operation may use besides its group; [`settings`]: the effective configs of a group
+//! - [`event`], [`record`] and [`timer`]: the inputs and outputs of the state machine
+//! - [`background_task`]: runs [`assignor`], [`task_assignor`] and the regex matching of [`pattern`] outside the state machine
+//! - [`size`]: estimates of memory use; [`charges`]: the principal that it is charged to
+//! - [`config`], [`metrics`], [`described`], [`subscription`], [`comparison`] and [`share_states`]: shared types
 //!
 //! The state machine runs in the coordinator [runtime](crate::runtime).
 

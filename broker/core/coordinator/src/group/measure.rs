@@ -8,8 +8,7 @@ use super::classic::group::ClassicGroup;
 use super::consumer::group::ConsumerGroup;
 use super::event::JoinRequest;
 use super::kind::Group;
-use super::modern::group::ModernGroup;
-use super::modern::protocol::Protocol;
+use super::modern::group::{ModernGroup, Protocol};
 use super::size::{
     AssignedSize as _, MemberSize as _, classic_assignment, classic_protocols, empty_group, member,
     share_partitions, strings, target_assignment, topic_names, topology,

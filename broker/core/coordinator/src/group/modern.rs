@@ -2,8 +2,7 @@
 //!
 //! The coordinator computes a target assignment, and each member converges on it through heartbeats, epoch by epoch.
 //!
-//! - [`group`]: the state of one group; [`state`]: its state names
-//! - [`protocol`]: the hooks that each protocol implements
+//! - [`group`]: the state of one group and the hooks that each protocol implements; [`state`]: its state names
 //! - [`joining`]: identifying the sender of a heartbeat and replacing static members
 //! - [`assigning`]: running the assignor and responding to heartbeats
 //! - [`leaving`]: leaving and expiration
@@ -21,7 +20,6 @@ pub(super) mod errors;
 pub(super) mod group;
 pub(super) mod joining;
 pub(super) mod leaving;
-pub(super) mod protocol;
 pub(super) mod reconciliation;
 pub(super) mod record;
 pub(super) mod replay;

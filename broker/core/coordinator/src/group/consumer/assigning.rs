@@ -17,7 +17,7 @@ use crate::group::context::Context;
 use crate::group::event::GroupResponse;
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
-use crate::group::modern::protocol::Protocol;
+use crate::group::modern::group::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::topics;
 use crate::group::size;

@@ -24,7 +24,7 @@ use crate::group::classic::member::ClassicMember;
 use crate::group::classic::rebalance;
 use crate::group::context::Context;
 use crate::group::modern::epochs::{Epochs, MemberEpochs};
-use crate::group::modern::protocol::Records;
+use crate::group::modern::group::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs, without_epochs};
 use crate::group::record::GroupRecord;
 use crate::runtime::machine::MachineRecord as _;

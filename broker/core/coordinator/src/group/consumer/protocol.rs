@@ -14,7 +14,7 @@ use super::{assigning, classic, replay};
 use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
-use crate::group::modern::protocol::{Protocol, TaskOutcome};
+use crate::group::modern::group::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
 
 impl Protocol for Consumer {

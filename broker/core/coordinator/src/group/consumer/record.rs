@@ -14,7 +14,7 @@ use protocol_codec::{StrBytes, Uuid};
 use super::group::{Consumer, ConsumerGroup, ResolvedRegex};
 use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
-use crate::group::modern::protocol::Records;
+use crate::group::modern::group::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;

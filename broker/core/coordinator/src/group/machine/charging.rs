@@ -7,7 +7,7 @@ use crate::group::charges::Change;
 use crate::group::consumer::group::Consumer;
 use crate::group::event::{Event, Outcome};
 use crate::group::measure;
-use crate::group::modern::protocol::Protocol as _;
+use crate::group::modern::group::Protocol as _;
 use crate::group::record::GroupRecord;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;

@@ -11,8 +11,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::error;
 
 use super::errors::unknown_member;
-use super::group::{ModernGroup, PendingRequest};
-use super::protocol::{Assignment, Protocol, TaskOutcome};
+use super::group::{Assignment, ModernGroup, PendingRequest, Protocol, TaskOutcome};
 use super::reconciliation::{self, MemberState, PartitionSet};
 use crate::group::background_task::{BackgroundTask, TaskResult};
 use crate::group::context::Context;

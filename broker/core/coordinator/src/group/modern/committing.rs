@@ -6,8 +6,7 @@
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::offset_commit::Request;
 
-use super::group::{Member, ModernGroup};
-use super::protocol::Protocol;
+use super::group::{Member, ModernGroup, Protocol};
 use crate::group::event::OffsetFetch;
 
 /// The first OffsetCommit version that supports member epochs.

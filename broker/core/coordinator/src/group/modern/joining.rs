@@ -6,8 +6,7 @@ use tracing::info;
 
 use super::epochs::{EpochMatch, JOIN_EPOCH, MemberEpochs, STATIC_LEAVE_EPOCH};
 use super::errors::{fenced_instance, unknown_instance, unknown_member, unreleased_instance};
-use super::group::{Member, ModernGroup};
-use super::protocol::Protocol;
+use super::group::{Member, ModernGroup, Protocol};
 use super::reconciliation::{CurrentAssignment, PartitionSet};
 use crate::group::context::Context;
 use crate::group::size;

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use protocol_codec::StrBytes;
 
 use super::epochs::MemberEpochs;
-use super::group::ModernGroup;
-use super::protocol::Protocol;
+use super::group::{ModernGroup, Protocol};
 use super::reconciliation::{CurrentAssignment, MemberState, PartitionEpochs, PartitionSet};
 use crate::group::context::Context;
 use crate::group::record::GroupRecord;

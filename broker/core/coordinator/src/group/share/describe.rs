@@ -12,7 +12,7 @@ use protocol_codec::messages::share_group_describe::{
 use super::group::{Share, ShareGroup};
 use crate::group::assignor::Partitions;
 use crate::group::described::classic_member;
-use crate::group::modern::protocol::Protocol as _;
+use crate::group::modern::group::Protocol as _;
 use crate::group::modern::reconciliation;
 
 impl ShareGroup {

@@ -13,7 +13,7 @@ use super::{assigning, replay, states};
 use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
-use crate::group::modern::protocol::{Protocol, TaskOutcome};
+use crate::group::modern::group::{Protocol, TaskOutcome};
 use crate::group::modern::state::ModernGroupState;
 
 impl Protocol for Share {

@@ -14,7 +14,7 @@ use crate::group::context::Context;
 use crate::group::event::{GroupResponse, StreamsResponse};
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
-use crate::group::modern::protocol::Protocol;
+use crate::group::modern::group::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::settings::streams as settings;
 use crate::group::task_assignor::{StreamsGroupSpec, StreamsMemberSpec, TaskRole};

@@ -19,11 +19,11 @@ use crate::group::context::Context;
 use crate::group::event::{StreamsHeartbeat, StreamsResponse};
 use crate::group::modern::assigning::respond_when_ready;
 use crate::group::modern::epochs::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::group::modern::group::Records;
 use crate::group::modern::joining::{
     HeartbeatSender, SenderKind, identify, record_heartbeat, replace,
 };
 use crate::group::modern::leaving;
-use crate::group::modern::protocol::Records;
 use crate::group::size;
 use crate::group::task_assignor::Tasks;
 use crate::runtime::Token;

@@ -16,7 +16,7 @@ use super::{assigning, replay};
 use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
-use crate::group::modern::protocol::{Protocol, TaskOutcome};
+use crate::group::modern::group::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::state::ModernGroupState;
 use crate::group::task_assignor::TaskRole;

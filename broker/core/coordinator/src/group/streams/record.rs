@@ -13,7 +13,7 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 use super::group::{AssignmentBasis, Streams, StreamsGroup};
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::topology::Topology;
-use crate::group::modern::protocol::Records;
+use crate::group::modern::group::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;

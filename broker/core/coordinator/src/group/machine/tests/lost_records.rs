@@ -14,7 +14,7 @@ use crate::group::consumer::member::Subscription;
 use crate::group::kind::Group;
 use crate::group::machine::GroupMachine;
 use crate::group::modern::epochs::MemberEpochs;
-use crate::group::modern::protocol::Records;
+use crate::group::modern::group::Records;
 use crate::group::modern::reconciliation::CurrentAssignment;
 use crate::group::record::GroupRecord;
 use crate::runtime::StateMachine;

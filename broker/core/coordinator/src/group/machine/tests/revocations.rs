@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use protocol_codec::StrBytes;
 
-use crate::group::modern::group::ModernGroup;
-use crate::group::modern::protocol::Protocol;
+use crate::group::modern::group::{ModernGroup, Protocol};
 use crate::group::modern::reconciliation::MemberState;
 
 /// The rebalance timeout of all test clients.
