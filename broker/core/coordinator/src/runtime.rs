@@ -29,7 +29,8 @@ pub mod timer;
 mod write_queue;
 
 pub use self::coordinator::await_reply;
-pub use self::coordinator::{CoordinatorClock, CoordinatorRuntime, ShardTask};
+pub use self::coordinator::{CoordinatorRuntime, ShardTask};
+pub use self::shared::CoordinatorClock;
 pub use machine::{EventOutcome, Now, StateMachine, Token};
 pub use partition::partition_for;
 pub use shard::Reply;

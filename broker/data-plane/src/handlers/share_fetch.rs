@@ -7,11 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_coordinator::share::pace::Allowance;
-use broker_coordinator::share::partition::acquire::AcquireRequest;
-use broker_coordinator::share::session::{
-    self, FINAL_EPOCH, SessionMember, SessionPartitions, TopicIdPartition,
-};
+use broker_coordinator::share::key::TopicIdPartition;
+use broker_coordinator::share::partition::acquire::{AcquireRequest, Allowance};
+use broker_coordinator::share::session::{self, FINAL_EPOCH, SessionMember, SessionPartitions};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::share_fetch::{

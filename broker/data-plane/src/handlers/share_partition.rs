@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::key::{ShareKey, TopicIdPartition};
 use broker_coordinator::share::pace::Pace;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
-use broker_coordinator::share::session::{SessionMember, TopicIdPartition};
+use broker_coordinator::share::session::SessionMember;
 use broker_replication::Leadership;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};

@@ -16,10 +16,10 @@ use tokio::sync::oneshot;
 
 use super::budget::Owner;
 use super::log::CoordinatorLog;
-use super::machine::{Now, StateMachine, Token};
+use super::machine::{StateMachine, Token};
 use super::partition_for;
 use super::shard::{Access, NEVER, Reply, Shard, ShardNumber};
-use super::shared::{RuntimeState, ShardSlot};
+use super::shared::{CoordinatorClock, RuntimeState, ShardSlot};
 
 /// Waits without a timeout for a shard's reply, which may depend on other members or on the disk.
 ///
@@ -29,9 +29,6 @@ pub async fn await_reply<A>(waiter: Result<oneshot::Receiver<Reply<A>>, ErrorCod
     // A shard replies to every request, even when it closes.
     waiter?.await.unwrap_or(Err(ErrorCode::NotCoordinator))
 }
-
-/// Returns the current time. Tests supply their own clock.
-pub type CoordinatorClock = Arc<dyn Fn() -> Now + Send + Sync>;
 
 /// A background task and the shard that scheduled it.
 #[derive(Debug, Clone)]

@@ -1,39 +1,30 @@
 //! Schedules partition loads on a bounded number of blocking threads, and retries failed ones.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use protocol_codec::ErrorCode;
 use tracing::{error, info};
 
 use super::load::load;
-use super::log::ReplayError;
+use super::log::{AppendError, ReplayError};
 use super::machine::StateMachine;
-use super::shared::RuntimeState;
+use super::shard::{Shard, ShardInfo, ShardNumber, ShardOwner};
+use super::shared::{RuntimeState, ShardSlot};
 
 /// The backoff after a failed load.
 const RELOAD_DELAY_MS: i64 = 10_000;
 
 /// The backoff while the leader of a partition is suspended, for example because its broker is isolated.
-pub(super) const SUSPENDED_DELAY_MS: i64 = 250;
+const SUSPENDED_DELAY_MS: i64 = 250;
 
 /// The minimum time between two reloads of a partition whose shard has failed.
 const RELOAD_INTERVAL_MS: i64 = 500;
 
 /// The maximum number of concurrent loads.
 const LOADERS_MAX: usize = 4;
-
-#[derive(Default)]
-pub(super) struct Loads {
-    pub(super) queue: VecDeque<(i32, i32)>,
-    /// The number of running loader threads.
-    pub(super) running: usize,
-    /// Failed loads, as retry time, partition and leader epoch.
-    pub(super) retry: BTreeSet<(i64, i32, i32)>,
-    /// The earliest time of the next reload, by partition.
-    next_reload_ms: BTreeMap<i32, i64>,
-}
 
 impl<M: StateMachine> RuntimeState<M> {
     pub(super) fn queue_load(&self, partition: i32, epoch: i32) {
@@ -113,6 +104,44 @@ impl<M: StateMachine> RuntimeState<M> {
             }
             Err(error) => self.schedule_retry(partition, epoch, &error),
         }
+    }
+
+    /// Activates a loaded state machine, unless leadership changed during the load.
+    pub(super) fn activate(self: &Arc<Self>, partition: i32, epoch: i32, mut machine: M) {
+        let image = self.image.lock().clone();
+        machine.on_metadata(self.now(), &image);
+        let number = ShardNumber(self.shards_started.fetch_add(1, Ordering::Relaxed));
+        let info = ShardInfo { partition, epoch, number };
+        let owner: Arc<dyn ShardOwner> = Arc::clone(self) as _;
+        let shard = Shard::start(info, machine, Arc::clone(&self.log), owner, self.now());
+        let mut slots = self.slots.write();
+        // Check under the lock, so that a shard that fails later is already in `slots` and gets reloaded.
+        match shard.failure() {
+            None => {}
+            Some(AppendError::NotLeader) => {
+                drop(slots);
+                // The load does nothing if another broker is now the leader.
+                return self.load_after(SUSPENDED_DELAY_MS, partition, epoch);
+            }
+            Some(error) => {
+                drop(slots);
+                return self.schedule_retry(partition, epoch, &error);
+            }
+        }
+        if slots.get(&partition).is_some_and(|slot| slot.is_loading(epoch)) {
+            slots.insert(partition, ShardSlot::Active(Arc::clone(&shard)));
+            // The shard may have scheduled tasks before it was in `slots`.
+            self.tasks_ready(partition);
+        } else {
+            shard.close(ErrorCode::NotCoordinator);
+        }
+        drop(slots);
+        // A concurrent metadata update may have missed this shard.
+        let newest = self.image.lock().clone();
+        if !Arc::ptr_eq(&newest, &image) {
+            shard.on_metadata(self.now(), &newest);
+        }
+        self.wake.notify.notify_one();
     }
 
     pub(super) fn schedule_retry(&self, partition: i32, epoch: i32, error: &dyn fmt::Display) {

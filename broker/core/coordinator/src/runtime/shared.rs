@@ -1,6 +1,6 @@
 //! The state that a coordinator's handles share: the shards of the partitions it leads, and the timer task's wake-up.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 
@@ -9,11 +9,12 @@ use parking_lot::{Mutex, RwLock};
 use protocol_codec::ErrorCode;
 use tokio::sync::Notify;
 
-use super::coordinator::CoordinatorClock;
-use super::loading::{Loads, SUSPENDED_DELAY_MS};
-use super::log::{AppendError, CoordinatorLog};
+use super::log::CoordinatorLog;
 use super::machine::{Now, StateMachine};
-use super::shard::{NEVER, Shard, ShardInfo, ShardNumber, ShardOwner};
+use super::shard::{NEVER, Shard, ShardNumber, ShardOwner};
+
+/// Returns the current time. Tests supply their own clock.
+pub type CoordinatorClock = Arc<dyn Fn() -> Now + Send + Sync>;
 
 pub(super) struct RuntimeState<M: StateMachine> {
     pub(super) config: Arc<M::Config>,
@@ -37,6 +38,18 @@ pub(super) struct RuntimeState<M: StateMachine> {
 pub(super) enum ShardSlot<M: StateMachine> {
     Loading { epoch: i32 },
     Active(Arc<Shard<M>>),
+}
+
+/// The partitions that are waiting to be loaded.
+#[derive(Default)]
+pub(super) struct Loads {
+    pub(super) queue: VecDeque<(i32, i32)>,
+    /// The number of running loader threads.
+    pub(super) running: usize,
+    /// Failed loads, as retry time, partition and leader epoch.
+    pub(super) retry: BTreeSet<(i64, i32, i32)>,
+    /// The earliest time of the next reload, by partition.
+    pub(super) next_reload_ms: BTreeMap<i32, i64>,
 }
 
 /// Wakes the timer task.
@@ -141,44 +154,6 @@ impl<M: StateMachine> RuntimeState<M> {
         let deadline_ms = soonest.min(retry);
         self.wake.armed_ms.store(deadline_ms, Ordering::SeqCst);
         deadline_ms
-    }
-
-    /// Activates a loaded state machine, unless leadership changed during the load.
-    pub(super) fn activate(self: &Arc<Self>, partition: i32, epoch: i32, mut machine: M) {
-        let image = self.image.lock().clone();
-        machine.on_metadata(self.now(), &image);
-        let number = ShardNumber(self.shards_started.fetch_add(1, Ordering::Relaxed));
-        let info = ShardInfo { partition, epoch, number };
-        let owner: Arc<dyn ShardOwner> = Arc::clone(self) as _;
-        let shard = Shard::start(info, machine, Arc::clone(&self.log), owner, self.now());
-        let mut slots = self.slots.write();
-        // Check under the lock, so that a shard that fails later is already in `slots` and gets reloaded.
-        match shard.failure() {
-            None => {}
-            Some(AppendError::NotLeader) => {
-                drop(slots);
-                // The load does nothing if another broker is now the leader.
-                return self.load_after(SUSPENDED_DELAY_MS, partition, epoch);
-            }
-            Some(error) => {
-                drop(slots);
-                return self.schedule_retry(partition, epoch, &error);
-            }
-        }
-        if slots.get(&partition).is_some_and(|slot| slot.is_loading(epoch)) {
-            slots.insert(partition, ShardSlot::Active(Arc::clone(&shard)));
-            // The shard may have scheduled tasks before it was in `slots`.
-            self.tasks_ready(partition);
-        } else {
-            shard.close(ErrorCode::NotCoordinator);
-        }
-        drop(slots);
-        // A concurrent metadata update may have missed this shard.
-        let newest = self.image.lock().clone();
-        if !Arc::ptr_eq(&newest, &image) {
-            shard.on_metadata(self.now(), &newest);
-        }
-        self.wake.notify.notify_one();
     }
 }
 

@@ -6,6 +6,9 @@ use protocol_codec::{StrBytes, Uuid};
 
 use crate::runtime::owned::owned_str;
 
+/// A topic ID and a partition index.
+pub type TopicIdPartition = (Uuid, i32);
+
 /// Identifies a share partition: one topic partition as consumed by one share group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ShareKey {

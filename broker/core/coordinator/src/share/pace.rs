@@ -9,8 +9,9 @@
 
 use broker_config::share_group::SharePartitionConfig;
 
+use super::key::TopicIdPartition;
 use super::partition::acknowledge::{Ack, AckType};
-use super::session::TopicIdPartition;
+use super::partition::acquire::Allowance;
 
 /// An acquisition may take this many times as long as a single record, so that the fixed cost is at most 5 %.
 const TARGET_FACTOR: i64 = 20;
@@ -38,20 +39,6 @@ const LOCK_FACTOR_MAX: i64 = 5;
 
 /// The number of partitions whose acknowledgements a measurement waits for. It bounds the memory of a session.
 const MEASURED_PARTITIONS_MAX: usize = 8;
-
-/// The limit and the lock duration for one fetch of a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Allowance {
-    /// The number of records that is not exceeded, even to complete a batch of the log.
-    pub records: i64,
-    /// The time by which the locks exceed the group's lock duration.
-    pub extra_lock_ms: i64,
-}
-
-impl Allowance {
-    /// Kafka's behaviour.
-    pub const UNLIMITED: Self = Self { records: i64::MAX, extra_lock_ms: 0 };
-}
 
 /// The measured speed of one member.
 #[derive(Debug, Default)]

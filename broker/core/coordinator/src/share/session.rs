@@ -13,6 +13,7 @@ use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
+use super::key::TopicIdPartition;
 use super::pace::Pace;
 use crate::runtime::owned::owned_str;
 
@@ -24,9 +25,6 @@ pub const FINAL_EPOCH: i32 = -1;
 
 /// The maximum number of partitions per session.
 const PARTITIONS_MAX: usize = 100_000;
-
-/// A topic ID and a partition index.
-pub type TopicIdPartition = (Uuid, i32);
 
 /// The group and member ID that identify a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -12,10 +12,23 @@ use broker_config::share_group::SharePartitionConfig;
 
 use super::{AcquisitionLock, DeliveryState, InFlightBatch, InFlightState, SharePartition};
 use crate::share::offset_ranges::OffsetRange;
-use crate::share::pace::Allowance;
 
 /// The maximum number of ranges after an incomplete record. This many fit into one record of the share coordinator.
 pub(super) const RANGES_MAX: usize = 40_000;
+
+/// The limit and the lock duration for one fetch of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Allowance {
+    /// The number of records that is not exceeded, even to complete a batch of the log.
+    pub records: i64,
+    /// The time by which the locks exceed the group's lock duration.
+    pub extra_lock_ms: i64,
+}
+
+impl Allowance {
+    /// Kafka's behaviour.
+    pub const UNLIMITED: Self = Self { records: i64::MAX, extra_lock_ms: 0 };
+}
 
 /// The parameters of a member's acquisition.
 #[derive(Debug, Clone)]

@@ -7,10 +7,9 @@ mod throttling;
 use broker_config::share_group::SharePartitionConfig;
 
 use super::acknowledge::{Ack, AckError, AckType};
-use super::acquire::{AcquireRequest, Acquired, LogBatch};
+use super::acquire::{AcquireRequest, Acquired, Allowance, LogBatch};
 use super::{ArchiveReason, SharePartition};
 use crate::share::offset_ranges::OffsetRanges;
-use crate::share::pace::Allowance;
 use crate::share::state::{PersistedState, RecordState, StateBatch};
 
 pub(in crate::share) const CONFIG: SharePartitionConfig = SharePartitionConfig {

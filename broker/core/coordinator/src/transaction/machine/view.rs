@@ -4,8 +4,8 @@ use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::TransactionMachine;
-use super::event::Now;
 use super::state::{Transaction, TransactionState};
+use crate::runtime::Now;
 
 /// The filters of ListTransactions. An ID must match all of them.
 #[derive(Debug, Clone, PartialEq)]
