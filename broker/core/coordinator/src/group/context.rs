@@ -5,7 +5,7 @@ use std::sync::Arc;
 use controller::MetadataImage;
 use protocol_codec::ErrorCode;
 use protocol_codec::StrBytes;
-use protocol_codec::messages::{heartbeat, join_group, sync_group};
+use protocol_codec::messages::{join_group, sync_group};
 use protocol_codec::records::Compression;
 use protocol_codec::records::compression::compress;
 
@@ -98,10 +98,5 @@ impl Context<'_> {
     pub(super) fn reply_sync_error(&mut self, token: Token, error: ErrorCode) {
         let response = sync_group::Response { error_code: error.into(), ..Default::default() };
         self.out.reply(token, GroupResponse::Sync(response));
-    }
-
-    pub(super) fn reply_heartbeat(&mut self, token: Token, error: ErrorCode) {
-        let response = heartbeat::Response { error_code: error.into(), ..Default::default() };
-        self.out.reply(token, GroupResponse::Heartbeat(response));
     }
 }

@@ -23,7 +23,6 @@ mod consumers;
 mod members;
 mod modern;
 mod partition_counts;
-mod replay_order;
 mod shares;
 mod streams;
 #[cfg(test)]
@@ -237,7 +236,7 @@ impl StateMachine for GroupMachine {
             // The cleanup retries the updates that a pending offset or the memory limit has prevented.
             counts_all |= matches!(timer, TimerKey::PartitionCounts | TimerKey::Cleanup);
             let before = out.records.len();
-            let is_replayed = replay_order::timer_replays_at_once(&timer, &self.groups);
+            let is_replayed = self.replays_timer_at_once(&timer);
             self.mark_timer(&timer);
             self.on_timer(now, &mut out, timer);
             let replayed = if is_replayed { out.records.len() } else { before };
@@ -255,7 +254,7 @@ impl GroupMachine {
     #[allow(clippy::too_many_lines, reason = "one arm for each event")]
     fn dispatch(&mut self, now: Now, event: Event) -> Outcome {
         let mut out = Outcome::default();
-        let is_replayed = replay_order::event_replays_at_once(&event, &self.groups);
+        let is_replayed = self.replays_event_at_once(&event);
         match event {
             Event::Join(token, join) => {
                 let out = self.join(now, token, &join);
@@ -442,6 +441,58 @@ impl GroupMachine {
         for member in group.members.keys().chain(group.pending_join.iter()) {
             let key = TimerKey::Session { group: group.id.clone(), member: member.clone() };
             self.timers.cancel(&key);
+        }
+    }
+
+    /// Returns whether the records of an event are replayed as they are written, as KIP-848 style groups do. Other
+    /// records are replayed at the end of the event.
+    fn replays_event_at_once(&self, event: &Event) -> bool {
+        match event {
+            Event::ConsumerHeartbeat(..)
+            | Event::ShareHeartbeat(..)
+            | Event::StreamsHeartbeat(..)
+            | Event::DeleteShares(..)
+            | Event::BumpShareEpoch(..)
+            | Event::InitializeShares(..)
+            | Event::TaskDone { .. } => true,
+            // In a KIP-848 style group, this comes from a classic member or an admin client.
+            Event::Leave(_, request) => {
+                self.groups.get(&request.group_id).is_some_and(|group| group.classic().is_none())
+            }
+            Event::Join(..)
+            | Event::Sync(..)
+            | Event::Heartbeat(..)
+            | Event::OffsetCommit(..)
+            | Event::CopyOffsets { .. }
+            | Event::OffsetFetch(..)
+            | Event::OffsetDelete(..)
+            | Event::DescribeGroups(..)
+            | Event::ListGroups(..)
+            | Event::DeleteGroups(..)
+            | Event::DescribeConsumers(..)
+            | Event::RenewSession { .. }
+            | Event::DescribeStreams(..)
+            | Event::DescribeShares(..)
+            | Event::ShareStates { .. }
+            | Event::TxnOffsetCommit(..)
+            | Event::EndTransaction(..)
+            | Event::TopicsDeleted(_)
+            | Event::SetHabit(..) => false,
+        }
+    }
+
+    /// Returns whether the records that a timer causes are replayed as they are written.
+    fn replays_timer_at_once(&self, timer: &TimerKey) -> bool {
+        match timer {
+            TimerKey::Session { group, .. } => {
+                self.groups.get(group).is_some_and(|group| group.classic().is_none())
+            }
+            TimerKey::Revocation { .. }
+            | TimerKey::Assignment { .. }
+            | TimerKey::InitialRebalance { .. }
+            | TimerKey::Refresh
+            | TimerKey::PartitionCounts => true,
+            TimerKey::Join { .. } | TimerKey::Sync { .. } | TimerKey::Cleanup => false,
         }
     }
 

@@ -20,15 +20,6 @@ const MEMBER_ID_SUFFIX_BYTES: usize = 37;
 
 /// Measures a group without its offsets.
 pub(super) fn of_group(group: &Group) -> GroupSize {
-    GroupSize {
-        state: without_assignment(group),
-        assignment: of_assignment(group),
-        is_rebalancing: group.is_rebalancing(),
-    }
-}
-
-/// Returns the size of a group without its assignment and its offsets.
-fn without_assignment(group: &Group) -> Size {
     let contents = match group {
         Group::Classic(group) => classic_group(group),
         Group::Consumer(group) => {
@@ -40,17 +31,14 @@ fn without_assignment(group: &Group) -> Size {
             members(group) + group.specific.topology.as_deref().map_or(Size::ZERO, topology)
         }
         Group::Share(group) => {
-            let topics = group
-                .specific
-                .states
-                .initialized
-                .values()
-                .chain(group.specific.states.initializing.values());
+            let states = &group.specific.states;
+            let topics = states.initialized.values().chain(states.initializing.values());
             let count = topics.map(|topic| topic.partitions.len()).sum();
             members(group) + share_partitions(&group.id, count)
         }
     };
-    empty_group(group.id()) + contents
+    let state = empty_group(group.id()) + contents;
+    GroupSize { state, assignment: of_assignment(group), is_rebalancing: group.is_rebalancing() }
 }
 
 /// Returns the active bytes of a group's assignment.

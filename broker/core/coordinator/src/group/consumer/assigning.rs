@@ -8,7 +8,7 @@ use protocol_codec::messages::consumer_group_heartbeat::{Assignment, Response, T
 use protocol_codec::{StrBytes, Uuid};
 use tracing::{error, info};
 
-use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind, ResolvedRegex};
+use super::group::{Consumer, ConsumerGroup, ResolvedRegex};
 use super::member::Subscription;
 use super::record;
 use crate::group::assignor;
@@ -188,19 +188,6 @@ fn assignment(assigned: &PartitionEpochs<Uuid>) -> Assignment {
         partitions: partitions.keys().copied().collect(),
     });
     Assignment { topic_partitions: topics.collect() }
-}
-
-/// Fails a pending heartbeat or JoinGroup.
-pub(super) fn reject_pending(
-    ctx: &mut Context<'_>,
-    member_id: &StrBytes,
-    pending: &PendingRequest,
-    error: &ApiError,
-) {
-    match pending.kind {
-        RequestKind::Heartbeat { .. } => reject(ctx, pending.token, error),
-        RequestKind::Join => ctx.reply_join_error(pending.token, member_id, error.code),
-    }
 }
 
 /// Fails a heartbeat.

@@ -134,7 +134,10 @@ impl Protocol for Consumer {
         pending: &PendingRequest,
         error: &ApiError,
     ) {
-        assigning::reject_pending(ctx, member_id, pending, error);
+        match pending.kind {
+            RequestKind::Heartbeat { .. } => assigning::reject(ctx, pending.token, error),
+            RequestKind::Join => ctx.reply_join_error(pending.token, member_id, error.code),
+        }
     }
 
     fn has_consistent_owners(group: &ConsumerGroup) -> bool {

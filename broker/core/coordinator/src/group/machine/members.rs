@@ -109,7 +109,8 @@ impl GroupMachine {
             }
             Some(Group::Share(_) | Group::Streams(_)) | None => ErrorCode::UnknownMemberId,
         };
-        ctx.reply_heartbeat(token, error);
+        let response = heartbeat::Response { error_code: error.into(), ..Default::default() };
+        ctx.out.reply(token, GroupResponse::Heartbeat(response));
     }
 
     pub(super) fn leave(
