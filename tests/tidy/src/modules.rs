@@ -1,4 +1,7 @@
-//! Checks the dependencies between the top-level modules of each crate. Test code is ignored.
+//! Checks the dependencies between the modules of each crate. Test code is ignored.
+//!
+//! A module uses a sibling if it or one of its descendants names an item in that sibling, directly or through an import
+//! or re-export of an ancestor. A parent and its children may use each other. Method calls are not visible to this check.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +21,24 @@ const STORAGE_LAYERS: [&str; 9] = [
     "inspect",
 ];
 
+/// The directories of the crates in which siblings form no cycle at any depth. In the others, only the top level is checked.
+const ACYCLIC_AT_EVERY_DEPTH: &[&str] = &["broker/core/coordinator"];
+
+/// A path from the crate root.
+type Path = Vec<String>;
+
+/// The location of one use, by user and used module.
+type Edges = BTreeMap<(String, String), String>;
+
 /// The product code of one crate.
 #[derive(Default)]
 struct Crate {
-    top_level: BTreeSet<String>,
-    /// The top-level module of each name that `lib.rs` imports or re-exports.
-    reexports: BTreeMap<String, String>,
-    /// Maps a top-level module and a name in the crate root to the location of one use.
-    uses: BTreeMap<(String, String), String>,
+    /// All modules except the root.
+    modules: BTreeSet<Path>,
+    /// Maps the path of each imported or re-exported name to its origin.
+    imports: BTreeMap<Path, Path>,
+    /// Maps a module and a path that it names to the location of one use.
+    uses: BTreeMap<(Path, Path), String>,
 }
 
 impl Crate {
@@ -45,7 +58,7 @@ impl Crate {
     }
 
     /// Records one file, and returns the paths of the modules that it declares in other files.
-    fn add_file(&mut self, file: &str, source: &str, mut module: Vec<String>) -> Vec<Vec<String>> {
+    fn add_file(&mut self, file: &str, source: &str, mut module: Path) -> Vec<Path> {
         let tokens = product_code(source);
         // For each open brace, whether it starts an inline module.
         let mut braces = Vec::new();
@@ -55,7 +68,17 @@ impl Crate {
             if is_path || token.text == "use" {
                 rest = if is_path { rest } else { after };
                 for (path, name) in parse_paths(&mut rest) {
-                    self.add_path(&module, &path, name, format!("{file}:{}", token.line));
+                    let path = absolute(&module, &path);
+                    let location = format!("{file}:{}", token.line);
+                    let hides_target = path == ["*"] || (module.is_empty() && name == "*");
+                    assert!(
+                        !hides_target,
+                        "{location}: a glob import at the crate root hides dependencies"
+                    );
+                    if !is_path {
+                        self.imports.insert(absolute(&module, &[name]), path.clone());
+                    }
+                    self.uses.entry((module.clone(), path)).or_insert(location);
                 }
                 continue;
             }
@@ -64,7 +87,7 @@ impl Crate {
                 ("mod", [name, next, after @ ..]) if matches!(next.text, ";" | "{") => {
                     rest = after;
                     module.push(name.text.to_owned());
-                    self.top_level.insert(module[0].clone());
+                    self.modules.insert(module.clone());
                     if next.text == "{" {
                         braces.push(true);
                     } else {
@@ -80,69 +103,103 @@ impl Crate {
         children
     }
 
-    fn add_path(&mut self, module: &[String], path: &[&str], name: &str, location: String) {
-        let mut absolute: Vec<&str> = module.iter().map(String::as_str).collect();
-        for segment in path {
-            match *segment {
-                "crate" => absolute.clear(),
-                "super" => absolute.truncate(absolute.len() - 1),
-                "self" => {}
-                other => absolute.push(other),
+    /// Returns the module that `user` depends on by naming `path`. The imports of its ancestors are followed.
+    fn resolve(&self, user: &[String], path: &[String]) -> Path {
+        let mut path = path.to_vec();
+        let mut followed = BTreeSet::new();
+        loop {
+            let depth =
+                (1..=path.len()).take_while(|end| self.modules.contains(&path[..*end])).count();
+            let origin = path.get(..=depth).and_then(|name| self.imports.get(name));
+            match origin {
+                Some(origin) if user.starts_with(&path[..depth]) && followed.insert(origin) => {
+                    path = [origin, &path[depth + 1..]].concat();
+                }
+                _ => return path[..depth].to_vec(),
             }
-        }
-        let Some(target) = layer_of(&absolute) else { return };
-        let hides_target = target == "*" || (module.is_empty() && name == "*");
-        assert!(!hides_target, "{location}: a glob import at the crate root hides dependencies");
-        if let Some(user) = layer_of(module) {
-            self.uses.entry((user, target)).or_insert(location);
-        } else {
-            self.reexports.insert(name.to_owned(), target);
         }
     }
 
-    /// Returns each dependency between two top-level modules as user, used module and location.
-    fn edges(&self) -> Vec<(&str, &str, &str)> {
-        let edges = self.uses.iter().filter_map(|((user, name), location)| {
-            let used = self.top_level.get(name);
-            let used = used.or_else(|| self.top_level.get(self.reexports.get(name)?))?;
-            (used != user).then_some((user.as_str(), used.as_str(), location.as_str()))
+    /// Returns the dependencies between the pairs of modules that `pair` derives from a user and a used module.
+    fn edges(&self, pair: fn(&[String], &[String]) -> Option<(String, String)>) -> Edges {
+        let edges = self.uses.iter().filter_map(|((user, path), location)| {
+            Some((pair(user, &self.resolve(user, path))?, location.clone()))
         });
         edges.collect()
-    }
-
-    /// Describes every dependency that is part of a cycle.
-    fn cycles(&self) -> Vec<String> {
-        let edges = self.edges();
-        let reaches = |start: &str, goal: &str| {
-            let (mut seen, mut stack) = (BTreeSet::new(), vec![start]);
-            while let Some(module) = stack.pop() {
-                let next = edges.iter().filter(|edge| edge.0 == module).map(|edge| edge.1);
-                stack.extend(next.filter(|next| seen.insert(*next)));
-            }
-            seen.contains(goal)
-        };
-        edges.iter().filter(|(user, used, _)| reaches(used, user)).map(describe).collect()
     }
 
     /// Describes every use of a module that comes later in `layers` than its user.
     fn layer_violations(&self, layers: &[&str]) -> Vec<String> {
         let layer = |module: &str| layers.iter().position(|name| *name == module);
-        let edges = self.edges();
-        let upward = edges.iter().filter(|e| layer(e.0).is_some() && layer(e.0) < layer(e.1));
+        let edges = self.edges(top_level);
+        let upward = edges
+            .iter()
+            .filter(|((user, used), _)| layer(user).is_some() && layer(user) < layer(used));
         upward.map(describe).collect()
     }
+
+    /// Returns the locations of glob imports from an ancestor or a descendant, which could hide the use of a sibling.
+    fn hiding_globs(&self) -> Vec<String> {
+        let globs = self.uses.iter().filter(|((user, path), _)| {
+            path.split_last().is_some_and(|(name, from)| {
+                let is_related = user.starts_with(from) || from.starts_with(user);
+                name == "*" && is_related && self.modules.contains(from)
+            })
+        });
+        globs.map(|(_, location)| location.clone()).collect()
+    }
+}
+
+/// Converts a path in `module` to a path from the crate root. A path of another crate ends up below `module`.
+fn absolute(module: &[String], path: &[&str]) -> Path {
+    let mut absolute = module.to_vec();
+    for segment in path {
+        match *segment {
+            "crate" => absolute.clear(),
+            "super" => absolute.truncate(absolute.len() - 1),
+            "self" => {}
+            other => absolute.push(other.to_owned()),
+        }
+    }
+    absolute
+}
+
+/// Returns the top-level modules that contain two modules, if they differ.
+fn top_level(user: &[String], used: &[String]) -> Option<(String, String)> {
+    layer_of(user).zip(layer_of(used)).filter(|(user, used)| user != used)
+}
+
+/// Returns the siblings that contain two modules, or `None` if one module contains the other.
+fn siblings(user: &[String], used: &[String]) -> Option<(String, String)> {
+    let depth = user.iter().zip(used).position(|(left, right)| left != right)?;
+    Some((user[..=depth].join("::"), used[..=depth].join("::")))
 }
 
 /// Returns the top-level module that a path belongs to. In the controller, `features::NAME::image` is a part of `image`.
-fn layer_of(path: &[impl AsRef<str>]) -> Option<String> {
-    let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
-    match path[..] {
-        ["features", _, "image", ..] => Some("image".to_owned()),
-        _ => path.first().map(|first| (*first).to_owned()),
+fn layer_of(path: &[String]) -> Option<String> {
+    match path {
+        [features, _, image, ..] if features == "features" && image == "image" => {
+            Some(image.clone())
+        }
+        _ => path.first().cloned(),
     }
 }
 
-fn describe((user, used, location): &(&str, &str, &str)) -> String {
+/// Describes every dependency that is part of a cycle.
+fn cycles(edges: &Edges) -> Vec<String> {
+    let reaches = |start: &str, goal: &str| {
+        let mut seen = BTreeSet::new();
+        let mut stack = vec![start];
+        while let Some(module) = stack.pop() {
+            let next = edges.keys().filter(|edge| edge.0 == module).map(|edge| edge.1.as_str());
+            stack.extend(next.filter(|next| seen.insert(*next)));
+        }
+        seen.contains(goal)
+    };
+    edges.iter().filter(|((user, used), _)| reaches(used, user)).map(describe).collect()
+}
+
+fn describe(((user, used), location): (&(String, String), &String)) -> String {
     format!("{location}: {user} uses {used}")
 }
 
@@ -188,14 +245,27 @@ fn product_crates() -> impl Iterator<Item = &'static str> {
 fn no_crate_has_a_module_cycle() {
     for directory in product_crates() {
         let rule = format!("the top-level modules of {directory} form a cycle");
-        assert_no_offenders(&rule, &Crate::load(directory).cycles());
+        assert_no_offenders(&rule, &cycles(&Crate::load(directory).edges(top_level)));
+    }
+}
+
+#[test]
+fn listed_crates_have_no_module_cycle_at_any_depth() {
+    for directory in ACYCLIC_AT_EVERY_DEPTH {
+        let parsed = Crate::load(directory);
+        let rule = format!(
+            "sibling modules of {directory} form a cycle; move what they share into a module below both"
+        );
+        assert_no_offenders(&rule, &cycles(&parsed.edges(siblings)));
+        let rule = format!("a glob import in {directory} hides dependencies; name the items");
+        assert_no_offenders(&rule, &parsed.hiding_globs());
     }
 }
 
 #[test]
 fn storage_modules_follow_the_layering() {
     let storage = Crate::load("storage");
-    assert!(STORAGE_LAYERS.iter().all(|layer| storage.top_level.contains(*layer)));
+    assert!(STORAGE_LAYERS.iter().all(|layer| storage.modules.contains(&absolute(&[], &[layer]))));
     let rule = format!("the layer order is {}", STORAGE_LAYERS.join(" <- "));
     assert_no_offenders(&rule, &storage.layer_violations(&STORAGE_LAYERS));
 }
@@ -227,7 +297,7 @@ fn cycles_are_found_through_every_form_of_path() {
         "fn f() { crate::a::g::<u8>() }",
     ] {
         let parsed = example(source);
-        assert_eq!(parsed.cycles().len(), 3, "{source}");
+        assert_eq!(cycles(&parsed.edges(top_level)).len(), 3, "{source}");
         assert_eq!(parsed.layer_violations(&["c", "b", "a"]), ["c/inner.rs:1: c uses a"]);
     }
 }
@@ -242,6 +312,50 @@ fn local_paths_comments_and_tests_form_no_cycle() {
         "// crate::a\nconst S: &str = \"crate::a\";",
         "#[cfg(test)] mod tests { use crate::a; }",
     ] {
-        assert_no_offenders(source, &example(source).cycles());
+        assert_no_offenders(source, &cycles(&example(source).edges(top_level)));
+    }
+}
+
+/// Returns a crate in which `p::a` uses `p::b`, and `p/b/inner.rs` contains `source`.
+fn nested_example(source: &str) -> Crate {
+    Crate::parse(&|file| {
+        let source = match file {
+            "lib.rs" => "mod p; pub use p::Alias as Outer;",
+            "p.rs" => {
+                "mod a; mod b; pub use a::Item as Alias; use self::a::Private; use sled; struct Parent;"
+            }
+            "p/a.rs" => "use super::b::B;",
+            "p/b.rs" => "mod inner; pub use inner::B;",
+            "p/b/inner.rs" => source,
+            other => panic!("{other} is not product code"),
+        };
+        source.to_owned()
+    })
+}
+
+#[test]
+fn nested_cycles_are_found_through_the_imports_of_ancestors() {
+    for source in [
+        "use crate::p::a::Item;",
+        "use crate::p::Alias;",
+        "use super::super::Private;",
+        "use crate::Outer;",
+    ] {
+        assert_eq!(
+            cycles(&nested_example(source).edges(siblings)),
+            ["p/a.rs:1: p::a uses p::b", "p/b/inner.rs:1: p::b uses p::a"],
+            "{source}"
+        );
+    }
+    assert_eq!(nested_example("use crate::p::*;").hiding_globs(), ["p/b/inner.rs:1"]);
+}
+
+#[test]
+fn a_module_may_use_its_ancestors() {
+    for source in ["use crate::p::Parent;", "use super::B;", "use crate::p::sled;", "use Enum::*;"]
+    {
+        let parsed = nested_example(source);
+        assert_no_offenders(source, &cycles(&parsed.edges(siblings)));
+        assert_no_offenders(source, &parsed.hiding_globs());
     }
 }
