@@ -14,7 +14,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("storage/crates/fs", "seeded-rng"),
     ("storage/crates/types", "protocol-codec"),
     ("storage", "storage-fs storage-types"),
-    ("controller/crates/common", "protocol-codec storage-fs"),
+    ("broker/common", "protocol-codec storage-fs"),
     ("controller", "node-common storage-types"),
     ("broker/config", "controller"),
     ("broker/features/bucket", "config"),
