@@ -9,8 +9,8 @@ use super::{assert_no_offenders, read};
 /// Names omit the prefix `broker-`. Dev-dependencies only have to follow the order of the folders.
 const ALLOWED: &[(&str, &str)] = &[
     ("controller/crates/protobuf-build", ""),
+    ("broker/rng", ""),
     ("protocol-codec", ""),
-    ("protocol-codec/crates/rng", ""),
     ("storage/crates/fs", "seeded-rng"),
     ("storage/crates/types", "protocol-codec"),
     ("storage", "storage-fs storage-types"),
