@@ -25,7 +25,7 @@
 //! | `obsolete.rs` | keyless and obsolete records of a log with a compaction filter | |
 //! | `group.rs` | grouping segments to merge | |
 //! | `status.rs` | metrics | |
-//! | `clean.rs`: `mapping.rs`, then `rewrite.rs`; `reader.rs` | compacting one log in two passes | yes |
+//! | `clean.rs`: `mapping.rs`, then `rewrite.rs` | compacting one log in two passes | yes |
 //! | `stream.rs` | the same two passes over the bytes of remote segments, for tiered logs | |
 //!
 //! Scheduling, checkpoints and threads are in `log_manager/cleaning.rs`.
@@ -39,7 +39,6 @@ pub(crate) mod latest_bitmap;
 mod mapping;
 mod obsolete;
 pub(crate) mod offset_map;
-pub(crate) mod reader;
 mod rewrite;
 pub(crate) mod status;
 pub(crate) mod stream;

@@ -6,6 +6,8 @@
 //!
 //! To keep partitions cheap, a segment has no file until the first append, and its files are open only while in use
 //! (see [`lazy_files`]).
+//!
+//! [`reader`] parses the batches of a file, and [`verify`] has the rules that they must satisfy.
 
 pub(crate) mod aborted;
 pub(crate) mod cleaned;
@@ -18,12 +20,15 @@ mod indexes;
 pub(crate) mod intact;
 pub(crate) mod lazy_files;
 pub(crate) mod open_files;
+pub(crate) mod overlap;
+pub(crate) mod reader;
 pub(crate) mod recover;
 mod running_checksum;
 pub(crate) mod scan;
 pub(crate) mod search;
 #[cfg(test)]
 mod tests;
+pub(crate) mod verify;
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;

@@ -29,6 +29,7 @@ use crate::log::replace::ReplaceError;
 use crate::segment::index::IndexEntry;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
+use crate::segment::scan::SegmentScan;
 use crate::segment::{Segment, SegmentError};
 
 /// Minimum size of the cleaner's buffers, regardless of the config.
@@ -126,7 +127,6 @@ pub(super) struct CompactionState {
     /// Keyed by segment base offset.
     pub(super) plain: HashMap<Offset, PlainSegment>,
     pub(super) filter: BatchFilter,
-    pub(super) buffer: Vec<u8>,
     pub(super) stats: CleanedStats,
     pub(super) may_replace: bool,
 }
@@ -170,7 +170,6 @@ impl CompactionRun<'_> {
             transactions: CleanedTransactions::default(),
             plain: HashMap::new(),
             filter: BatchFilter::new(&self.log.config().compaction).ok_or(CleanError::NoFilter)?,
-            buffer: vec![0; self.buffer_bytes()],
             stats: CleanedStats { first_dirty_offset: dirty.start, ..CleanedStats::default() },
             may_replace: false,
         };
@@ -195,7 +194,16 @@ impl CompactionRun<'_> {
     }
 
     pub(super) fn throttle_or_abort(&self, bytes: u64) -> Result<(), CleanError> {
-        if (self.throttle)(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
+        if bytes == 0 || (self.throttle)(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
+    }
+
+    /// Starts to read `segment` from `position` on.
+    pub(super) fn scan<'s>(
+        &self,
+        segment: &'s Segment,
+        position: u64,
+    ) -> Result<SegmentScan<'s>, SegmentError> {
+        segment.scan_with(self.log.fs(), position..segment.size(), vec![0; self.buffer_bytes()])
     }
 
     fn groups(

@@ -11,7 +11,7 @@ use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTE
 use super::filter::{FilterError, bounded_records, control_kind};
 use super::obsolete::FilterState;
 use super::offset_map::OffsetMap;
-use super::reader::{BatchReader, ReadStep};
+use super::transactions::CleanedTransactions;
 use crate::segment::Segment;
 
 /// A fully mapped, non-transactional segment in which every record has a key and a value. Such a record is retained
@@ -62,37 +62,20 @@ impl CompactionRun<'_> {
         let mut plain =
             PlainSegment { records: 0, end_offset: segment.base_offset(), has_producers: false };
         let mut is_plain = segment.base_offset() >= start_offset;
-        let fs = self.log.fs();
-        let position = segment.position_before(fs, start_offset)?;
-        let mut reader = BatchReader::new(fs, segment, position, &mut work.buffer)?;
-        while !work.map.has_overflowed() {
-            let (batch, at) = match reader.next()? {
-                ReadStep::Batch(batch, at) => (batch, at),
-                ReadStep::Read(bytes) => {
-                    work.stats.map_bytes_read += bytes as u64;
-                    self.throttle_or_abort(bytes as u64)?;
-                    continue;
-                }
-                ReadStep::Skipped(..) | ReadStep::End => break,
-            };
-            let header = *batch.header();
-            let last_offset = Offset(header.last_offset());
-            let failed = |error: FilterError| segment.corrupt(at, error);
-            is_plain &= !header.attributes.is_control()
-                && !header.attributes.is_transactional()
-                && header.records_count > 0;
-            if header.attributes.is_control() {
-                let kind = control_kind(&batch).map_err(failed)?;
-                work.transactions.on_control(&header, kind);
-            } else if !work.transactions.on_batch(&header) && last_offset >= start_offset {
-                let custom = work.filter.custom.as_mut();
-                is_plain &=
-                    map_records(&mut work.map, custom, &batch, start_offset).map_err(failed)?;
-                plain.records += u64::try_from(header.records_count).unwrap_or(0);
-            }
-            if last_offset >= start_offset {
-                work.map.set_latest_offset(last_offset);
-            }
+        let mut scan = self.scan(segment, segment.position_before(self.log.fs(), start_offset)?)?;
+        while !work.map.has_overflowed()
+            && let Some(at) = scan.next()?
+        {
+            let header = at.header;
+            let batch = scan.read(&at)?;
+            let custom = work.filter.custom.as_mut();
+            is_plain &=
+                map_batch(&mut work.map, &mut work.transactions, custom, &batch, start_offset)
+                    .map_err(|error| segment.corrupt(at.position, error))?;
+            let bytes_read = scan.take_bytes_read();
+            work.stats.map_bytes_read += bytes_read;
+            self.throttle_or_abort(bytes_read)?;
+            plain.records += u64::try_from(header.records_count).unwrap_or(0);
             plain.end_offset = Offset(header.next_offset());
             plain.has_producers |= header.has_producer_id();
         }
@@ -123,8 +106,30 @@ impl CompactionRun<'_> {
     }
 }
 
+/// Maps the committed records of a batch from `start_offset` on. Returns whether it could be part of a [`PlainSegment`].
+pub(super) fn map_batch(
+    map: &mut OffsetMap,
+    transactions: &mut CleanedTransactions,
+    custom: Option<&mut FilterState>,
+    batch: &BatchView<'_>,
+    start_offset: Offset,
+) -> Result<bool, FilterError> {
+    let header = batch.header();
+    let last_offset = Offset(header.last_offset());
+    let mut is_plain = false;
+    if header.attributes.is_control() {
+        transactions.on_control(header, control_kind(batch)?);
+    } else if !transactions.on_batch(header) && last_offset >= start_offset {
+        is_plain = map_records(map, custom, batch, start_offset)?;
+    }
+    if last_offset >= start_offset {
+        map.set_latest_offset(last_offset);
+    }
+    Ok(is_plain && !header.attributes.is_transactional() && header.records_count > 0)
+}
+
 /// Puts the records of a batch into the map. Returns whether the map alone decides which of them are retained.
-pub(super) fn map_records(
+fn map_records(
     map: &mut OffsetMap,
     custom: Option<&mut FilterState>,
     batch: &BatchView<'_>,

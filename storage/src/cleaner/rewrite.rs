@@ -6,7 +6,6 @@ use protocol_codec::Offset;
 
 use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{BatchFilter, FilterRules, Retained};
-use super::reader::{BatchReader, ReadStep};
 use crate::files::names::CLEANED_SUFFIX;
 use crate::fs::read_exact_at;
 use crate::log::replace::ReplaceOutcome;
@@ -132,7 +131,6 @@ impl CompactionRun<'_> {
         if self.is_fully_discarded(work, segment) {
             return self.start_writing(cleaned, segment);
         }
-        let fs = self.log.fs();
         let rules = FilterRules {
             map: &work.map,
             last_records: &work.last_records,
@@ -142,34 +140,28 @@ impl CompactionRun<'_> {
             now: self.now,
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
         };
-        let mut reader = BatchReader::new(fs, segment, 0, &mut work.buffer)?;
-        loop {
+        let mut scan = self.scan(segment, 0)?;
+        while let Some(at) = scan.next()? {
+            let header = at.header;
             let transactions = &mut work.transactions;
             let pending = &mut cleaned.pending;
-            let (result, header, at) =
-                match reader.next_unless(&|header| rules.are_superseded(header))? {
-                    ReadStep::Batch(batch, at) => {
-                        let filtered = work.filter.filter(&batch, &rules, transactions, pending);
-                        let result = filtered.map_err(|error| segment.corrupt(at, error))?;
-                        if result.retained == Retained::Whole {
-                            cleaned.keep(batch.bytes());
-                        }
-                        (result, *batch.header(), at)
-                    }
-                    ReadStep::Skipped(header, at) => {
-                        let result =
-                            BatchFilter::filter_superseded(&header, &rules, transactions, pending);
-                        if result.retained == Retained::Whole {
-                            cleaned.keep(&header.to_bytes());
-                        }
-                        (result, header, at)
-                    }
-                    ReadStep::Read(bytes) => {
-                        self.throttle_or_abort(bytes as u64)?;
-                        continue;
-                    }
-                    ReadStep::End => return Ok(()),
-                };
+            let result = if rules.are_superseded(&header) {
+                let result = BatchFilter::filter_superseded(&header, &rules, transactions, pending);
+                if result.retained == Retained::Whole {
+                    cleaned.keep(&header.to_bytes());
+                }
+                result
+            } else {
+                // This verifies the CRC. A rewritten batch gets a new one, which would hide existing corruption.
+                let batch = scan.read(&at)?;
+                let filtered = work.filter.filter(&batch, &rules, transactions, pending);
+                let result = filtered.map_err(|error| segment.corrupt(at.position, error))?;
+                if result.retained == Retained::Whole {
+                    cleaned.keep(batch.bytes());
+                }
+                result
+            };
+            self.throttle_or_abort(scan.take_bytes_read())?;
             work.stats.bytes_read += header.size() as u64;
             work.stats.records_read += result.records_read;
             work.stats.records_kept += result.records_kept;
@@ -190,10 +182,11 @@ impl CompactionRun<'_> {
             }
             if retained.is_some_and(|retained| !cleaned.index_batch(&retained)) {
                 let reason = "the offset is too far from the base offset of its segment";
-                return Err(segment.corrupt(at, reason).into());
+                return Err(segment.corrupt(at.position, reason).into());
             }
             self.write_if_full(cleaned)?;
         }
+        Ok(())
     }
 
     fn write_if_full(&self, cleaned: &mut CleanedSegment) -> Result<(), CleanError> {

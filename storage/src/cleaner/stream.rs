@@ -18,9 +18,9 @@ use thiserror::Error;
 
 use super::choose::cleanable;
 use super::clean::DECOMPRESSED_BYTES_MAX;
-use super::filter::{BatchFilter, FilterError, FilterRules, Retained, control_kind};
+use super::filter::{BatchFilter, FilterError, FilterRules, Retained};
 use super::group::{GroupLimits, SegmentSizes, group};
-use super::mapping::map_records;
+use super::mapping::map_batch;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use super::{CleanerConfig, thread_limits};
@@ -134,19 +134,9 @@ impl KeyMapper {
     /// # Errors
     /// Fails if a batch is corrupt.
     pub fn push(&mut self, batches: &[u8]) -> Result<(), StreamError> {
-        let start = self.dirty.start;
         for_each_batch(batches, |batch| {
-            let header = batch.header();
-            let last_offset = Offset(header.last_offset());
-            if header.attributes.is_control() {
-                self.transactions.on_control(header, control_kind(batch)?);
-            } else if !self.transactions.on_batch(header) && last_offset >= start {
-                map_records(&mut self.map, None, batch, start)?;
-            }
-            if last_offset >= start {
-                self.map.set_latest_offset(last_offset);
-            }
-            Ok(())
+            map_batch(&mut self.map, &mut self.transactions, None, batch, self.dirty.start)
+                .map(drop)
         })?;
         self.map.flush();
         Ok(())

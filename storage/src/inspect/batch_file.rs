@@ -3,74 +3,45 @@
 //! It writes nothing and uses no index. Each batch is validated (length, magic, CRC); the first invalid one yields an
 //! error with the file and position.
 
+use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use bytes::Bytes;
 use protocol_codec::Offset;
-use protocol_codec::records::{BATCH_OVERHEAD, Batch, BatchHeader};
+use protocol_codec::records::BatchView;
 
 use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::fs::{File, Fs, OpenMode, read_exact_at};
+use crate::fs::Fs;
 use crate::segment::SegmentError;
+use crate::segment::intact::unless_corrupt;
+use crate::segment::reader::BatchReader;
 
-/// A sequential reader of a file of batches.
-#[derive(Debug)]
-pub struct BatchFile {
-    path: PathBuf,
-    file: Arc<dyn File>,
-    len: u64,
-    position: u64,
+/// Calls `visit` with the position and the contents of every batch in a file. Returns the size of the file.
+pub(super) fn scan_file<E: From<SegmentError>>(
+    fs: &dyn Fs,
+    path: &Path,
+    mut visit: impl FnMut(u64, &BatchView<'_>) -> Result<(), E>,
+) -> Result<u64, E> {
+    let reader = BatchReader::open(fs, path);
+    let mut reader = reader.map_err(|source| SegmentError::Io { path: path.to_owned(), source })?;
+    while let Some(at) = reader.next_header().map_err(|error| error.at(path, reader.position()))? {
+        visit(at.position, &reader.read(&at).map_err(|error| error.at(path, at.position))?)?;
+    }
+    Ok(reader.position())
 }
 
-impl BatchFile {
-    /// Opens the file at `path`.
-    ///
-    /// # Errors
-    /// `Io` if it cannot be opened.
-    pub fn open(fs: &dyn Fs, path: &Path) -> Result<Self, SegmentError> {
-        let io = |source| SegmentError::Io { path: path.to_owned(), source };
-        let file = fs.open(path, OpenMode::Read).map_err(io)?;
-        let len = file.len().map_err(io)?;
-        Ok(Self { path: path.to_owned(), file, len, position: 0 })
+/// Returns the offset after the batches in `positions`, up to the first invalid header. `None` if there are none.
+pub(super) fn end_offset(
+    fs: &dyn Fs,
+    path: &Path,
+    positions: Range<u64>,
+) -> io::Result<Option<Offset>> {
+    let mut reader = BatchReader::open_range(fs, path, positions)?;
+    let mut end = None;
+    while let Some(batch) = unless_corrupt(reader.next_header())?.flatten() {
+        end = end.max(Some(Offset(batch.header.next_offset())));
     }
-
-    /// Returns the next batch, or `None` at the end of the file.
-    ///
-    /// # Errors
-    /// `Corrupt` if the batch is incomplete or invalid; `Io` if the read fails.
-    pub fn next_batch(&mut self) -> Result<Option<Batch>, SegmentError> {
-        let left = self.len - self.position;
-        if left == 0 {
-            return Ok(None);
-        }
-        let mut head = vec![0; BATCH_OVERHEAD.min(usize::try_from(left).unwrap_or(usize::MAX))];
-        self.read(&mut head)?;
-        let header = BatchHeader::read(&head).map_err(|error| self.corrupt(&error))?;
-        let size = header.size();
-        if size as u64 > left {
-            return Err(
-                self.corrupt(&format!("the batch needs {size} bytes but only {left} remain"))
-            );
-        }
-        let mut bytes = vec![0; size];
-        self.read(&mut bytes)?;
-        let batch = Batch::read(&Bytes::from(bytes)).map_err(|error| self.corrupt(&error))?;
-        batch.view().verify_checksum().map_err(|error| self.corrupt(&error))?;
-        self.position += size as u64;
-        Ok(Some(batch))
-    }
-
-    /// Returns a `Corrupt` error at the end of the last batch read.
-    pub fn corrupt(&self, reason: &dyn std::fmt::Display) -> SegmentError {
-        let (path, position) = (self.path.clone(), self.position);
-        SegmentError::Corrupt { path, position, reason: reason.to_string() }
-    }
-
-    fn read(&self, into: &mut [u8]) -> Result<(), SegmentError> {
-        let io = |source| SegmentError::Io { path: self.path.clone(), source };
-        read_exact_at(&*self.file, into, self.position).map_err(io)
-    }
+    Ok(end)
 }
 
 /// Returns the base offsets and paths of the segments in a partition directory, in order.
@@ -96,13 +67,10 @@ pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, Segme
 pub fn scan<E: From<SegmentError>>(
     fs: &dyn Fs,
     dir: &Path,
-    mut visit: impl FnMut(&Batch) -> Result<(), E>,
+    mut visit: impl FnMut(&BatchView<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     for (_, path) in segments(fs, dir)? {
-        let mut file = BatchFile::open(fs, &path)?;
-        while let Some(batch) = file.next_batch()? {
-            visit(&batch)?;
-        }
+        scan_file(fs, &path, |_, batch| visit(batch))?;
     }
     Ok(())
 }
@@ -111,10 +79,11 @@ pub fn scan<E: From<SegmentError>>(
 mod tests {
     use std::io::IoSlice;
 
+    use bytes::Bytes;
     use protocol_codec::records::BatchBuilder;
 
     use super::*;
-    use crate::fs::{MemFs, write_all_at};
+    use crate::fs::{MemFs, OpenMode, write_all_at};
 
     fn batch(value: &[u8]) -> Bytes {
         let mut builder = BatchBuilder::new();

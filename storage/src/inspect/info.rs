@@ -21,13 +21,14 @@ use crate::files::meta_properties::MetaProperties;
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, base_offset, path};
 use crate::files::partition_metadata;
 use crate::fs::{DiskSpace, Fs, OpenMode, read_at_most, read_file};
-use crate::inspect::batches::BatchReader;
-use crate::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
+use crate::inspect::batch_file::end_offset;
 use crate::inspect::list_log_dir;
 use crate::journal::JOURNAL_FILE;
 use crate::journal::pending::ReplayView;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::recover::EPOCHS_BYTES_MAX;
+use crate::segment::index::Index;
+use crate::segment::index::offset::OffsetEntry;
 
 /// A summary of a log directory.
 #[derive(Clone, Debug)]
@@ -168,29 +169,16 @@ fn describe_partition(
 
 /// Returns the segment's end offset by scanning from its last index entry. Ignores a torn write at the end.
 fn log_end(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<Offset> {
-    let mut reader = BatchReader::open(fs, &path(dir, base, LOG_SUFFIX))?;
-    let mut end = base;
-    if let Some(position) = last_indexed(fs, dir, base, reader.end()) {
-        reader.skip_to(position);
-    }
-    while let Ok(Some((_, header))) = reader.next_header() {
-        end = Offset(header.next_offset());
-    }
-    Ok(end)
-}
-
-fn last_indexed(fs: &dyn Fs, dir: &Path, base: Offset, bytes: u64) -> Option<u64> {
-    let index = path(dir, base, OFFSET_INDEX_SUFFIX);
-    let mut rows = IndexFileReader::open(fs, &index, IndexKind::Offset, base).ok()?;
-    let mut last = None;
-    while let Ok(Some((_, IndexFileEntry::Offset { position, .. }))) = rows.next_entry() {
-        // Kafka preallocates the active segment's indexes with zeros.
-        if position == 0 || u64::from(position) >= bytes {
-            break;
-        }
-        last = Some(u64::from(position));
-    }
-    last
+    let log = path(dir, base, LOG_SUFFIX);
+    // Kafka preallocates the active segment's indexes with zeros.
+    let indexable = 1..fs.metadata(&log)?.len;
+    let path = path(dir, base, OFFSET_INDEX_SUFFIX);
+    let last = fs
+        .open(&path, OpenMode::Read)
+        .and_then(|file| Index::<OffsetEntry>::open(file, &path))
+        .and_then(|index| index.last_where(|entry| indexable.contains(&entry.position.into())));
+    let start = last.ok().flatten().map_or(0, |entry| entry.position.into());
+    Ok(end_offset(fs, &log, start..u64::MAX)?.unwrap_or(base))
 }
 
 fn journal(fs: &dyn Fs, dir: &Path) -> Option<JournalInfo> {

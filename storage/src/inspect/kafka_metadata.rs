@@ -18,14 +18,14 @@
 use std::path::{Path, PathBuf};
 
 use protocol_codec::metadata_records::{MetadataRecord, QuorumRecord};
-use protocol_codec::records::{Batch, RecordView};
+use protocol_codec::records::{BatchView, RecordView};
 use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use crate::data_dirs::KAFKA_METADATA_FOLDER;
 use crate::files::names::base_offset;
 use crate::fs::Fs;
-use crate::inspect::batch_file::{BatchFile, segments};
+use crate::inspect::batch_file::{scan_file, segments};
 use crate::segment::SegmentError;
 
 const SNAPSHOT_SUFFIX: &str = ".checkpoint";
@@ -129,26 +129,26 @@ impl KafkaMetadataLog {
         dir: &Path,
         path: &Path,
     ) -> Result<(), KafkaMetadataError> {
-        let mut file = BatchFile::open(fs, path)?;
-        while let Some(batch) = file.next_batch()? {
+        scan_file(fs, path, |position, batch| {
             let header = batch.header();
             if Offset(header.last_offset()) < self.end_offset {
-                continue;
+                return Ok(());
             }
             let (end, start) = (self.end_offset, Offset(header.base_offset));
             if start > end {
                 let (dir, next) = (dir.to_owned(), path.to_owned());
                 return Err(KafkaMetadataError::Gap { dir, end, next, start });
             }
-            for (offset, record) in records_of(&file, &batch)? {
+            for (offset, record) in records_of(path, position, batch)? {
                 if offset >= self.end_offset {
                     self.records.push(record);
                 }
             }
             self.end_offset = Offset(header.next_offset());
             self.epoch = LeaderEpoch(header.partition_leader_epoch);
-        }
-        Ok(())
+            Ok(())
+        })
+        .map(drop)
     }
 }
 
@@ -172,32 +172,42 @@ fn snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<(Offset, LeaderEpoch, PathBu
 
 /// Reads the records of a snapshot, which must be complete.
 fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentError> {
-    let mut file = BatchFile::open(fs, path)?;
     let mut records = Vec::new();
-    while let Some(batch) = file.next_batch()? {
-        records.extend(records_of(&file, &batch)?.into_iter().map(|(_, record)| record));
-    }
+    let end = scan_file(fs, path, |position, batch| {
+        records.extend(records_of(path, position, batch)?.into_iter().map(|(_, record)| record));
+        Ok::<_, SegmentError>(())
+    })?;
     match records.first() {
         Some(KafkaRecord::Quorum(QuorumRecord::SnapshotHeader(_))) => {}
-        _ => return Err(file.corrupt(&"the snapshot has no header")),
+        _ => return Err(corrupt(path, 0, "the snapshot has no header")),
     }
     match records.last() {
         Some(KafkaRecord::Quorum(QuorumRecord::SnapshotFooter(_))) => Ok(records),
-        _ => Err(file.corrupt(&"the snapshot ends without its footer")),
+        _ => Err(corrupt(path, end, "the snapshot ends without its footer")),
     }
 }
 
-/// Decodes the records of a batch, with their offsets.
-fn records_of(file: &BatchFile, batch: &Batch) -> Result<Vec<(Offset, KafkaRecord)>, SegmentError> {
-    let view = batch.view();
-    let plain =
-        view.plain_records(DECOMPRESSED_BATCH_BYTES_MAX).map_err(|error| file.corrupt(&error))?;
+fn corrupt(path: &Path, position: u64, reason: impl ToString) -> SegmentError {
+    SegmentError::Corrupt { path: path.to_owned(), position, reason: reason.to_string() }
+}
+
+/// Decodes the records of the batch at `position`, with their offsets.
+fn records_of(
+    path: &Path,
+    position: u64,
+    batch: &BatchView<'_>,
+) -> Result<Vec<(Offset, KafkaRecord)>, SegmentError> {
+    let plain = batch
+        .plain_records(DECOMPRESSED_BATCH_BYTES_MAX)
+        .map_err(|error| corrupt(path, position, error))?;
     let is_control = batch.header().attributes.is_control();
     let mut records = Vec::new();
     for record in &plain {
-        let record = record.map_err(|error| file.corrupt(&error))?;
+        let record = record.map_err(|error| corrupt(path, position, error))?;
         let offset = Offset(batch.header().offset_of(record.offset_delta));
-        let at = |error: &dyn std::fmt::Display| file.corrupt(&format!("offset {offset}: {error}"));
+        let at = |error: &dyn std::fmt::Display| {
+            corrupt(path, position, format!("offset {offset}: {error}"))
+        };
         let record = if is_control {
             KafkaRecord::Quorum(QuorumRecord::decode(&record).map_err(|error| at(&error))?)
         } else {

@@ -15,7 +15,6 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -23,12 +22,12 @@ use std::time::Duration;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
-use crate::files::names::{SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX, path};
+use crate::files::names::{SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{
     FileChecksum, SealedChecksums, checksum_file, checksum_segment, checksum_segment_with,
 };
-use crate::fs::{Fs, ThrottledFs};
-use crate::inspect::verify::{Corruption, Remedy, check_sealed};
+use crate::fs::ThrottledFs;
+use crate::inspect::verify::{Corruption, check_sealed};
 use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::log_manager::LogManager;
@@ -207,8 +206,7 @@ impl ScrubWorker {
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
         log.scrub_snapshot(next_base);
         let truncations = segment.truncations();
-        let is_valid = || self.has_valid_batches(log, segment);
-        let found = scrub_segment(&self.throttled(log), log, (segment, next_base), is_valid);
+        let found = self.find_corruptions(log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
         // replacing the files until it has updated the segment list.
         drop(log.dir().sealed().lock());
@@ -219,6 +217,36 @@ impl ScrubWorker {
             report_corruption(log, corruption);
         }
         segment.note_scrubbed(found.is_empty());
+    }
+
+    /// Compares the files of a sealed segment with their checksums. A segment without checksums is verified with its
+    /// batch CRCs, and checksummed if it is intact.
+    fn find_corruptions(
+        &self,
+        log: &Arc<Log>,
+        segment: &Arc<Segment>,
+        next_base: Offset,
+    ) -> Vec<Corruption> {
+        let fs = &self.throttled(log);
+        let base = segment.base_offset();
+        let truncations = segment.truncations();
+        let checksums = SealedChecksums::read(fs, log.path()).unwrap_or_default();
+        let has_checksums = checksums.log_bytes(base).is_some();
+        let matches = |suffix: &str| {
+            checksums.get(&format!("{base:020}{suffix}")).is_none_or(|recorded| {
+                checksum_file(fs, &segment.path(suffix)).is_ok_and(|found| found == recorded)
+            })
+        };
+        if has_checksums && SEGMENT_SUFFIXES.into_iter().all(matches) {
+            return Vec::new();
+        }
+        let found = check_sealed(fs, log.path(), base, next_base);
+        // Only the log knows which leader epochs the batches must have.
+        if !has_checksums && found.is_empty() && self.has_valid_batches(log, segment) {
+            let checksums = checksum_segment(log.fs(), log.path(), base);
+            store_checksums(log, &[(Arc::clone(segment), truncations, checksums)]);
+        }
+        found
     }
 
     fn scrub_unsealed(&self, log: &Log) {
@@ -237,57 +265,6 @@ fn report_corruption(log: &Log, corruption: &Corruption) {
             corruption.description
         );
     }
-}
-
-/// Compares the files of a sealed segment with their checksums. A segment without checksums is verified with its batch
-/// CRCs and checksummed if it is intact.
-fn scrub_segment(
-    fs: &dyn Fs,
-    log: &Arc<Log>,
-    (segment, next_base): (&Arc<Segment>, Offset),
-    has_valid_batches: impl FnOnce() -> bool,
-) -> Vec<Corruption> {
-    let (dir, base) = (log.path(), segment.base_offset());
-    let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
-    if checksums.get(&name(dir, base, SEGMENT_SUFFIXES[0])).is_none() {
-        let truncations = segment.truncations();
-        let found = check_sealed(fs, dir, base, next_base);
-        // Only the log knows which leader epochs the batches must have.
-        if found.is_empty() && has_valid_batches() {
-            let checksums = checksum_segment(log.fs(), dir, base);
-            store_checksums(log, &[(Arc::clone(segment), truncations, checksums)]);
-        }
-        return found;
-    }
-    let mut mismatched = Vec::new();
-    for suffix in SEGMENT_SUFFIXES {
-        let Some(expected) = checksums.get(&name(dir, base, suffix)) else { continue };
-        let file = path(dir, base, suffix);
-        let description = match checksum_file(fs, &file) {
-            Ok(checksum) if checksum == expected => continue,
-            Ok(_) => "the size or checksum differs from the one in barnabas-sealed".to_owned(),
-            Err(error) => format!("the file cannot be read: {error}"),
-        };
-        mismatched.push((file, description));
-    }
-    if mismatched.is_empty() {
-        return Vec::new();
-    }
-    // Try to locate the corruption with the batch CRCs and index checks.
-    let mut found = check_sealed(fs, dir, base, next_base);
-    for (file, description) in mismatched {
-        if !found.iter().any(|corruption| corruption.file == file) {
-            let is_log = file == path(dir, base, SEGMENT_SUFFIXES[0]);
-            let remedy = if is_log { Remedy::RepairLog } else { Remedy::DeleteIndex };
-            found.push(Corruption { file, position: None, description, remedy });
-        }
-    }
-    found
-}
-
-fn name(dir: &Path, base: Offset, suffix: &str) -> String {
-    let path: PathBuf = path(dir, base, suffix);
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Returns whether `segment` is sealed and still has this truncation count. A throttled read can outlast a truncation
@@ -316,7 +293,7 @@ fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
         match files {
             Ok(files) => {
                 files.iter().for_each(|(name, checksum)| checksums.set(name.clone(), *checksum));
-                let txn_index = name(dir, segment.base_offset(), TXN_INDEX_SUFFIX);
+                let txn_index = format!("{:020}{TXN_INDEX_SUFFIX}", segment.base_offset());
                 segment.expect_aborted(checksums.get(&txn_index));
             }
             Err(error) => {

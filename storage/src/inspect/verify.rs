@@ -24,17 +24,14 @@
 //! | `report.rs` | findings, remedies and the report |
 //! | `directory.rs` | a log directory: subdirectories and checkpoints |
 //! | `partition.rs` | one partition: its segment list and small files |
-//! | `segment.rs` | one segment: its batches and the files derived from them |
-//! | `indexes.rs`, `transactions.rs` | the three indexes |
+//! | `segment.rs` | the remedies for the findings of `crate::segment::verify` |
 
 mod directory;
-mod indexes;
 mod partition;
 mod report;
 mod segment;
 #[cfg(test)]
 mod tests;
-mod transactions;
 
 use std::collections::HashMap;
 use std::io;
@@ -123,7 +120,7 @@ pub fn verify(
         let mut checkpoints =
             directory::Checkpoints::read(fs, log_dir, &mut VerifyReport::default());
         checkpoints.journal_ends = journal_ends;
-        let mut meter = ProgressMeter::new(progress, partition::size(fs, dir));
+        let mut meter = ProgressMeter { progress, done: 0, total: partition::size(fs, dir) };
         partition::verify(fs, dir, options, &checkpoints, &mut meter, &mut report);
         return Ok(report);
     }
@@ -186,27 +183,26 @@ pub fn log_dir_of(fs: &dyn Fs, dir: &Path) -> PathBuf {
     }
 }
 
+/// The number of bytes between progress updates.
+const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
+
 /// Counts verified bytes and reports progress.
 struct ProgressMeter<'a> {
     progress: &'a mut dyn FnMut(VerifyProgress<'_>),
-    partition: PathBuf,
     done: u64,
     total: u64,
 }
 
-impl<'a> ProgressMeter<'a> {
-    fn new(progress: &'a mut dyn FnMut(VerifyProgress<'_>), total: u64) -> Self {
-        Self { progress, partition: PathBuf::new(), done: 0, total }
-    }
-
-    fn start_partition(&mut self, partition: &Path) {
-        partition.clone_into(&mut self.partition);
-        self.add(0);
-    }
-
-    fn add(&mut self, bytes: u64) {
+impl ProgressMeter<'_> {
+    fn add(&mut self, partition: &Path, bytes: u64) {
         self.done += bytes;
-        let (bytes_done, bytes_total) = (self.done, self.total.max(self.done));
-        (self.progress)(VerifyProgress { partition: &self.partition, bytes_done, bytes_total });
+        if self.done % PROGRESS_INTERVAL_BYTES < bytes {
+            self.report(partition);
+        }
+    }
+
+    fn report(&mut self, partition: &Path) {
+        let bytes_total = self.total.max(self.done);
+        (self.progress)(VerifyProgress { partition, bytes_done: self.done, bytes_total });
     }
 }

@@ -18,7 +18,7 @@ use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFF
 use crate::files::sealed_checksums::FileChecksum;
 use crate::fs::watch::{Latency, lock_shared, run_blocking};
 use crate::fs::{File, Fs, OpenMode, read_exact_at, write_whole};
-use crate::segment::index::IndexEntry;
+use crate::segment::index::{IndexEntry, decode_all, encode_all};
 
 /// The number of entries that one read returns, which is about a page.
 const BLOCK_ENTRIES: usize = 120;
@@ -82,7 +82,7 @@ impl TxnIndexFile {
         let block = |entries: &[AbortedTxn]| Block {
             last_offset: entries.last().map_or(Offset::ZERO, |last| last.last_offset),
             entries: entries.len(),
-            crc: crc32c(&encode(entries)),
+            crc: crc32c(&encode_all(entries)),
         };
         Self { file, blocks: entries.chunks(BLOCK_ENTRIES).map(block).collect() }
     }
@@ -95,7 +95,7 @@ impl TxnIndexFile {
             let mut bytes = vec![0; block.entries * AbortedTxn::BYTES];
             let position = (number * BLOCK_ENTRIES * AbortedTxn::BYTES) as u64;
             match read_exact_at(&*self.file, &mut bytes, position) {
-                Ok(()) if crc32c(&bytes) == block.crc => found.add(&decode(&bytes), from, to),
+                Ok(()) if crc32c(&bytes) == block.crc => found.add(&decode_all(&bytes), from, to),
                 Err(error) if !is_unreadable(&error) => return Err(error),
                 _ => return Ok(None),
             }
@@ -111,16 +111,6 @@ impl TxnIndexFile {
 pub(super) fn is_unreadable(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), NotFound | UnexpectedEof | InvalidData)
-}
-
-fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(entries.len() * AbortedTxn::BYTES);
-    entries.iter().for_each(|entry| entry.encode(&mut bytes));
-    bytes
-}
-
-fn decode(bytes: &[u8]) -> Vec<AbortedTxn> {
-    bytes.chunks_exact(AbortedTxn::BYTES).map(AbortedTxn::decode).collect()
 }
 
 impl Segment {
@@ -182,7 +172,7 @@ impl Segment {
             Err(error) if is_unreadable(&error) => return Ok(self.on_damaged_aborted()),
             read => read?,
         }
-        let entries = decode(&bytes);
+        let entries: Vec<AbortedTxn> = decode_all(&bytes);
         let mut before = None;
         let is_valid = len == (entries.len() * AbortedTxn::BYTES) as u64
             && expected.is_none_or(|it| it == FileChecksum { bytes: len, crc: crc32c(&bytes) })
@@ -320,7 +310,7 @@ impl Segment {
         match &*self.aborted.read() {
             TxnIndexState::Memory(entries) if !entries.is_empty() => {
                 let file = fs.open(&self.path(TXN_INDEX_SUFFIX), OpenMode::Create)?;
-                write_whole(&*file, &encode(entries))?;
+                write_whole(&*file, &encode_all(entries))?;
                 Ok(Some(file))
             }
             _ => Ok(None),

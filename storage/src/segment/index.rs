@@ -14,14 +14,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::fs::{File, Fs, OpenMode, read_exact_at, write_whole};
+use crate::fs::{File, Fs, OpenMode, read_exact_at, read_file, write_whole};
 
 /// A fixed-size, big-endian index entry.
-pub(crate) trait IndexEntry: Copy {
+pub trait IndexEntry: Copy {
+    /// The size of an entry in the file.
     const BYTES: usize;
 
     /// Decodes `BYTES` bytes. Missing fields decode as zero.
     fn decode(bytes: &[u8]) -> Self;
+    /// Appends `BYTES` bytes to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 }
 
@@ -30,6 +32,53 @@ const ENTRY_BYTES_MAX: usize = 34;
 
 /// The read size for searching an index on disk.
 const BLOCK_BYTES: usize = 4096;
+
+/// The contents of an index file, which may be corrupt.
+#[derive(Debug)]
+pub struct IndexFile<E> {
+    /// All complete entries.
+    pub entries: Vec<E>,
+    /// The number of entries after which the file has only zeros. Kafka preallocates the active segment's indexes, and
+    /// trims them at a clean shutdown.
+    pub used: usize,
+    bytes: usize,
+}
+
+impl<E: IndexEntry> IndexFile<E> {
+    /// Reads a whole index file.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, or larger than any `segment.index.bytes`.
+    pub fn read(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
+        let bytes = read_file(fs, path, i32::MAX as u64)?;
+        let last = bytes.iter().rposition(|byte| *byte != 0);
+        let used = last.map_or(0, |last| last / E::BYTES + 1);
+        Ok(Self { entries: decode_all(&bytes), used, bytes: bytes.len() })
+    }
+
+    /// Checks that the file ends with a complete entry.
+    ///
+    /// # Errors
+    /// Returns the position and a description of the excess bytes.
+    pub fn check_size(&self) -> Result<(), (u64, String)> {
+        let excess = self.bytes % E::BYTES;
+        if excess == 0 {
+            return Ok(());
+        }
+        Err(((self.bytes - excess) as u64, format!("{excess} bytes follow the last whole entry")))
+    }
+}
+
+/// Decodes the complete entries in `bytes`.
+pub(super) fn decode_all<E: IndexEntry>(bytes: &[u8]) -> Vec<E> {
+    bytes.chunks_exact(E::BYTES).map(E::decode).collect()
+}
+
+pub(super) fn encode_all<E: IndexEntry>(entries: &[E]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
+    entries.iter().for_each(|entry| entry.encode(&mut bytes));
+    bytes
+}
 
 /// The place in an index where a predicate stops being true.
 #[derive(Debug, PartialEq, Eq)]
@@ -82,7 +131,7 @@ impl<E: IndexEntry> Index<E> {
             Self::Disk { file, entries, .. } => {
                 let mut bytes = vec![0; entries * E::BYTES];
                 read_exact_at(&**file, &mut bytes, 0)?;
-                Ok(Self::Memory(bytes.chunks_exact(E::BYTES).map(E::decode).collect()))
+                Ok(Self::Memory(decode_all(&bytes)))
             }
         }
     }
@@ -91,12 +140,8 @@ impl<E: IndexEntry> Index<E> {
     /// disk.
     pub(crate) fn write_out(&self, fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
         let Self::Memory(entries) = self else { return Ok(None) };
-        let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
-        for entry in entries {
-            entry.encode(&mut bytes);
-        }
         let file = fs.open(path, OpenMode::Create)?;
-        write_whole(&*file, &bytes)?;
+        write_whole(&*file, &encode_all(entries))?;
         Ok(Some(file))
     }
 

@@ -18,7 +18,7 @@ use protocol_codec::records::crc32c;
 use super::{Indexes, Segment, TimestampOffset};
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
-use crate::segment::index::{Index, IndexEntry};
+use crate::segment::index::{Index, IndexEntry, decode_all};
 
 /// The file's name in the partition directory.
 pub(crate) const INDEX_CHECKPOINT_FILE: &str = "barnabas-active";
@@ -111,8 +111,4 @@ impl IndexCheckpoint {
         let has_aborted = has_aborted != 0;
         Some(Self { base_offset, next_offset, position, has_aborted, indexes })
     }
-}
-
-fn decode_all<E: IndexEntry>(bytes: &[u8]) -> Vec<E> {
-    bytes.chunks_exact(E::BYTES).map(E::decode).collect()
 }

@@ -10,6 +10,9 @@ use protocol_codec::records::BatchHeader;
 use super::index::Index;
 use super::index_checkpoint::IndexCheckpoint;
 use super::intact::IntactBatches;
+use super::reader::BatchReader;
+use super::scan::BULK_READ_BYTES;
+use super::verify::{Expected, Verified, Visit, verify};
 use super::{BatchInfo, Indexes, Segment, SegmentError, TimestampOffset};
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::{Fs, Rewriter};
@@ -109,41 +112,27 @@ impl Segment {
         let was_saved = saved.is_some();
         let IndexCheckpoint { next_offset: start, position, has_aborted, mut indexes, .. } =
             saved.unwrap_or_else(|| IndexCheckpoint::empty(self.base_offset));
-        let mut next_offset = start;
-        let mut buffer = Vec::new();
         let mut has_control_batches = has_aborted;
-        let mut scan = self.scan_in_bulk(fs, position)?;
-        scan.set_offset_min(start);
-        let mut valid_bytes = position;
         let mut rewriter = Rewriter::new(fs, &self.path(LOG_SUFFIX));
-        let corruption = loop {
-            let next = scan.next().and_then(|next| match next {
-                Some(batch) if Offset(batch.header.next_offset()) > recovery_point => {
-                    let bytes = scan.verify(&batch, &mut buffer)?;
-                    if Offset(batch.header.next_offset()) > durable_end {
-                        rewriter
-                            .add(bytes, batch.position)
-                            .map_err(|error| self.io_error(error))?;
-                    }
-                    Ok(next)
-                }
-                _ => Ok(next),
-            });
-            match next {
-                Ok(None) => break None,
-                Ok(Some(batch)) => {
-                    let info = BatchInfo::from(&batch.header);
-                    let position = batch.position;
-                    indexes.add_batch(self.base_offset, &info, position, index_interval_bytes);
-                    visit(&batch.header);
-                    has_control_batches |= batch.header.attributes.is_control();
-                    next_offset = Offset(batch.header.next_offset());
-                    valid_bytes = batch.end();
-                }
-                Err(error @ SegmentError::Io { .. }) => return Err(error),
-                Err(error @ SegmentError::Corrupt { .. }) => break Some(error),
-            }
+        let expected = Expected {
+            offset_min: start,
+            offsets: start..Offset::MAX,
+            checksums_from: recovery_point,
+            ..Expected::segment(self.base_offset)
         };
+        let Verified { position: valid_bytes, next_offset, findings } =
+            self.verify(fs, position, &expected, &mut |batch, view| {
+                let header = &batch.header;
+                if let Some(view) = view.filter(|_| Offset(header.next_offset()) > durable_end) {
+                    rewriter.add(view.bytes(), batch.position)?;
+                }
+                let info = BatchInfo::from(header);
+                indexes.add_batch(self.base_offset, &info, batch.position, index_interval_bytes);
+                visit(header);
+                has_control_batches |= header.attributes.is_control();
+                Ok(true)
+            })?;
+        let corruption = findings.first().map(|found| self.corrupt(found.position, &found.reason));
         rewriter.finish().map_err(|error| self.io_error(error))?;
         if was_saved && corruption.is_some() && valid_bytes == position {
             // The checkpoint may not match the file, so scan the whole segment.
@@ -160,6 +149,18 @@ impl Segment {
         self.set_indexes(indexes);
         self.reset_aborted(has_control_batches);
         Ok(SegmentRecovery { valid_bytes, next_offset, corruption })
+    }
+
+    /// Calls [`verify`] for the batches from `position` on.
+    pub(crate) fn verify(
+        &self,
+        fs: &dyn Fs,
+        position: u64,
+        expected: &Expected<'_>,
+        visit: &mut Visit<'_>,
+    ) -> Result<Verified, SegmentError> {
+        let mut reader = BatchReader::new(self.file(fs)?, position..self.size(), BULK_READ_BYTES);
+        verify(&mut reader, expected, visit).map_err(|error| self.io_error(error))
     }
 
     /// Rebuilds the indexes from the batch headers.
@@ -182,8 +183,8 @@ impl Segment {
         position: u64,
         offset_min: Offset,
     ) -> Result<Option<u64>, SegmentError> {
-        let file = self.file(fs)?;
-        let mut batches = IntactBatches::new(&*file, self.base_offset, position..self.size());
+        let mut batches =
+            IntactBatches::new(self.file(fs)?, self.base_offset, position..self.size());
         while let Some(batch) = batches.next().map_err(|error| self.io_error(error))? {
             if Offset(batch.header.base_offset) >= offset_min {
                 return Ok(Some(batch.position));

@@ -6,7 +6,7 @@ use protocol_codec::records::Batch;
 
 use super::index::Boundary;
 use super::index::offset::OffsetEntry;
-use super::scan::{BatchAt, WINDOW_BYTES};
+use super::reader::{BatchAt, SHORT_READ_BYTES};
 use super::{Segment, SegmentError};
 use crate::fs::{Fs, read_exact_at};
 
@@ -24,7 +24,7 @@ impl Segment {
         // Every large batch has an index entry, so trying the next entry usually saves reading the previous header. If
         // that fails, the scan reports any error that matters.
         if let Some(next) = after
-            && u64::from(next.position) > start + WINDOW_BYTES as u64
+            && u64::from(next.position) > start + SHORT_READ_BYTES as u64
             && before.map(last_offset) != Some(offset)
             && let Ok(Some(batch)) = self.header_at(fs, next.position.into(), limit)
             && Offset(batch.header.base_offset) <= offset
@@ -32,10 +32,12 @@ impl Segment {
         {
             return Ok(Some(batch));
         }
-        let mut scan = self.scan(fs, start.min(limit), limit)?;
+        // The scan borrows its window, so that returning the scan does not copy it.
+        let mut window = [0; SHORT_READ_BYTES];
+        let mut scan = self.scan_with(fs, start.min(limit)..limit, &mut window)?;
         let mut next = scan.next()?;
         if before.is_some_and(|entry| self.skips_records(entry, next.as_ref())) {
-            scan = self.scan(fs, 0, limit)?;
+            scan.rewind();
             next = scan.next()?;
         }
         while next.is_some_and(|batch| Offset(batch.header.last_offset()) < offset) {
@@ -113,7 +115,7 @@ impl Segment {
     pub(crate) fn read_batch(&self, fs: &dyn Fs, at: &BatchAt) -> Result<Batch, SegmentError> {
         let mut bytes = vec![0; at.header.size()];
         read_exact_at(&*self.file(fs)?, &mut bytes, at.position)
-            .map_err(|error| self.read_error(at.position, error))?;
+            .map_err(|error| self.read_error(at.position, error.into()))?;
         let batch =
             Batch::read(&Bytes::from(bytes)).map_err(|error| self.corrupt(at.position, error))?;
         batch.view().verify_checksum().map_err(|error| self.corrupt(at.position, error))?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use protocol_codec::coordinator_records::{consumer_offsets, transaction_state};
-use protocol_codec::records::Batch;
+use protocol_codec::records::BatchView;
 use protocol_codec::wire::DecodeError;
 use storage::SegmentError;
 use storage::fs::Fs;
@@ -71,7 +71,7 @@ pub(super) fn scan_internal_topics(
 /// Calls `visit` with the key and value of every non-control record.
 fn each_record(
     topic: &'static str,
-    batch: &Batch,
+    batch: &BatchView<'_>,
     mut visit: impl FnMut(Bytes, Option<Bytes>) -> Result<(), DecodeError>,
 ) -> Result<(), ScanError> {
     let header = batch.header();
@@ -80,8 +80,7 @@ fn each_record(
     }
     let offset = header.base_offset;
     let failed = |reason: String| ScanError::Batch { topic, offset, reason };
-    let view = batch.view();
-    let plain = view.plain_records(DECOMPRESSED_BATCH_BYTES_MAX);
+    let plain = batch.plain_records(DECOMPRESSED_BATCH_BYTES_MAX);
     for record in &plain.map_err(|error| failed(error.to_string()))? {
         let record = record.map_err(|error| failed(error.to_string()))?;
         let Some(key) = record.key else { continue };

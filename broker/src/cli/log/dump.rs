@@ -20,7 +20,6 @@ use controller::raft::snapshot::MAGIC;
 use storage::TopicPartition;
 use storage::fs::RealFs;
 use storage::inspect::FileKind;
-use storage::inspect::index_entries::IndexKind;
 
 use self::batches::BatchSource;
 use self::recovered::JournalCache;
@@ -194,9 +193,9 @@ impl DumpArgs {
                 let source = BatchSource { fs: &RealFs, path: file, restored: None };
                 batches::dump(&source, dump, self.decoder(|| Decoder::Metadata))
             }
-            FileKind::OffsetIndex(base) => files::rows(&RealFs, dump, IndexKind::Offset, base),
-            FileKind::TimeIndex(base) => files::rows(&RealFs, dump, IndexKind::Time, base),
-            FileKind::TxnIndex(base) => files::rows(&RealFs, dump, IndexKind::Txn, base),
+            FileKind::OffsetIndex(base) => files::offset_index(&RealFs, dump, base),
+            FileKind::TimeIndex(base) => files::time_index(&RealFs, dump, base),
+            FileKind::TxnIndex(_) => files::txn_index(&RealFs, dump),
             FileKind::ProducerSnapshot(_) => files::producers(&RealFs, dump),
             FileKind::LeaderEpochs => files::epochs(&RealFs, dump),
             FileKind::OffsetCheckpoint => files::offsets(&RealFs, dump),

@@ -12,7 +12,7 @@ use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::files::{clean_shutdown, damaged};
-use crate::fs::{Fs, OpenMode};
+use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::inspect::OFFSET_CHECKPOINTS;
 use crate::log::recover::saved_tail::SavedTail;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
@@ -156,10 +156,5 @@ fn truncate(
 }
 
 fn remove(fs: &dyn Fs, path: &Path) -> Result<(), RepairError> {
-    match fs.remove_file(path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => {
-            Err(RepairError::Io { path: path.to_owned(), source })
-        }
-        _ => Ok(()),
-    }
+    remove_if_exists(fs, path).map_err(|source| RepairError::Io { path: path.to_owned(), source })
 }

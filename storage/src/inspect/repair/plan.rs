@@ -1,7 +1,8 @@
 //! Computes a repair plan without modifying anything.
 
 use std::collections::{BTreeMap, HashMap};
-use std::io::ErrorKind;
+use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,10 +16,11 @@ use crate::files::checkpoint::offsets::{
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
 use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::Fs;
-use crate::inspect::batches::{BatchReadError, BatchReader};
+use crate::inspect::batch_file::end_offset;
 use crate::inspect::verify::{self, Corruption, Remedy, VerifyOptions};
 use crate::journal::pending::ReplayView;
 use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
+use crate::segment::overlap::find_leftovers;
 
 #[derive(Debug, Default)]
 pub(super) struct RepairPlan {
@@ -70,30 +72,53 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairErr
         if entry.name.starts_with("__cluster_metadata-") {
             continue;
         }
+        let offset_in = |offsets: &HashMap<_, Offset>| offsets.get(&partition).copied();
+        let start = offset_in(&log_starts).unwrap_or_default();
+        let durable = start..offset_in(&recovery_points).unwrap_or_default();
         let findings = findings.remove(&path).unwrap_or_default();
-        let known =
-            CheckpointedOffsets { recovery_points: &recovery_points, log_starts: &log_starts };
-        if let Some(repair) =
-            plan_partition(fs, partition, path, findings, &known, &mut plan.unrepaired)?
-        {
-            if let Some(LogRepair::Truncate(truncation)) = &repair.log {
-                // The truncation also resolves the segments that are missing after it.
-                plan.unrepaired.retain(|Corruption { file, .. }| {
-                    file.parent() != truncation.segment.parent()
-                        || file.extension() != truncation.segment.extension()
-                        || *file <= truncation.segment
-                });
-            }
-            plan.partitions.push(repair);
-        }
+        let planned = plan.add_partition(fs, partition, &path, findings, durable);
+        planned.map_err(|source| RepairError::Io { path, source })?;
     }
     Ok(plan)
 }
 
-/// The offsets from the directory's checkpoints and journal.
-struct CheckpointedOffsets<'a> {
-    recovery_points: &'a HashMap<TopicPartition, Offset>,
-    log_starts: &'a HashMap<TopicPartition, Offset>,
+impl RepairPlan {
+    /// Adds the repair of the partition in `dir`, if it needs one. Its log should have the `durable` offsets.
+    fn add_partition(
+        &mut self,
+        fs: &dyn Fs,
+        partition: TopicPartition,
+        dir: &Path,
+        PartitionFindings { corruption, files }: PartitionFindings,
+        durable: Range<Offset>,
+    ) -> io::Result<()> {
+        let entries = fs.list(dir)?;
+        if let Some(swap) = entries.iter().find(|entry| entry.name.ends_with(SWAP_SUFFIX)) {
+            let advice = "start the broker to finish it, then repair again";
+            self.unrepaired.push(Corruption {
+                file: dir.join(&swap.name),
+                position: None,
+                description: format!("a compaction was interrupted: {advice}"),
+                remedy: Remedy::NextStart,
+            });
+            return Ok(());
+        }
+        let bases: Vec<Offset> =
+            entries.iter().filter_map(|entry| base_offset(&entry.name, LOG_SUFFIX)).collect();
+        let log = plan_log(fs, dir, &bases, corruption, durable)?;
+        if let Some(LogRepair::Truncate(PlannedTruncation { segment, .. })) = &log {
+            // The truncation also resolves the segments that are missing after it.
+            self.unrepaired.retain(|Corruption { file, .. }| {
+                file.parent() != Some(dir)
+                    || file.extension() != segment.extension()
+                    || file <= segment
+            });
+        }
+        if log.is_some() || !files.is_empty() {
+            self.partitions.push(PartitionRepair { partition, path: dir.to_owned(), log, files });
+        }
+        Ok(())
+    }
 }
 
 /// Assigns a problem to its part of the plan, according to its remedy.
@@ -117,7 +142,7 @@ fn add_to_plan(
                         *known = Some(here);
                     }
                 }
-                // `plan_partition` checks the recovery point.
+                // `plan_log` checks the recovery point.
                 (None, _) if parent == dir => {}
                 // Only the checksum of the file is wrong, so a truncation would remove valid batches.
                 (Some(_), None) => {
@@ -155,74 +180,29 @@ fn add_to_plan(
     }
 }
 
-fn plan_partition(
+/// Returns the repair of the log in `dir`, which should have the `durable` offsets, or `None` if it needs none.
+fn plan_log(
     fs: &dyn Fs,
-    partition: TopicPartition,
-    dir: PathBuf,
-    findings: PartitionFindings,
-    known: &CheckpointedOffsets<'_>,
-    unrepaired: &mut Vec<Corruption>,
-) -> Result<Option<PartitionRepair>, RepairError> {
-    let failed = |source| RepairError::Io { path: dir.clone(), source };
-    let entries = fs.list(&dir).map_err(failed)?;
-    if let Some(swap) = entries.iter().find(|entry| entry.name.ends_with(SWAP_SUFFIX)) {
-        unrepaired.push(Corruption {
-            file: dir.join(&swap.name),
-            position: None,
-            description:
-                "a compaction was interrupted: start the broker to finish it, then repair again"
-                    .to_owned(),
-            remedy: Remedy::NextStart,
-        });
-        return Ok(None);
-    }
-    let bases: Vec<Offset> =
-        entries.iter().filter_map(|entry| base_offset(&entry.name, LOG_SUFFIX)).collect();
-    let recovery_point = known.recovery_points.get(&partition).copied().unwrap_or_default();
-    let log_start = known.log_starts.get(&partition).copied().unwrap_or_default();
-    let leftovers =
-        if findings.corruption.is_some() { find_leftovers(fs, &dir, &bases)? } else { Vec::new() };
-    let log = match (findings.corruption, bases.last()) {
-        _ if !leftovers.is_empty() => Some(LogRepair::RemoveLeftovers(leftovers)),
-        (Some(corruption), _) => Some(LogRepair::Truncate(plan_truncation(
-            fs,
-            &dir,
-            &bases,
-            corruption,
-            recovery_point,
-        )?)),
-        (None, None) if recovery_point > Offset::ZERO => {
-            Some(LogRepair::AcceptLoss { end: Offset::ZERO, lost: log_start..recovery_point })
-        }
-        (None, None) => None,
-        (None, Some(last)) => {
-            let end = walk_from(fs, &path(&dir, *last, LOG_SUFFIX), 0)?.unwrap_or(*last);
-            let lost = end..recovery_point;
-            (end < recovery_point).then_some(LogRepair::AcceptLoss { end, lost })
-        }
+    dir: &Path,
+    bases: &[Offset],
+    corruption: Option<(Offset, u64, String)>,
+    durable: Range<Offset>,
+) -> io::Result<Option<LogRepair>> {
+    let Some(corruption) = corruption else {
+        let end = bases.last().map_or(Ok(Offset::ZERO), |last| segment_end(fs, dir, *last))?;
+        let lost = if bases.is_empty() { durable } else { end..durable.end };
+        return Ok((end < lost.end).then_some(LogRepair::AcceptLoss { end, lost }));
     };
-    let files = findings.files;
-    Ok((log.is_some() || !files.is_empty()).then_some(PartitionRepair {
-        partition,
-        path: dir,
-        log,
-        files,
-    }))
-}
-
-/// Returns the sealed segments without a checksum that start inside an earlier one, as after two copies into one directory.
-fn find_leftovers(fs: &dyn Fs, dir: &Path, bases: &[Offset]) -> Result<Vec<PathBuf>, RepairError> {
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
-    let (mut end, mut leftovers) = (Offset::ZERO, Vec::new());
-    for base in &bases[..bases.len().saturating_sub(1)] {
-        let log = path(dir, *base, LOG_SUFFIX);
-        if *base < end && checksums.log_bytes(*base).is_none() {
-            leftovers.push(log);
-        } else {
-            end = walk_from(fs, &log, 0)?.unwrap_or(*base);
-        }
-    }
-    Ok(leftovers)
+    let contains =
+        |index: usize, offset| segment_end(fs, dir, bases[index]).map(|end| end > offset);
+    let leftovers = find_leftovers(bases, &checksums, contains)?;
+    Ok(Some(if leftovers.is_empty() {
+        LogRepair::Truncate(plan_truncation(fs, dir, bases, corruption, durable.end)?)
+    } else {
+        let logs = leftovers.into_iter().map(|index| path(dir, bases[index], LOG_SUFFIX));
+        LogRepair::RemoveLeftovers(logs.collect())
+    }))
 }
 
 fn plan_truncation(
@@ -231,55 +211,30 @@ fn plan_truncation(
     bases: &[Offset],
     (base, position, reason): (Offset, u64, String),
     recovery_point: Offset,
-) -> Result<PlannedTruncation, RepairError> {
+) -> io::Result<PlannedTruncation> {
     let segment = path(dir, base, LOG_SUFFIX);
-    let failed = |source| RepairError::Io { path: segment.clone(), source };
-    let mut bytes = fs.metadata(&segment).map_err(failed)?.len.saturating_sub(position);
-    let offset = match walk_to(fs, &segment, position)? {
-        Some(offset) => offset,
-        // The segment has no valid batch, so the log ends with the previous segment.
-        None => match bases.iter().rev().find(|other| **other < base) {
-            Some(before) => walk_from(fs, &path(dir, *before, LOG_SUFFIX), 0)?.unwrap_or(*before),
-            None => base,
-        },
-    };
+    let mut bytes = fs.metadata(&segment)?.len.saturating_sub(position);
+    let offset =
+        match (end_offset(fs, &segment, 0..position)?, bases.iter().rfind(|it| **it < base)) {
+            (Some(offset), _) => offset,
+            // The segment has no valid batch, so the log ends with the previous segment.
+            (None, Some(previous)) => segment_end(fs, dir, *previous)?,
+            (None, None) => base,
+        };
     // Estimate the lost range from the headers that are still readable.
-    let mut lost_end = recovery_point.max(walk_from(fs, &segment, position)?.unwrap_or(offset));
+    let readable_end = end_offset(fs, &segment, position..u64::MAX)?;
+    let mut lost = offset..recovery_point.max(offset).max(readable_end.unwrap_or_default());
     let mut later = Vec::new();
     for other in bases.iter().filter(|other| **other > base) {
         let path = path(dir, *other, LOG_SUFFIX);
-        bytes += fs.metadata(&path).map_err(failed)?.len;
-        lost_end = lost_end.max(walk_from(fs, &path, 0)?.unwrap_or(*other));
+        bytes += fs.metadata(&path)?.len;
+        lost.end = lost.end.max(segment_end(fs, dir, *other)?);
         later.push(path);
     }
-    let lost = offset..lost_end.max(offset);
     Ok(PlannedTruncation { offset, segment, position, reason, later, bytes, lost })
 }
 
-/// Returns the offset after the last batch before `position`.
-fn walk_to(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<Offset>, RepairError> {
-    walk(fs, log, 0, position)
-}
-
-/// Returns the offset after the last batch that is reachable from `position`.
-fn walk_from(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<Offset>, RepairError> {
-    walk(fs, log, position, u64::MAX)
-}
-
-fn walk(fs: &dyn Fs, log: &Path, start: u64, end: u64) -> Result<Option<Offset>, RepairError> {
-    let failed = |source| RepairError::Io { path: log.to_owned(), source };
-    let mut reader = BatchReader::open(fs, log).map_err(failed)?;
-    reader.skip_to(start);
-    let mut next_offset = None;
-    while reader.position() < end {
-        match reader.next_header() {
-            Ok(Some((_, header))) => {
-                next_offset = next_offset.max(Some(Offset(header.next_offset())))
-            }
-            Ok(None) | Err(BatchReadError::Torn(_) | BatchReadError::Corrupt(_)) => break,
-            Err(BatchReadError::Io(source)) if source.kind() == ErrorKind::InvalidData => break,
-            Err(BatchReadError::Io(source)) => return Err(failed(source)),
-        }
-    }
-    Ok(next_offset)
+/// Returns the offset after the last reachable batch of the segment at `base`.
+fn segment_end(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<Offset> {
+    Ok(end_offset(fs, &path(dir, base, LOG_SUFFIX), 0..u64::MAX)?.unwrap_or(base))
 }

@@ -7,7 +7,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
-use crate::fs::{MemFs, read_file, replace_file};
+use crate::fs::{Fs, MemFs, read_file, replace_file};
 use crate::inspect::verify::{VerifyOptions, verify};
 use crate::log::append::RequiredAcks;
 use crate::{CleanupPolicy, LogConfig, LogManagerConfig, Placement};

@@ -145,7 +145,7 @@ pub(super) fn verify(
     }
     checkpoints.check_missing_dirs(dir, entries, options, report);
     let total = dirs.iter().map(|(_, partition_dir)| partition::size(fs, partition_dir)).sum();
-    let mut meter = ProgressMeter::new(progress, total);
+    let mut meter = ProgressMeter { progress, done: 0, total };
     for (_, partition_dir) in &dirs {
         partition::verify(fs, partition_dir, options, &checkpoints, &mut meter, report);
     }

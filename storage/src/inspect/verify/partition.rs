@@ -8,8 +8,7 @@ use protocol_codec::Offset;
 
 use super::directory::{Checkpoints, is_not_found};
 use super::report::{Remedy, VerifyReport};
-use super::segment::{LogVerifier, SegmentBounds};
-use super::transactions::OpenTransactions;
+use super::segment::LogVerifier;
 use super::{PartitionCheckpoints, ProgressMeter, VerifyOptions};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
@@ -23,12 +22,14 @@ use crate::files::sealed_checksums::{
 };
 use crate::fs::{Fs, read_file};
 use crate::inspect::FileKind;
-use crate::inspect::batches::BatchReader;
+use crate::inspect::batch_file::scan_file;
 use crate::journal::JOURNAL_FILE;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::producer_state::snapshot;
 use crate::log::recover::EPOCHS_BYTES_MAX;
+use crate::segment::SegmentError;
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
+use crate::segment::verify::indexes::OpenTransactions;
 
 /// Returns the total size of a partition's `.log` files.
 pub(super) fn size(fs: &dyn Fs, dir: &Path) -> u64 {
@@ -48,7 +49,7 @@ pub(super) fn verify(
 ) {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     let Some(partition) = TopicPartition::from_dir_name(&name) else { return };
-    meter.start_partition(dir);
+    meter.report(dir);
     let mut first =
         verify_once(fs, dir, &partition, checkpoints.for_partition(&partition, options), meter);
     if options.is_live && !first.is_ok() {
@@ -63,6 +64,7 @@ pub(super) fn verify(
             second.corruptions.iter().any(is_same)
         });
     }
+    meter.report(dir);
     report.merge(first);
 }
 
@@ -102,28 +104,21 @@ fn verify_once(
     missing_logs(fs, dir, &names, &bases, &checksums, checkpointed, &mut report);
 
     let first = bases.first().copied();
-    let mut walk = LogVerifier {
+    let complete_from = checkpointed.compacted_up_to.map(|_| Offset::MAX).or(first);
+    let mut verifier = LogVerifier {
         fs,
         dir,
         checkpointed,
         checksums: &checksums,
-        epochs: &epochs,
-        meter,
-        report,
-        next_offset: None,
-        latest_epoch: -1,
-        open: OpenTransactions::default(),
-        epochs_reported: false,
+        epochs: Some(&epochs),
+        progress: &mut |bytes| meter.add(dir, bytes),
+        report: &mut report,
+        open: OpenTransactions::complete_from(complete_from.unwrap_or_default()),
     };
-    walk.open.set_log_start(first.unwrap_or_default());
-    if checkpointed.compacted_up_to.is_some() {
-        walk.open.note_gap();
+    let mut end = Some(Offset::ZERO);
+    for (index, base) in bases.iter().enumerate() {
+        end = verifier.segment(*base, bases.get(index + 1).copied());
     }
-    for (at, base) in bases.iter().enumerate() {
-        walk.segment(SegmentBounds { base: *base, next_base: bases.get(at + 1).copied() });
-    }
-    let end = if bases.is_empty() { Some(Offset::ZERO) } else { walk.next_offset };
-    let mut report = walk.report;
     if let Some(end) = end {
         check_range(dir, partition, checkpointed, &epochs, end, &mut report);
     }
@@ -325,14 +320,9 @@ fn check_snapshot(fs: &dyn Fs, file: &Path, offset: Offset, end: Option<Offset>)
 
 /// Verifies the batch checksums of a metadata snapshot.
 fn check_batches(fs: &dyn Fs, file: &Path) -> CheckResult {
-    let mut reader = BatchReader::open(fs, file).map_err(|error| (None, error.to_string()))?;
-    loop {
-        let position = reader.position();
-        match reader.next_batch() {
-            Ok(Some(batch)) if batch.is_valid() => {}
-            Ok(Some(_)) => return Err((Some(position), "checksum mismatch".to_owned())),
-            Ok(None) => return Ok(()),
-            Err(error) => return Err((Some(position), error.to_string())),
-        }
+    match scan_file(fs, file, |_, _| Ok(())) {
+        Ok(_) => Ok(()),
+        Err(SegmentError::Corrupt { position, reason, .. }) => Err((Some(position), reason)),
+        Err(SegmentError::Io { source, .. }) => Err((None, source.to_string())),
     }
 }

@@ -10,9 +10,9 @@ use super::IndexEntry;
 
 /// An offset index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OffsetEntry {
-    pub(crate) relative_offset: u32,
-    pub(crate) position: u32,
+pub struct OffsetEntry {
+    pub relative_offset: u32,
+    pub position: u32,
 }
 
 impl IndexEntry for OffsetEntry {
@@ -97,6 +97,17 @@ mod tests {
         for offset in (0..2_000).map(|step| step * 7_919 % 10_007) {
             assert!(count_reads(offset) <= 5, "offset {offset}");
         }
+    }
+
+    #[test]
+    fn reads_only_complete_entries() {
+        let fs = MemFs::new();
+        let path = Path::new("/x");
+        crate::fs::replace_file(&fs, path, &[0, 0, 0, 4, 0, 0, 1, 0, 0, 0]).unwrap();
+        let index = super::super::IndexFile::<OffsetEntry>::read(&fs, path).unwrap();
+        assert_eq!((&index.entries[..], index.used), (&[entry(4, 256)][..], 1));
+        let excess = "2 bytes follow the last whole entry".to_owned();
+        assert_eq!(index.check_size(), Err((8, excess)));
     }
 
     #[test]

@@ -10,9 +10,9 @@ use super::IndexEntry;
 
 /// A time index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TimeEntry {
-    pub(crate) timestamp: i64,
-    pub(crate) relative_offset: u32,
+pub struct TimeEntry {
+    pub timestamp: i64,
+    pub relative_offset: u32,
 }
 
 impl IndexEntry for TimeEntry {

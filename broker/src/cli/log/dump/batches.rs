@@ -4,9 +4,11 @@ use std::io::Write;
 use std::path::Path;
 
 use protocol_codec::records::control::{ControlRecordType, EndTransactionMarker};
-use protocol_codec::records::{BatchHeader, BatchView, Compression, RecordView, TimestampType};
+use protocol_codec::records::{
+    BatchError, BatchHeader, BatchView, Compression, RecordView, TimestampType,
+};
 use storage::fs::Fs;
-use storage::inspect::batches::{BatchReadError, BatchReader, ScannedBatch};
+use storage::inspect::{BatchAt, BatchReadError, BatchReader};
 use storage::journal::pending::ReplayedFile;
 
 use super::{Decoder, DumpError, DumpWriter, decode};
@@ -26,9 +28,8 @@ pub(super) struct BatchSource<'a> {
 
 impl BatchSource<'_> {
     /// Returns whether part of the batch exists only in the journal.
-    fn is_from_journal(&self, batch: &ScannedBatch<'_>) -> Result<bool, DumpError> {
-        let end = batch.position + batch.header.size() as u64;
-        let lacks = self.restored.as_ref().map(|file| file.lacks(batch.position..end));
+    fn is_from_journal(&self, batch: &BatchAt) -> Result<bool, DumpError> {
+        let lacks = self.restored.as_ref().map(|file| file.lacks(batch.position..batch.end()));
         lacks.unwrap_or(Ok(false)).map_err(DumpError::file)
     }
 }
@@ -44,26 +45,23 @@ pub(super) fn dump<W: Write>(
     loop {
         let position = reader.position();
         let corrupt = |message: String| DumpError::File(Some(position), message);
-        let batch = match reader.next_batch() {
-            Ok(Some(batch)) => batch,
-            Ok(None) => return Ok(()),
-            Err(BatchReadError::Io(error)) => return Err(DumpError::file(error)),
-            Err(error) => return Err(corrupt(format!("corrupt: {error}"))),
+        let failed = |error| match error {
+            BatchReadError::Io(error) => DumpError::file(error),
+            BatchReadError::Invalid(BatchError::Checksum { stored, computed }) => corrupt(format!(
+                "corrupt: checksum mismatch (stored crc = {stored}, computed crc = {computed})"
+            )),
+            error => corrupt(format!("corrupt: {error}")),
         };
+        let Some(batch) = reader.next_header().map_err(failed)? else { return Ok(()) };
         let from_journal = source.is_from_journal(&batch)?;
         if from_journal && !was_from_journal {
             dump.remark("The next startup restores the following from barnabas-journal:")?;
         }
         was_from_journal = from_journal;
-        batch_line(dump, &batch, from_journal)?;
-        if !batch.is_valid() {
-            let (stored, computed) = (batch.header.crc, batch.computed_crc);
-            let message = format!(
-                "corrupt: checksum mismatch (stored crc = {stored}, computed crc = {computed})"
-            );
-            return Err(corrupt(message));
-        }
-        if let Some((decoder, view)) = records.zip(batch.view) {
+        let view = reader.read(&batch);
+        batch_line(dump, &batch, view.is_ok(), from_journal)?;
+        let view = view.map_err(failed)?;
+        if let Some(decoder) = records {
             record_lines(dump, &view, decoder, from_journal).map_err(|error| match error {
                 DumpError::File(_, message) => corrupt(message),
                 output => output,
@@ -86,7 +84,8 @@ fn timestamp_name(header: &BatchHeader) -> &'static str {
 
 fn batch_line<W: Write>(
     dump: &mut DumpWriter<'_, W>,
-    batch: &ScannedBatch<'_>,
+    batch: &BatchAt,
+    is_valid: bool,
     from_journal: bool,
 ) -> Result<(), DumpError> {
     let header = &batch.header;
@@ -111,7 +110,7 @@ fn batch_line<W: Write>(
         ("magic", Value::from(header.magic)),
         ("compresscodec", Value::from(codec)),
         ("crc", Value::from(header.crc)),
-        ("isvalid", Value::from(batch.is_valid())),
+        ("isvalid", Value::from(is_valid)),
     ];
     fields.extend(mark(from_journal));
     Ok(dump.line("batch", &fields)?)

@@ -4,13 +4,14 @@ use std::io::Write;
 use std::path::Path;
 
 use protocol_codec::Offset;
+use storage::AbortedTxn;
 use storage::files::checkpoint::offsets;
 use storage::files::clean_shutdown;
 use storage::files::meta_properties::MetaProperties;
 use storage::files::partition_metadata;
 use storage::files::sealed_checksums::SealedChecksums;
 use storage::fs::{Fs, read_file};
-use storage::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
+use storage::inspect::{IndexEntry, IndexFile, OffsetEntry, TimeEntry};
 use storage::log::leader_epoch_cache::LeaderEpochCache;
 use storage::log::producer_state::snapshot;
 
@@ -20,58 +21,72 @@ use crate::cli::output::Value;
 /// An upper bound for the size of the files that are read whole.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// Dumps an index.
-pub(super) fn rows<W: Write>(
+/// Dumps the offset index of the segment at `base`.
+pub(super) fn offset_index<W: Write>(
     fs: &dyn Fs,
     dump: &mut DumpWriter<'_, W>,
-    kind: IndexKind,
     base: Offset,
 ) -> Result<(), DumpError> {
-    let mut rows = IndexFileReader::open(fs, dump.file, kind, base).map_err(DumpError::file)?;
-    while let Some((position, row)) = rows.next_entry().map_err(DumpError::file)? {
-        let padding = match row {
-            IndexFileEntry::Offset { position: at, .. } => at == 0,
-            IndexFileEntry::Time { timestamp, .. } => timestamp == 0,
-            IndexFileEntry::Txn { .. } => false,
-        };
-        if padding && rows.is_padding_from(position).map_err(DumpError::file)? {
-            return Ok(dump.remark("The rest of the file is zeros, preallocated for more entries")?);
+    index(fs, dump, |dump, entry: &OffsetEntry| {
+        let offset = absolute(base, entry.relative_offset);
+        let fields = [("offset", offset), ("position", Value::from(entry.position))];
+        Ok(dump.line("offsetIndexEntry", &fields)?)
+    })
+}
+
+/// Dumps the time index of the segment at `base`.
+pub(super) fn time_index<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+    base: Offset,
+) -> Result<(), DumpError> {
+    index(fs, dump, |dump, entry: &TimeEntry| {
+        let offset = absolute(base, entry.relative_offset);
+        let fields = [("timestamp", Value::from(entry.timestamp)), ("offset", offset)];
+        Ok(dump.line("timeIndexEntry", &fields)?)
+    })
+}
+
+/// Dumps a transaction index.
+pub(super) fn txn_index<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    index(fs, dump, |dump, entry: &AbortedTxn| {
+        if entry.producer_id.0 < 0 {
+            return Err(DumpError::file(
+                "corrupt: an entry has an unknown version or no producer ID",
+            ));
         }
-        match row {
-            IndexFileEntry::Offset { offset, position } => {
-                let fields = [("offset", Value::from(offset)), ("position", Value::from(position))];
-                dump.line("offsetIndexEntry", &fields)?;
-            }
-            IndexFileEntry::Time { timestamp, offset } => {
-                let fields =
-                    [("timestamp", Value::from(timestamp)), ("offset", Value::from(offset))];
-                dump.line("timeIndexEntry", &fields)?;
-            }
-            IndexFileEntry::Txn {
-                version,
-                producer_id,
-                first_offset,
-                last_offset,
-                last_stable_offset,
-            } => {
-                let fields = [
-                    ("version", Value::from(version)),
-                    ("producerId", Value::from(producer_id)),
-                    ("firstOffset", Value::from(first_offset)),
-                    ("lastOffset", Value::from(last_offset)),
-                    ("lastStableOffset", Value::from(last_stable_offset)),
-                ];
-                dump.line("abortedTransaction", &fields)?;
-            }
-        }
+        let fields = [
+            ("version", Value::from(0_i16)),
+            ("producerId", Value::from(entry.producer_id)),
+            ("firstOffset", Value::from(entry.first_offset)),
+            ("lastOffset", Value::from(entry.last_offset)),
+            ("lastStableOffset", Value::from(entry.last_stable_offset)),
+        ];
+        Ok(dump.line("abortedTransaction", &fields)?)
+    })
+}
+
+/// Kafka reads a relative offset as a signed number.
+fn absolute(base: Offset, relative_offset: u32) -> Value {
+    Value::from(Offset(base.0.saturating_add(i64::from(relative_offset as i32))))
+}
+
+fn index<W: Write, E: IndexEntry>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+    print: impl Fn(&mut DumpWriter<'_, W>, &E) -> Result<(), DumpError>,
+) -> Result<(), DumpError> {
+    let index = IndexFile::<E>::read(fs, dump.file).map_err(DumpError::file)?;
+    index.entries.iter().take(index.used).try_for_each(|entry| print(dump, entry))?;
+    if index.used < index.entries.len() {
+        return Ok(dump.remark("The rest of the file is zeros, preallocated for more entries")?);
     }
-    match rows.excess() {
-        0 => Ok(()),
-        excess => {
-            let message = format!("corrupt: {excess} bytes follow the last whole entry");
-            Err(DumpError::File(Some(rows.end() - excess), message))
-        }
-    }
+    let corrupt =
+        |(position, reason)| DumpError::File(Some(position), format!("corrupt: {reason}"));
+    index.check_size().map_err(corrupt)
 }
 
 fn read(fs: &dyn Fs, file: &Path) -> Result<Vec<u8>, DumpError> {
