@@ -17,7 +17,6 @@ use std::io;
 use std::path::Path;
 
 use protocol_codec::Offset;
-use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
 
 use super::recover::OpenLogError;
 use crate::data_dirs::log_dir::LogDir;
@@ -26,8 +25,8 @@ use crate::files::names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX,
     TAIL_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, base_offset,
 };
-use crate::fs::{Fs, OpenMode, read_at_most};
-use crate::segment::SegmentError;
+use crate::fs::Fs;
+use crate::segment::reader::BatchReader;
 
 /// Returns the sorted names of the files in `dir`.
 pub(super) fn file_names(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogError> {
@@ -157,20 +156,12 @@ impl DirCleanup<'_> {
     /// Returns the offset after the last batch of a `.log.swap` file.
     fn next_offset_of_swap(&self, base: Offset) -> Result<Offset, OpenLogError> {
         let path = self.dir.join(format!("{base:020}{LOG_SUFFIX}{SWAP_SUFFIX}"));
-        let failed = |error| self.failed(&path, error);
-        let file = self.fs.open(&path, OpenMode::Read).map_err(failed)?;
-        let len = file.len().map_err(failed)?;
-        let (mut position, mut next_offset) = (0, base);
-        while position < len {
-            let mut bytes = [0; BATCH_OVERHEAD];
-            let read = read_at_most(&*file, &mut bytes, position).map_err(failed)?;
-            let header = BatchHeader::read(bytes.get(..read).unwrap_or_default());
-            let header = header.map_err(|error| {
-                let reason = error.to_string();
-                SegmentError::Corrupt { path: path.clone(), position, reason }
-            })?;
-            next_offset = Offset(header.next_offset());
-            position += header.size() as u64;
+        let mut reader = BatchReader::open(self.fs, &path).map_err(|it| self.failed(&path, it))?;
+        let mut next_offset = base;
+        while let Some(batch) =
+            reader.next_header().map_err(|it| it.at(&path, reader.position()))?
+        {
+            next_offset = Offset(batch.header.next_offset());
         }
         Ok(next_offset)
     }

@@ -242,7 +242,6 @@ pub(super) fn replay(
 ) -> Result<(), SegmentError> {
     let from = offsets.start;
     let first = segments.partition_point(|segment| segment.base_offset() <= from);
-    let mut buffer = Vec::new();
     for segment in &segments[first.saturating_sub(1)..] {
         if segment.size() == 0 || from.max(segment.base_offset()) >= offsets.end {
             continue;
@@ -253,7 +252,7 @@ pub(super) fn replay(
             let next_offset = Offset(at.header.next_offset());
             let is_within = Offset(at.header.base_offset) >= from && next_offset <= offsets.end;
             if is_within && at.header.producer_id != NO_PRODUCER_ID {
-                scan.verify(&at, &mut buffer)?;
+                scan.read(&at)?;
                 replay_batch(fs, segment, &at, producers, on_abort)?;
             }
             if next_offset >= offsets.end {

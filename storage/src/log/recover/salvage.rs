@@ -3,6 +3,7 @@
 //! Both steps only prepare the files and the parameters of an ordinary recovery. If a crash interrupts one, the log
 //! either fails to open again, or is a prefix of the old one.
 
+use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use crate::log::read::with_next_base;
 use crate::log::repair::recorded_checksum;
 use crate::log::{Log, LogContext, leftovers, producers};
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
+use crate::segment::overlap::find_leftovers;
 use crate::segment::{Segment, SegmentError};
 
 impl OpenLogError {
@@ -166,28 +168,34 @@ pub(super) fn first_lost_state(
 }
 
 /// Returns the index of the first sealed segment that extends into the next one, as after two copies into one directory.
-/// A leftover of the first copy has no checksum, so only the predecessors of such segments are read.
 pub(super) fn first_overlap(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
     checksums: &SealedChecksums,
 ) -> Option<usize> {
-    let sealed = segments.split_last()?.1;
-    with_next_base(sealed, 0).position(|(segment, next_base)| {
-        let unrecorded = next_base.filter(|next| checksums.log_bytes(*next).is_none());
-        unrecorded.is_some_and(|next| {
-            matches!(segment.find_offset(fs, next, segment.size()), Ok(Some(_)))
-        })
-    })
+    leftover_indexes(fs, segments, checksums).first().map(|index| index - 1)
+}
+
+fn leftover_indexes(
+    fs: &dyn Fs,
+    segments: &[Arc<Segment>],
+    checksums: &SealedChecksums,
+) -> Vec<usize> {
+    let bases: Vec<Offset> = segments.iter().map(|segment| segment.base_offset()).collect();
+    let Ok(indexes) = find_leftovers(&bases, checksums, |index, offset| {
+        let found = segments[index].find_offset(fs, offset, segments[index].size());
+        Ok::<_, Infallible>(matches!(found, Ok(Some(_))))
+    });
+    indexes
 }
 
 /// Removes the segments among `bases` that start inside their predecessor, and saves their records.
 fn remove_leftovers(context: &LogContext, dir: &Path, bases: &[Offset]) -> io::Result<()> {
     let fs = &*context.fs;
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
-    let mut segments = existing_segments(context, dir, bases)?;
-    while let Some(index) = first_overlap(fs, &segments, &checksums) {
-        let path = segments.remove(index + 1).path(LOG_SUFFIX);
+    let segments = existing_segments(context, dir, bases)?;
+    for index in leftover_indexes(fs, &segments, &checksums) {
+        let path = segments[index].path(LOG_SUFFIX);
         tracing::warn!(path = %path.display(), "Setting aside a segment that starts inside the previous one");
         SavedTail::unlimited().move_segment(fs, &path)?;
     }

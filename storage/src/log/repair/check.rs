@@ -1,36 +1,21 @@
-//! Verifies the batches of a segment.
-//!
-//! The CRC of a batch covers neither its base offset nor its leader epoch. The first must continue the previous batch,
-//! unless the log may be compacted, and the second must match the leader epoch cache.
+//! Verifies the batches of a segment against the offsets and the leader epochs of its log.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use protocol_codec::records::BatchHeader;
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::Offset;
 
 use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::checksum_file;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::log::Log;
-use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::log::read::{LogSlices, ReadError};
 use crate::segment::health::{Damage, DamageKind};
+use crate::segment::verify::{Expected, Verified};
 use crate::segment::{Segment, SegmentError};
 
 /// Verifying more bytes than this takes too long for a worker of an async runtime.
 const INLINE_BYTES_MAX: usize = 256 << 10;
-
-/// The result of verifying consecutive batches.
-#[derive(Debug)]
-struct Verified {
-    /// The position after the last valid batch.
-    position: u64,
-    /// The offset after the last valid batch.
-    next_offset: Offset,
-    /// The problem at `position`.
-    problem: Option<(DamageKind, String)>,
-}
 
 impl Log {
     /// Like [`Log::read`]. If the log is replicated, it returns only whole batches that it has verified, and requests
@@ -78,10 +63,10 @@ impl Log {
             region.len = (verified.position - region.position) as usize;
             next_offset = verified.next_offset;
             kept.regions.extend((region.len > 0).then_some(region));
-            if let Some((_, reason)) = verified.problem {
+            if let Some(finding) = verified.findings.first() {
                 // A gap belongs to the segment before it.
                 self.suspect(next_offset, next_offset + 1);
-                let error = segment.corrupt(verified.position, reason);
+                let error = segment.corrupt(finding.position, &finding.reason);
                 if kept.is_empty() {
                     return Err(error);
                 }
@@ -102,7 +87,7 @@ impl Log {
     ) -> Result<bool, SegmentError> {
         let size = segment.size();
         let verified = self.verify_batches(segment, 0..size, segment.base_offset(), pace)?;
-        segment.note_scrubbed(verified.problem.is_none());
+        segment.note_scrubbed(verified.findings.is_empty());
         Ok(verified.position == size)
     }
 
@@ -139,7 +124,7 @@ impl Log {
         let is_active = end.segment_base == base;
         let size = if is_active { end.position } else { segment.size() };
         let end_offset = if is_active { end.offset } else { self.end_offset_of(segment) };
-        let Verified { position, next_offset, problem } =
+        let Verified { position, next_offset, findings } =
             self.verify_batches(segment, 0..size, base, &|_| !self.is_closed())?;
         let is_compacted = self.may_be_compacted();
         let missing = || format!("the offsets from {next_offset} to {end_offset} are missing");
@@ -148,8 +133,8 @@ impl Log {
             Some(bytes) => bytes > size,
             None => segment.is_indexed_from(next_offset),
         };
-        let (kind, reason) = match problem {
-            Some(problem) => problem,
+        let (kind, reason) = match findings.into_iter().next() {
+            Some(finding) => (finding.kind, finding.reason),
             // The log has been closed.
             None if position < size => return Ok(None),
             None if next_offset < end_offset && was_longer() => (DamageKind::Invalid, missing()),
@@ -198,70 +183,17 @@ impl Log {
     ) -> Result<Verified, SegmentError> {
         // An append publishes its bytes before its offsets, and holds this lock until it has published both.
         let epochs = self.writer.lock().epochs.clone();
-        let end_offset = self.end_offset_of(segment);
         let is_compacted = self.may_be_compacted();
-        let mut verified =
-            Verified { position: positions.start, next_offset: offset, problem: None };
-        let mut scan = segment.scan_in_bulk(self.fs(), positions.start)?;
-        let mut buffer = Vec::new();
-        while verified.position < positions.end && verified.problem.is_none() {
-            let checked = scan.next().and_then(|batch| {
-                let Some(batch) = batch.filter(|it| it.end() <= positions.end) else {
-                    return Ok(None);
-                };
-                scan.verify(&batch, &mut buffer)?;
-                if Offset(batch.header.base_offset) > verified.next_offset {
-                    segment.check_successor(self.fs(), &batch)?;
-                }
-                Ok(Some(batch))
-            });
-            match checked {
-                Ok(Some(batch)) if pace(batch.header.size()) => {
-                    let header = &batch.header;
-                    let expected = (!is_compacted).then_some(verified.next_offset);
-                    verified.problem = check_offsets(header, expected, end_offset)
-                        .or_else(|| check_epoch(segment, header, &epochs));
-                    if verified.problem.is_none() {
-                        verified.position = batch.end();
-                        verified.next_offset = Offset(header.next_offset());
-                    }
-                }
-                Ok(_) => break,
-                Err(SegmentError::Corrupt { reason, .. }) => {
-                    verified.problem = Some((DamageKind::Invalid, reason));
-                }
-                Err(error) => {
-                    segment.suspect();
-                    return Err(error);
-                }
-            }
-        }
-        Ok(verified)
+        let has_epochs = !segment.has_unordered_epochs();
+        let expected = Expected {
+            offsets: offset..self.end_offset_of(segment),
+            end_position: positions.end,
+            allows_gap: &|_| is_compacted,
+            epoch_at: &|offset| epochs.epoch_for_offset(offset).filter(|_| has_epochs),
+            ..Expected::segment(segment.base_offset())
+        };
+        segment
+            .verify(self.fs(), positions.start, &expected, &mut |at, _| Ok(pace(at.header.size())))
+            .inspect_err(|_| segment.suspect())
     }
-}
-
-fn check_offsets(
-    header: &BatchHeader,
-    expected: Option<Offset>,
-    end_offset: Offset,
-) -> Option<(DamageKind, String)> {
-    let base = Offset(header.base_offset);
-    if Offset(header.next_offset()) > end_offset {
-        let reason = format!("the batch at offset {base} does not end before offset {end_offset}");
-        return Some((DamageKind::Invalid, reason));
-    }
-    let expected = expected.filter(|expected| base > *expected)?;
-    Some((DamageKind::Gap, format!("the batch starts at offset {base}, expected {expected}")))
-}
-
-fn check_epoch(
-    segment: &Segment,
-    header: &BatchHeader,
-    epochs: &LeaderEpochCache,
-) -> Option<(DamageKind, String)> {
-    let found = LeaderEpoch(header.partition_leader_epoch);
-    let expected = epochs.epoch_for_offset(Offset(header.last_offset()))?;
-    (found != expected && !segment.has_unordered_epochs()).then(|| {
-        (DamageKind::Epoch, format!("the batch has leader epoch {found}, expected {expected}"))
-    })
 }

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol_codec::Offset;
@@ -92,7 +93,7 @@ fn find_damage(
 ) -> io::Result<Option<Damage>> {
     let size = fs.metadata(path)?.len;
     let file = fs.open(path, OpenMode::Read)?;
-    let mut batches = IntactBatches::new(&*file, base, 0..size);
+    let mut batches = IntactBatches::new(file, base, 0..size);
     let (mut position, mut offset) = (0, base);
     let end = loop {
         match batches.next_in_order()? {
@@ -131,7 +132,7 @@ pub(crate) fn read_intact(
     for name in names.iter().filter(|name| base_of(name) == Some(base)) {
         let path = dir.join(name);
         let file = fs.open(&path, OpenMode::Read)?;
-        let batches = IntactBatches::new(&*file, base, 0..fs.metadata(&path)?.len);
+        let batches = IntactBatches::new(Arc::clone(&file), base, 0..fs.metadata(&path)?.len);
         if let Some((position, len)) = find_batches(batches, offset, max_bytes)? {
             return Ok(Some(FileRegion { file, position, len }));
         }
@@ -141,7 +142,7 @@ pub(crate) fn read_intact(
 
 /// Returns the position and the size of the consecutive batches from `offset` on.
 fn find_batches(
-    mut batches: IntactBatches<'_>,
+    mut batches: IntactBatches,
     offset: Offset,
     max_bytes: usize,
 ) -> io::Result<Option<(u64, usize)>> {
