@@ -1,7 +1,7 @@
 //! Inspection, verification and repair of log directories.
 //!
-//! [`BatchReader`] and [`IndexFile`] read the files of a segment. Only a repair writes or locks anything, so the other tools
-//! can run next to a broker. Corruption is reported and never causes a panic.
+//! [`BatchReader`] and [`IndexFile`] read the files of a segment. Only a repair writes or locks anything, so the other
+//! tools can run next to a broker. Corruption is reported and never causes a panic.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -42,10 +42,12 @@ use protocol_codec::Offset;
 
 use crate::TopicPartition;
 use crate::data_dirs::METADATA_FOLDER;
+use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::fs::Fs;
 use crate::inspect::list_logs;
 use crate::journal::pending::ReplayView;
 use crate::journal::{JOURNAL_FILE, JournalError};
+use directory::Checkpoints;
 
 pub use report::{Corruption, Remedy, VerifyReport};
 pub(crate) use segment::check_sealed;
@@ -109,22 +111,20 @@ pub fn verify(
         let message = "this is Barnabas's metadata directory, not a log: verify the log directory that contains it";
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
-    let is_partition = TopicPartition::from_dir_name(&name).is_some()
-        && !entries
-            .iter()
-            .any(|entry| entry.name == crate::files::meta_properties::META_PROPERTIES_FILE);
-    let log_dir = if is_partition { dir.parent().unwrap_or(Path::new("")) } else { dir };
-    let pending = pending(fs, log_dir, options, &mut report);
-    let (fs, journal_ends) = (&*pending.fs, pending.durable_ends);
-    if is_partition {
-        let mut checkpoints =
-            directory::Checkpoints::read(fs, log_dir, &mut VerifyReport::default());
-        checkpoints.journal_ends = journal_ends;
-        let mut meter = ProgressMeter { progress, done: 0, total: partition::size(fs, dir) };
-        partition::verify(fs, dir, options, &checkpoints, &mut meter, &mut report);
-        return Ok(report);
+    let is_log_dir = entries.iter().any(|entry| entry.name == META_PROPERTIES_FILE);
+    let partition = TopicPartition::from_dir_name(&name).filter(|_| !is_log_dir);
+    let log_dir = if partition.is_some() { dir.parent().unwrap_or(Path::new("")) } else { dir };
+    let ReplayView { fs, durable_ends, .. } = pending(fs, log_dir, options, &mut report);
+    let mut of_checkpoints = VerifyReport::default();
+    let mut checkpoints = Checkpoints::read(&*fs, log_dir, options.is_live, &mut of_checkpoints);
+    checkpoints.journal_ends = durable_ends;
+    let meter = &mut ProgressMeter { progress, done: 0, total: partition::size(&*fs, dir) };
+    if let Some(partition) = partition {
+        report.merge(partition::verify(&*fs, &partition, dir, &checkpoints, meter));
+    } else {
+        report.merge(of_checkpoints);
+        directory::verify(&*fs, dir, &entries, &checkpoints, meter, &mut report);
     }
-    directory::verify(fs, dir, &entries, options, journal_ends, progress, &mut report);
     Ok(report)
 }
 
@@ -176,7 +176,7 @@ fn pending(
 
 /// Returns `dir` if it is a log directory, and otherwise its parent. This is where the lock file is.
 pub fn log_dir_of(fs: &dyn Fs, dir: &Path) -> PathBuf {
-    let is_log_dir = fs.exists(&dir.join(crate::files::meta_properties::META_PROPERTIES_FILE));
+    let is_log_dir = fs.exists(&dir.join(META_PROPERTIES_FILE));
     match dir.parent() {
         Some(parent) if !is_log_dir.unwrap_or(false) => parent.to_owned(),
         _ => dir.to_owned(),

@@ -1,23 +1,21 @@
 //! Verifies a log directory: its small files, its checkpoints and each partition.
 
 use std::collections::HashMap;
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol_codec::Uuid;
 
 use super::report::{Remedy, VerifyReport};
-use super::{
-    Offsets, PartitionCheckpoints, ProgressMeter, VerifyOptions, VerifyProgress, partition,
-};
+use super::{Offsets, PartitionCheckpoints, ProgressMeter, partition};
 use crate::TopicPartition;
-use crate::data_dirs::{META_COPY_FILE, meta_copy};
+use crate::data_dirs::{META_COPY_FILE, METADATA_FOLDER, meta_copy};
 use crate::files::checkpoint::offsets::{
     self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT, ReadCheckpointError,
 };
 use crate::files::clean_shutdown::{self, CLEAN_SHUTDOWN_FILE};
 use crate::files::meta_properties::{META_PROPERTIES_FILE, MetaProperties};
+use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::{DirEntry, Fs};
 use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
 
@@ -31,10 +29,11 @@ pub(super) struct Checkpoints {
     /// The durable end offsets according to the journal.
     pub(super) journal_ends: Offsets,
     is_clean: bool,
+    pub(super) is_live: bool,
 }
 
 impl Checkpoints {
-    pub(super) fn read(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> Self {
+    pub(super) fn read(fs: &dyn Fs, dir: &Path, is_live: bool, report: &mut VerifyReport) -> Self {
         let mut read = |name: &'static str, remedy| match offsets::read(fs, dir, name) {
             Ok(offsets) => offsets,
             Err(error) => {
@@ -52,20 +51,15 @@ impl Checkpoints {
             high_watermarks: read(REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint),
             cleaned: read(CLEANER_CHECKPOINT, Remedy::DeleteCheckpoint),
             journal_ends: Offsets::new(),
-            is_clean: matches!(clean_shutdown::read(fs, dir), Ok(Some(_))),
+            is_clean: !is_live && matches!(clean_shutdown::read(fs, dir), Ok(Some(_))),
+            is_live,
         }
     }
 
     /// Reports checkpointed partitions that have no directory. Skipped for a running broker, which may have created the
     /// directory after the listing.
-    fn check_missing_dirs(
-        &self,
-        dir: &Path,
-        entries: &[DirEntry],
-        options: VerifyOptions,
-        report: &mut VerifyReport,
-    ) {
-        if options.is_live {
+    fn check_missing_dirs(&self, dir: &Path, entries: &[DirEntry], report: &mut VerifyReport) {
+        if self.is_live {
             return;
         }
         let checkpoints = [
@@ -81,30 +75,26 @@ impl Checkpoints {
         }
     }
 
-    pub(super) fn for_partition(
-        &self,
-        partition: &TopicPartition,
-        options: VerifyOptions,
-    ) -> PartitionCheckpoints {
+    pub(super) fn for_partition(&self, partition: &TopicPartition) -> PartitionCheckpoints {
         PartitionCheckpoints {
             recovery_point: self.recovery_points.get(partition).copied(),
             journal_end: self.journal_ends.get(partition).copied(),
             log_start: self.log_starts.get(partition).copied(),
             high_watermark: self.high_watermarks.get(partition).copied(),
             compacted_up_to: self.cleaned.get(partition).copied(),
-            is_clean: self.is_clean && !options.is_live,
-            is_live: options.is_live,
+            is_clean: self.is_clean,
+            is_live: self.is_live,
         }
     }
 }
 
+/// Verifies the log directory `dir`, which has `entries`.
 pub(super) fn verify(
     fs: &dyn Fs,
     dir: &Path,
     entries: &[DirEntry],
-    options: VerifyOptions,
-    journal_ends: Offsets,
-    progress: &mut dyn FnMut(VerifyProgress<'_>),
+    checkpoints: &Checkpoints,
+    meter: &mut ProgressMeter<'_>,
     report: &mut VerifyReport,
 ) {
     let meta = match MetaProperties::read(fs, dir) {
@@ -124,7 +114,7 @@ pub(super) fn verify(
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         match TopicPartition::from_dir_name(&entry.name) {
             // The metadata directory is not a log. The command verifies it through the controller crate.
-            Some(_) if entry.name == crate::data_dirs::METADATA_FOLDER => {}
+            Some(_) if entry.name == METADATA_FOLDER => {}
             Some(partition) => dirs.push((partition, dir.join(&entry.name))),
             None => set_aside += u64::from(is_set_aside(&entry.name)),
         }
@@ -136,18 +126,15 @@ pub(super) fn verify(
         report
             .note(format!("skipped {set_aside} directories of deleted, stray or future replicas"));
     }
-    let mut checkpoints = Checkpoints::read(fs, dir, report);
-    checkpoints.journal_ends = journal_ends;
-    if !checkpoints.is_clean && !options.is_live && !dirs.is_empty() {
+    if !checkpoints.is_clean && !checkpoints.is_live && !dirs.is_empty() {
         let note =
             format!("there is no {CLEAN_SHUTDOWN_FILE}: the next startup recovers this directory");
         report.note(note);
     }
-    checkpoints.check_missing_dirs(dir, entries, options, report);
-    let total = dirs.iter().map(|(_, partition_dir)| partition::size(fs, partition_dir)).sum();
-    let mut meter = ProgressMeter { progress, done: 0, total };
-    for (_, partition_dir) in &dirs {
-        partition::verify(fs, partition_dir, options, &checkpoints, &mut meter, report);
+    checkpoints.check_missing_dirs(dir, entries, report);
+    meter.total = dirs.iter().map(|(_, dir)| partition::size(fs, dir)).sum();
+    for (partition, dir) in &dirs {
+        report.merge(partition::verify(fs, partition, dir, checkpoints, meter));
     }
     check_topic_ids(fs, &dirs, report);
 }
@@ -158,15 +145,11 @@ fn is_set_aside(name: &str) -> bool {
 }
 
 /// Checks that all partitions of a topic have the same topic ID. An ID with a flipped bit is still well-formed.
-fn check_topic_ids(
-    fs: &dyn Fs,
-    dirs: &[(TopicPartition, std::path::PathBuf)],
-    report: &mut VerifyReport,
-) {
+fn check_topic_ids(fs: &dyn Fs, dirs: &[(TopicPartition, PathBuf)], report: &mut VerifyReport) {
     let mut ids: HashMap<&str, HashMap<Uuid, Vec<&Path>>> = HashMap::new();
     for (partition, partition_dir) in dirs {
         // A corrupt file has already been reported with its partition.
-        if let Ok(Some(id)) = crate::files::partition_metadata::read(fs, partition_dir) {
+        if let Ok(Some(id)) = partition_metadata::read(fs, partition_dir) {
             ids.entry(&partition.topic).or_default().entry(id).or_default().push(partition_dir);
         }
     }
@@ -178,17 +161,11 @@ fn check_topic_ids(
                 continue;
             }
             for partition_dir in dirs {
-                let file =
-                    partition_dir.join(crate::files::partition_metadata::PARTITION_METADATA_FILE);
+                let file = partition_dir.join(PARTITION_METADATA_FILE);
                 let message =
                     format!("topic id {id} differs from that of other partitions of {topic}");
                 report.add_corruption(&file, None, Remedy::DeletePartitionMetadata, message);
             }
         }
     }
-}
-
-/// Returns whether the error means that a listed file has since been deleted.
-pub(super) fn is_not_found(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::NotFound
 }

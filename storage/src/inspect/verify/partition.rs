@@ -1,15 +1,15 @@
 //! Verifies one partition: its segments and its small files.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::io::ErrorKind::NotFound;
 use std::path::Path;
 
 use protocol_codec::Offset;
 
-use super::directory::{Checkpoints, is_not_found};
+use super::directory::Checkpoints;
 use super::report::{Remedy, VerifyReport};
 use super::segment::LogVerifier;
-use super::{PartitionCheckpoints, ProgressMeter, VerifyOptions};
+use super::{Corruption, PartitionCheckpoints, ProgressMeter};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -24,7 +24,7 @@ use crate::fs::{Fs, read_file};
 use crate::inspect::FileKind;
 use crate::inspect::batch_file::scan_file;
 use crate::journal::JOURNAL_FILE;
-use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::log::leader_epoch_cache::{EpochEntry, LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::producer_state::snapshot;
 use crate::log::recover::EPOCHS_BYTES_MAX;
 use crate::segment::SegmentError;
@@ -38,291 +38,270 @@ pub(super) fn size(fs: &dyn Fs, dir: &Path) -> u64 {
     logs.filter_map(|entry| fs.metadata(&dir.join(&entry.name)).ok()).map(|found| found.len).sum()
 }
 
-/// Verifies one partition. With a running broker, only problems found in two passes are reported.
+/// Verifies the partition in `dir`. With a running broker, only problems found in two passes are reported.
 pub(super) fn verify(
     fs: &dyn Fs,
+    partition: &TopicPartition,
     dir: &Path,
-    options: VerifyOptions,
     checkpoints: &Checkpoints,
     meter: &mut ProgressMeter<'_>,
-    report: &mut VerifyReport,
-) {
-    let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    let Some(partition) = TopicPartition::from_dir_name(&name) else { return };
-    meter.report(dir);
-    let mut first =
-        verify_once(fs, dir, &partition, checkpoints.for_partition(&partition, options), meter);
-    if options.is_live && !first.is_ok() {
+) -> VerifyReport {
+    let mut pass = |checkpoints: &Checkpoints| {
+        let checkpointed = checkpoints.for_partition(partition);
+        let mut pass = Pass { fs, partition, dir, checkpointed, report: VerifyReport::default() };
+        meter.report(dir);
+        match fs.list(dir) {
+            Ok(entries) => {
+                let files = entries.iter().filter(|entry| !entry.is_dir);
+                pass.run(&files.map(|entry| entry.name.as_str()).collect::<Vec<_>>(), meter);
+            }
+            // The partition was deleted concurrently.
+            Err(error) if error.kind() == NotFound => {}
+            Err(error) => {
+                pass.add(dir, Remedy::RestoreFile, format!("it cannot be listed: {error}"))
+            }
+        }
+        meter.report(dir);
+        pass.report
+    };
+    let mut first = pass(checkpoints);
+    if checkpoints.is_live && !first.is_ok() {
         let parent = dir.parent().unwrap_or(Path::new(""));
-        let again = Checkpoints::read(fs, parent, &mut VerifyReport::default());
-        let second =
-            verify_once(fs, dir, &partition, again.for_partition(&partition, options), meter);
-        first.corruptions.retain(|corruption| {
-            let is_same = |other: &super::Corruption| {
-                (&other.file, other.position) == (&corruption.file, corruption.position)
-            };
-            second.corruptions.iter().any(is_same)
+        let second = pass(&Checkpoints::read(fs, parent, true, &mut VerifyReport::default()));
+        first.corruptions.retain(|Corruption { file, position, .. }| {
+            second.corruptions.iter().any(|it| it.file == *file && it.position == *position)
         });
     }
-    meter.report(dir);
-    report.merge(first);
+    first
 }
 
-fn verify_once(
-    fs: &dyn Fs,
-    dir: &Path,
-    partition: &TopicPartition,
-    mut checkpointed: PartitionCheckpoints,
-    meter: &mut ProgressMeter<'_>,
-) -> VerifyReport {
-    let mut report = VerifyReport { partitions: 1, ..VerifyReport::default() };
-    let entries = match fs.list(dir) {
-        Ok(entries) => entries,
-        // The partition was deleted concurrently.
-        Err(error) if is_not_found(&error) => return VerifyReport::default(),
-        Err(error) => {
-            report.add_corruption(
-                dir,
-                None,
-                Remedy::RestoreFile,
-                format!("it cannot be listed: {error}"),
-            );
-            return report;
+/// One pass over the files of a partition.
+struct Pass<'a> {
+    fs: &'a dyn Fs,
+    partition: &'a TopicPartition,
+    dir: &'a Path,
+    checkpointed: PartitionCheckpoints,
+    report: VerifyReport,
+}
+
+impl Pass<'_> {
+    /// Verifies the files with these sorted `names`.
+    fn run(&mut self, names: &[&str], meter: &mut ProgressMeter<'_>) {
+        let dir = self.dir;
+        self.report.partitions = 1;
+        let bases: Vec<_> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
+        let is_swapping = names.iter().any(|name| name.ends_with(SWAP_SUFFIX));
+        if is_swapping {
+            let note = "a compaction was interrupted; the next startup finishes it";
+            self.report.note(format!("{}: {note}", dir.display()));
+            // The offsets that it removed are unknown.
+            self.checkpointed.compacted_up_to = Some(Offset::MAX);
         }
-    };
-    let names: Vec<&str> =
-        entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str()).collect();
-    let bases: Vec<_> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
-    if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
-        let dir = dir.display();
-        report.note(format!("{dir}: a compaction was interrupted; the next startup finishes it"));
-        // The offsets that it removed are unknown.
-        checkpointed.compacted_up_to = Some(Offset::MAX);
-    }
-    let checksums = read_checksums(fs, dir, &mut report);
-    let epochs = read_epochs(fs, dir, &mut report);
-    missing_logs(fs, dir, &names, &bases, &checksums, checkpointed, &mut report);
+        let checksums = self.read_checksums();
+        let epochs = self.read_epochs();
+        // Startup removes the indexes that an interrupted compaction has left.
+        self.check_lost_segment(if is_swapping { &[] } else { names }, &bases, &checksums);
+        self.check_missing_logs(names, &bases, &checksums);
 
-    let first = bases.first().copied();
-    let complete_from = checkpointed.compacted_up_to.map(|_| Offset::MAX).or(first);
-    let mut verifier = LogVerifier {
-        fs,
-        dir,
-        checkpointed,
-        checksums: &checksums,
-        epochs: Some(&epochs),
-        progress: &mut |bytes| meter.add(dir, bytes),
-        report: &mut report,
-        open: OpenTransactions::complete_from(complete_from.unwrap_or_default()),
-    };
-    let mut end = Some(Offset::ZERO);
-    for (index, base) in bases.iter().enumerate() {
-        end = verifier.segment(*base, bases.get(index + 1).copied());
+        let checkpointed = self.checkpointed;
+        let first = bases.first().copied().unwrap_or_default();
+        let complete_from = checkpointed.compacted_up_to.map_or(first, |_| Offset::MAX);
+        let mut verifier = LogVerifier {
+            fs: self.fs,
+            dir,
+            checkpointed,
+            checksums: &checksums,
+            epochs: Some(&epochs),
+            progress: &mut |bytes| meter.add(dir, bytes),
+            report: &mut self.report,
+            open: OpenTransactions::complete_from(complete_from),
+        };
+        let mut end = Some(Offset::ZERO);
+        for (index, base) in bases.iter().enumerate() {
+            end = verifier.segment(*base, bases.get(index + 1).copied());
+        }
+        if let Some(end) = end {
+            self.check_end(&epochs, end);
+        }
+        self.check_start(&epochs, first);
+        for name in names {
+            self.check_small_file(name, end.filter(|_| checkpointed.is_clean));
+        }
     }
-    if let Some(end) = end {
-        check_range(dir, partition, checkpointed, &epochs, end, &mut report);
-    }
-    // A tiered log keeps the epochs of its remote records, and checkpoints its local start instead.
-    let is_start_unknown = |first: &Offset| checkpointed.log_start < Some(*first);
-    if let Some(first) = first.filter(|first| checkpointed.is_clean && is_start_unknown(first)) {
-        check_start(dir, first, &epochs, &mut report);
-    }
-    for name in names {
-        check_small_file(fs, dir, name, end.filter(|_| checkpointed.is_clean), &mut report);
-    }
-    report
-}
 
-fn read_checksums(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> SealedChecksums {
-    match SealedChecksums::read(fs, dir) {
-        Ok(checksums) => checksums,
-        Err(error) => {
-            let file = dir.join(SEALED_CHECKSUMS_FILE);
-            match error {
-                SealedChecksumsError::NewerVersion(_) => {
-                    report.note(format!("{}: {error}", file.display()));
-                }
-                error => {
-                    report.add_corruption(&file, None, Remedy::DeleteChecksums, error.to_string())
-                }
+    fn add(&mut self, file: &Path, remedy: Remedy, description: impl ToString) {
+        self.report.add_corruption(file, None, remedy, description.to_string());
+    }
+
+    fn read_checksums(&mut self) -> SealedChecksums {
+        let file = self.dir.join(SEALED_CHECKSUMS_FILE);
+        match SealedChecksums::read(self.fs, self.dir) {
+            Ok(checksums) => return checksums,
+            Err(error @ SealedChecksumsError::NewerVersion(_)) => {
+                self.report.note(format!("{}: {error}", file.display()));
             }
-            SealedChecksums::default()
+            Err(error) => self.add(&file, Remedy::DeleteChecksums, error),
+        }
+        SealedChecksums::default()
+    }
+
+    /// Reads the leader epochs. Returns an empty cache if the file is missing or corrupt.
+    fn read_epochs(&mut self) -> LeaderEpochCache {
+        let file = self.dir.join(LEADER_EPOCH_CHECKPOINT);
+        let corruption = match read_file(self.fs, &file, EPOCHS_BYTES_MAX) {
+            Ok(bytes) => match LeaderEpochCache::decode(&bytes) {
+                Ok(epochs) if bytes.is_empty() || epochs.is_encoded_as(&bytes) => return epochs,
+                Ok(_) => "its epochs are inconsistent".to_owned(),
+                Err(error) => error.to_string(),
+            },
+            Err(error) if error.kind() == NotFound => return LeaderEpochCache::new(),
+            Err(error) => format!("the file cannot be read: {error}"),
+        };
+        self.add(&file, Remedy::DeleteEpochs, corruption);
+        LeaderEpochCache::new()
+    }
+
+    /// Reports the position at which a repair would truncate the log because the next segment is missing.
+    fn check_lost_segment(
+        &mut self,
+        names: &[&str],
+        bases: &[Offset],
+        checksums: &SealedChecksums,
+    ) {
+        let log = |base| path(self.dir, base, LOG_SUFFIX);
+        let size_of = |index: usize| Some(self.fs.metadata(&log(*bases.get(index)?)).ok()?.len);
+        let start = self.checkpointed.log_start.unwrap_or_default();
+        if let Some(lost) = checksums.find_lost_segment(names, bases, start, size_of) {
+            let end = Some(lost.previous_bytes);
+            self.report.add_corruption(
+                &log(lost.previous),
+                end,
+                Remedy::RepairLog,
+                lost.to_string(),
+            );
         }
     }
-}
 
-/// Reads the leader epochs. Returns an empty cache if the file is missing or corrupt.
-fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> LeaderEpochCache {
-    let file = dir.join(LEADER_EPOCH_CHECKPOINT);
-    let corruption = match read_file(fs, &file, EPOCHS_BYTES_MAX) {
-        Ok(bytes) => match LeaderEpochCache::decode(&bytes) {
-            Ok(epochs) if bytes.is_empty() || epochs.is_encoded_as(&bytes) => return epochs,
-            Ok(_) => "its epochs are inconsistent".to_owned(),
-            Err(error) => error.to_string(),
-        },
-        Err(error) if is_not_found(&error) => return LeaderEpochCache::new(),
-        Err(error) => format!("the file cannot be read: {error}"),
-    };
-    report.add_corruption(&file, None, Remedy::DeleteEpochs, corruption);
-    LeaderEpochCache::new()
-}
-
-/// Reports segments that have indexes or checksums but no `.log` file. Those before the first segment are leftovers of
-/// a deletion.
-fn missing_logs(
-    fs: &dyn Fs,
-    dir: &Path,
-    names: &[&str],
-    bases: &[Offset],
-    checksums: &SealedChecksums,
-    checkpointed: PartitionCheckpoints,
-    report: &mut VerifyReport,
-) {
-    let Some(first) = bases.first() else { return };
-    let of_index = |name: &&str| match FileKind::of(name) {
-        Some(FileKind::OffsetIndex(base) | FileKind::TimeIndex(base)) => Some(base),
-        _ => None,
-    };
-    let indexed = names.iter().filter_map(of_index);
-    let checksummed = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
-    let missing: BTreeSet<Offset> =
-        indexed.chain(checksummed).filter(|base| base > first && !bases.contains(base)).collect();
-    let size_of =
-        |index: usize| Some(fs.metadata(&path(dir, *bases.get(index)?, LOG_SUFFIX)).ok()?.len);
-    let start = checkpointed.log_start.unwrap_or_default();
-    // Startup removes the indexes that an interrupted compaction has left.
-    let is_swapping = names.iter().any(|name| name.ends_with(SWAP_SUFFIX));
-    let evidence = if is_swapping { &[] } else { names };
-    let lost = checksums.find_lost_segment(evidence, bases, start, size_of);
-    if let Some(lost) = lost {
-        let file = path(dir, lost.previous, LOG_SUFFIX);
-        report.add_corruption(
-            &file,
-            Some(lost.previous_bytes),
-            Remedy::RepairLog,
-            lost.to_string(),
-        );
+    /// Reports segments that have indexes or checksums but no `.log` file. Those before the first segment are leftovers
+    /// of a deletion.
+    fn check_missing_logs(
+        &mut self,
+        names: &[&str],
+        bases: &[Offset],
+        checksums: &SealedChecksums,
+    ) {
+        let Some(first) = bases.first() else { return };
+        let indexed = names.iter().filter_map(|name| match FileKind::of(name)? {
+            FileKind::OffsetIndex(base) | FileKind::TimeIndex(base) => Some(base),
+            _ => None,
+        });
+        let checksummed = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
+        let known: BTreeSet<Offset> = indexed.chain(checksummed).collect();
+        for base in known.into_iter().filter(|base| base > first && !bases.contains(base)) {
+            self.add(&path(self.dir, base, LOG_SUFFIX), Remedy::RestoreFile, "it is missing");
+        }
     }
-    for base in missing {
-        let file = path(dir, base, LOG_SUFFIX);
-        report.add_corruption(&file, None, Remedy::RestoreFile, "it is missing");
-    }
-}
 
-/// Checks that the checkpointed offsets and the leader epochs lie within the log.
-fn check_range(
-    dir: &Path,
-    partition: &TopicPartition,
-    checkpointed: PartitionCheckpoints,
-    epochs: &LeaderEpochCache,
-    end: Offset,
-    report: &mut VerifyReport,
-) {
-    let parent = dir.parent().unwrap_or(Path::new(""));
-    let mut check = |offset: Option<Offset>, name: &str, remedy, applies: bool| {
-        if let Some(offset) = offset.filter(|offset| *offset > end && applies) {
-            let message =
+    /// Checks that the checkpointed offsets and the leader epochs lie within the log.
+    fn check_end(&mut self, epochs: &LeaderEpochCache, end: Offset) {
+        let known = self.checkpointed;
+        let partition = self.partition;
+        // Durable offsets must always exist. The others may exceed the end after an unclean shutdown.
+        let high_watermark = known.high_watermark.filter(|_| known.is_clean);
+        let compacted = known.compacted_up_to.filter(|end| known.is_clean && *end < Offset::MAX);
+        for (offset, name, remedy) in [
+            (known.recovery_point, RECOVERY_POINT_CHECKPOINT, Remedy::RepairLog),
+            (known.journal_end, JOURNAL_FILE, Remedy::RepairLog),
+            (known.log_start, LOG_START_CHECKPOINT, Remedy::DeleteLogStarts),
+            (high_watermark, REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint),
+            (compacted, CLEANER_CHECKPOINT, Remedy::DeleteCheckpoint),
+        ] {
+            let Some(offset) = offset.filter(|offset| *offset > end) else { continue };
+            let text =
                 format!("it has offset {offset} for {partition}, which ends at offset {end}");
-            report.add_corruption(&parent.join(name), None, remedy, message);
+            self.add(&self.dir.with_file_name(name), remedy, text);
         }
-    };
-    // Durable offsets must always exist. The others may exceed the end after an unclean shutdown.
-    check(checkpointed.recovery_point, RECOVERY_POINT_CHECKPOINT, Remedy::RepairLog, true);
-    check(checkpointed.journal_end, JOURNAL_FILE, Remedy::RepairLog, true);
-    check(checkpointed.log_start, LOG_START_CHECKPOINT, Remedy::DeleteLogStarts, true);
-    let clean = checkpointed.is_clean;
-    check(checkpointed.high_watermark, REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint, clean);
-    let compacted_up_to = checkpointed.compacted_up_to.filter(|end| *end < Offset::MAX);
-    check(compacted_up_to, CLEANER_CHECKPOINT, Remedy::DeleteCheckpoint, clean);
-    if let Some(latest) = epochs.latest().filter(|latest| latest.start_offset > end && clean) {
-        let file = dir.join(LEADER_EPOCH_CHECKPOINT);
-        let (epoch, offset) = (latest.epoch, latest.start_offset);
-        let message = format!("epoch {epoch} starts at offset {offset}, but the log ends at {end}");
-        report.add_corruption(&file, None, Remedy::DeleteEpochs, message);
+        if let Some(EpochEntry { epoch, start_offset }) = epochs.latest()
+            && start_offset > end
+            && known.is_clean
+        {
+            let text =
+                format!("epoch {epoch} starts at offset {start_offset}, but the log ends at {end}");
+            self.add(&self.dir.join(LEADER_EPOCH_CHECKPOINT), Remedy::DeleteEpochs, text);
+        }
+    }
+
+    /// Checks that the first segment is not missing. Deleting a log's prefix also deletes its epochs.
+    fn check_start(&mut self, epochs: &LeaderEpochCache, first: Offset) {
+        let epoch_start = epochs.entries().first().map_or(first, |entry| entry.start_offset);
+        // A tiered log keeps the epochs of its remote records, and checkpoints its local start instead.
+        let is_start_unknown = self.checkpointed.log_start < Some(first);
+        if epoch_start < first && is_start_unknown && self.checkpointed.is_clean {
+            let text = format!(
+                "it is missing: the log starts at offset {first}, but {LEADER_EPOCH_CHECKPOINT} \
+                 starts at {epoch_start}"
+            );
+            self.add(&path(self.dir, epoch_start, LOG_SUFFIX), Remedy::RestoreFile, text);
+        }
+    }
+
+    /// `end` is the log end offset after a clean shutdown.
+    fn check_small_file(&mut self, name: &str, end: Option<Offset>) {
+        let fs = self.fs;
+        let file = self.dir.join(name);
+        let (remedy, checked): (_, CheckResult) = match FileKind::of(name) {
+            Some(FileKind::ProducerSnapshot(offset)) => {
+                (Remedy::DeleteSnapshot, check_snapshot(fs, &file, offset, end))
+            }
+            Some(FileKind::PartitionMetadata) => {
+                let read = partition_metadata::read(fs, self.dir);
+                (Remedy::DeletePartitionMetadata, read.map(drop).map_err(Into::into))
+            }
+            Some(FileKind::MetadataSnapshot) => {
+                (Remedy::RestoreFile, scan_file(fs, &file, |_, _| Ok(())).map(drop))
+            }
+            // The file is written in place, and is used only after a clean shutdown.
+            _ if name == INDEX_CHECKSUMS_FILE && end.is_some() => {
+                (Remedy::DeleteChecksums, check_index_checksums(fs, &file))
+            }
+            _ if name == JOURNAL_LOST_FILE => {
+                let text = "the log may lack acknowledged records, because the journal was corrupt";
+                (Remedy::AcceptJournalLoss, Err(text.into()))
+            }
+            _ => return,
+        };
+        let Err(error) = checked else { return };
+        match error.downcast_ref() {
+            Some(SegmentError::Corrupt { position, reason, .. }) => {
+                self.report.add_corruption(&file, Some(*position), remedy, reason);
+            }
+            _ => self.add(&file, remedy, error),
+        }
     }
 }
 
-/// Checks that the first segment is not missing. Deleting a log's prefix also deletes its epochs.
-fn check_start(dir: &Path, first: Offset, epochs: &LeaderEpochCache, report: &mut VerifyReport) {
-    let epoch_start = epochs.entries().first().map_or(first, |entry| entry.start_offset);
-    if epoch_start < first {
-        let file = path(dir, epoch_start, LOG_SUFFIX);
-        let message = format!(
-            "it is missing: the log starts at offset {first}, but {LEADER_EPOCH_CHECKPOINT} \
-             starts at {epoch_start}"
-        );
-        report.add_corruption(&file, None, Remedy::RestoreFile, message);
-    }
-}
+type CheckResult = Result<(), Box<dyn std::error::Error>>;
 
-fn check_small_file(
-    fs: &dyn Fs,
-    dir: &Path,
-    name: &str,
-    end: Option<Offset>,
-    report: &mut VerifyReport,
-) {
-    let file = dir.join(name);
-    let found = match FileKind::of(name) {
-        Some(FileKind::ProducerSnapshot(offset)) => {
-            (Remedy::DeleteSnapshot, check_snapshot(fs, &file, offset, end))
-        }
-        Some(FileKind::PartitionMetadata) => {
-            let read = partition_metadata::read(fs, dir);
-            let read = read.map(|_| ()).map_err(|error| (None, error.to_string()));
-            (Remedy::DeletePartitionMetadata, read)
-        }
-        Some(FileKind::MetadataSnapshot) => (Remedy::RestoreFile, check_batches(fs, &file)),
-        // The file is written in place, and is used only after a clean shutdown.
-        _ if name == INDEX_CHECKSUMS_FILE && end.is_some() => {
-            let bytes = read_file(fs, &file, EPOCHS_BYTES_MAX).map_err(|error| error.to_string());
-            let decoded =
-                bytes.and_then(|it| SealedChecksums::decode(&it).map_err(|it| it.to_string()));
-            (Remedy::DeleteChecksums, decoded.map(drop).map_err(|error| (None, error)))
-        }
-        _ if name == JOURNAL_LOST_FILE => {
-            let message = "the log may lack acknowledged records, because the journal was corrupt";
-            (Remedy::AcceptJournalLoss, Err((None, message.to_owned())))
-        }
-        _ => return,
-    };
-    if let (remedy, Err((position, message))) = found {
-        report.add_corruption(&dir.join(name), position, remedy, message);
-    }
-}
-
-type CheckResult = Result<(), (Option<u64>, String)>;
-
-fn check_snapshot(fs: &dyn Fs, file: &Path, offset: Offset, end: Option<Offset>) -> CheckResult {
-    let bytes = match read_file(fs, file, snapshot::SNAPSHOT_BYTES_MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        read => read.map_err(|error| (None, error.to_string()))?,
-    };
-    let entries = snapshot::decode(&bytes).map_err(|error| (None, error.to_string()))?;
-    let mut last_offsets =
-        entries.iter().filter_map(|entry| Some((entry.producer_id(), entry.last_data_offset()?)));
-    if let Some((producer, last)) = last_offsets.find(|(_, last)| *last >= offset) {
-        return Err((
-            None,
-            format!(
-                "producer {producer} has last offset {last}, which is not below the snapshot's offset"
-            ),
-        ));
-    }
-    if let Some(end) = end.filter(|end| offset > *end) {
-        return Err((
-            None,
-            format!("the snapshot is at offset {offset}, but the log ends at {end}"),
-        ));
-    }
+fn check_index_checksums(fs: &dyn Fs, file: &Path) -> CheckResult {
+    SealedChecksums::decode(&read_file(fs, file, EPOCHS_BYTES_MAX)?)?;
     Ok(())
 }
 
-/// Verifies the batch checksums of a metadata snapshot.
-fn check_batches(fs: &dyn Fs, file: &Path) -> CheckResult {
-    match scan_file(fs, file, |_, _| Ok(())) {
-        Ok(_) => Ok(()),
-        Err(SegmentError::Corrupt { position, reason, .. }) => Err((Some(position), reason)),
-        Err(SegmentError::Io { source, .. }) => Err((None, source.to_string())),
+fn check_snapshot(fs: &dyn Fs, file: &Path, offset: Offset, end: Option<Offset>) -> CheckResult {
+    let bytes = match read_file(fs, file, snapshot::SNAPSHOT_BYTES_MAX) {
+        Err(error) if error.kind() == NotFound => return Ok(()),
+        read => read?,
+    };
+    for entry in snapshot::decode(&bytes)? {
+        if let Some(last) = entry.last_data_offset().filter(|last| *last >= offset) {
+            let found = format!("producer {} has last offset {last}", entry.producer_id());
+            return Err(format!("{found}, which is not below the snapshot's offset").into());
+        }
+    }
+    match end.filter(|end| offset > *end) {
+        Some(end) => {
+            Err(format!("the snapshot is at offset {offset}, but the log ends at {end}").into())
+        }
+        None => Ok(()),
     }
 }

@@ -113,8 +113,8 @@ impl LogVerifier<'_> {
         Ok(Some(end))
     }
 
-    /// Compares the files of a sealed segment with their recorded checksums, and reports the indexes that differ. Returns
-    /// whether the recorded checksum of the `.log` file is `of_log`, or `None` if it has none.
+    /// Compares the files of a sealed segment with their recorded checksums, and reports the indexes that differ.
+    /// Returns whether the recorded checksum of the `.log` file is `of_log`, or `None` if it has none.
     fn compare_checksums(&mut self, base: Offset, of_log: FileChecksum) -> Option<bool> {
         let mut is_unchanged = None;
         for suffix in SEGMENT_SUFFIXES {
@@ -137,8 +137,8 @@ impl LogVerifier<'_> {
         is_unchanged
     }
 
-    /// Reports wrong offsets and epochs, which the batch CRC does not cover. Whether the `.log` file `is_unchanged` since
-    /// it was sealed shows whether it or another file is at fault.
+    /// Reports wrong offsets and epochs, which the batch CRC does not cover. The `.log` file is at fault, unless it
+    /// `is_unchanged` since it was sealed.
     fn blame(&mut self, file: &Path, verified: &Verified, is_unchanged: Option<bool>) {
         let epoch = verified.find(DamageKind::Epoch);
         if is_unchanged == Some(true) {
