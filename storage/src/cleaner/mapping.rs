@@ -106,7 +106,7 @@ impl CompactionRun<'_> {
     }
 }
 
-/// Maps the committed records of a batch from `start_offset` on. Returns whether it could be part of a [`PlainSegment`].
+/// Maps the committed records of a batch from `start_offset` on. Returns whether it fits a [`PlainSegment`].
 pub(super) fn map_batch(
     map: &mut OffsetMap,
     transactions: &mut CleanedTransactions,

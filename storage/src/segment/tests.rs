@@ -4,8 +4,11 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::Arc;
 
+use protocol_codec::LeaderEpoch;
 use protocol_codec::records::{BatchBuilder, BatchHeader};
 
+use super::health::DamageKind;
+use super::verify::Expected;
 use super::*;
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::names::{self, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX};
@@ -222,5 +225,57 @@ fn recovery_distrusts_saved_indexes_only_if_the_batch_after_them_is_invalid() {
             .recover(&fs, Offset(160), Offset(160), INTERVAL, Some(saved), &mut |_| visited += 1)
             .unwrap();
         assert_eq!((visited, recovered.next_offset), (scanned, Offset(end)));
+    }
+}
+
+/// Returns the batch number and the kind of each finding.
+fn findings(fs: &MemFs, segment: &Segment, expected: &Expected<'_>) -> Vec<(u64, DamageKind)> {
+    let verified = segment.verify(fs, 0, expected, &mut |_, _| Ok(true)).unwrap();
+    let end = verified.findings.first().map_or(segment.size(), |first| first.position);
+    assert_eq!(verified.position, end);
+    verified.findings.iter().map(|it| (it.position * 20 / segment.size(), it.kind)).collect()
+}
+
+/// Overwrites the bytes at position `field` of a batch of [`filled`].
+fn overwrite(fs: &MemFs, segment: &Segment, number: u64, field: u64, bytes: &[u8]) {
+    let position = number * segment.size() / 20 + field;
+    segment.file(fs).unwrap().write_at(&[IoSlice::new(bytes)], position).unwrap();
+}
+
+#[test]
+fn a_wrong_base_offset_is_blamed_on_its_own_batch() {
+    for base_offset in [0_i64, 129, 131, 4096] {
+        let (fs, segment) = filled();
+        overwrite(&fs, &segment, 10, 0, &base_offset.to_be_bytes());
+        let found = findings(&fs, &segment, &Expected::segment(Offset(100)));
+        assert_eq!(found, [(10, DamageKind::Invalid)], "{base_offset}");
+    }
+}
+
+#[test]
+fn verification_continues_after_a_wrong_epoch_and_a_gap() {
+    let (fs, segment) = filled();
+    overwrite(&fs, &segment, 3, 12, &1_i32.to_be_bytes());
+    overwrite(&fs, &segment, 19, 0, &170_i64.to_be_bytes());
+    let base = Offset(100);
+    assert_eq!(findings(&fs, &segment, &Expected::segment(base)), []);
+    let epoch_at = &|_| Some(LeaderEpoch(0));
+    let strict = Expected { allows_gap: &|_| false, epoch_at, ..Expected::segment(base) };
+    assert_eq!(findings(&fs, &segment, &strict), [(3, DamageKind::Epoch), (19, DamageKind::Gap)]);
+    // The new epoch may be missing from the cache, but the old one cannot follow it.
+    let lagging = Expected { epoch_at, new_epochs_from: base, ..Expected::segment(base) };
+    assert_eq!(findings(&fs, &segment, &lagging), [(4, DamageKind::Epoch)]);
+}
+
+#[test]
+fn a_scan_reads_each_byte_once_with_any_window() {
+    let (fs, segment) = filled();
+    for window in 61..400 {
+        let mut scan = segment.scan_with(&fs, 0..segment.size(), vec![0; window]).unwrap();
+        for number in 0..20 {
+            let at = scan.next().unwrap().unwrap();
+            assert_eq!(scan.read(&at).unwrap().bytes(), batch(100 + number * 3, 3, number * 10));
+        }
+        assert_eq!((scan.next().unwrap(), scan.take_bytes_read()), (None, segment.size()));
     }
 }

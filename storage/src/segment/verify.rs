@@ -1,5 +1,5 @@
 //! The rules for the batches of a segment. Recovery, checked reads, the scrubber, repairs and `barnabas log verify` all
-//! use [`verify`]. They differ only in what they know about the segment, and in what they do with the findings.
+//! use [`verify`]. They differ only in their expectations, and in their response to a finding.
 //!
 //! The CRC of a batch covers neither its base offset nor its leader epoch. The first must continue the previous batch
 //! unless a gap is allowed, and the second must match the leader epoch cache. A violation of these two rules does not
@@ -18,7 +18,7 @@ use super::health::DamageKind;
 use super::reader::{BatchAt, BatchReadError, BatchReader};
 use super::relative;
 
-/// What the caller knows about the batches to verify.
+/// The expectations for the batches to verify.
 pub(crate) struct Expected<'a> {
     /// The base offset of the segment.
     pub(crate) base_offset: Offset,

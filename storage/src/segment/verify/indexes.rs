@@ -111,8 +111,8 @@ pub(crate) struct IndexVerifier<'a> {
     open: &'a mut OpenTransactions,
     next_offset: Offset,
     max_timestamp: i64,
-    /// A batch starts at the position of the next offset entry. Older Kafka versions wrote one entry for several batches
-    /// that were appended together, with the position of the first and the offset of the last.
+    /// A batch starts at the position of the next offset entry. Older Kafka versions wrote one entry for several
+    /// batches that were appended together, with the position of the first and the offset of the last.
     is_position_valid: bool,
 }
 
