@@ -212,8 +212,7 @@ impl Segment {
         self._pinned.get_or_init(|| file);
         drop(self.indexes(fs)?);
         let mut indexes = self.indexes.write();
-        indexes.offsets = indexes.offsets.to_memory().map_err(failed)?;
-        indexes.times = indexes.times.to_memory().map_err(failed)?;
+        **indexes = indexes.to_memory().map_err(failed)?;
         drop(indexes);
         self.pin_aborted(fs).map_err(failed)
     }

@@ -17,7 +17,7 @@ use crate::files::names::{
     self, CLEANED_SUFFIX, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SEGMENT_SUFFIXES,
 };
 use crate::files::names::{TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
-use crate::fs::{File, Fs, OpenMode, write_all_at};
+use crate::fs::{File, Fs, OpenMode, remove_if_exists, write_all_at};
 use crate::segment::index::IndexEntry;
 
 /// A compacted segment that is not yet part of the log. [`CleanedSegment::write`] writes `pending` once it is large.
@@ -162,8 +162,7 @@ impl CleanedSegment {
         assert_eq!(self.written, self.indexed, "every written batch must be indexed");
         self.indexes.add_time_entry(self.base_offset);
         self.file()?.sync_data()?;
-        let path =
-            |suffix| suffixed(&names::path(&self.dir, self.base_offset, suffix), CLEANED_SUFFIX);
+        let path = |suffix| self.path(suffix, CLEANED_SUFFIX);
         let offsets = self.indexes.offsets.write_out(fs, &path(OFFSET_INDEX_SUFFIX))?;
         let times = self.indexes.times.write_out(fs, &path(TIME_INDEX_SUFFIX))?;
         for file in [offsets, times].into_iter().flatten() {
@@ -195,10 +194,7 @@ impl CleanedSegment {
     pub(crate) fn remove(&self, fs: &dyn Fs, extra_suffix: &[&str]) -> io::Result<()> {
         for suffix in SEGMENT_SUFFIXES {
             for extra_suffix in extra_suffix {
-                match fs.remove_file(&self.path(suffix, extra_suffix)) {
-                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                    _ => {}
-                }
+                remove_if_exists(fs, &self.path(suffix, extra_suffix))?;
             }
         }
         Ok(())

@@ -28,15 +28,7 @@ impl Segment {
             copy.set_indexes(Indexes::empty(self.base_offset, false));
             return Ok(copy);
         }
-        let indexes = self.indexes(fs)?;
-        copy.set_indexes(Indexes {
-            loaded: true,
-            offsets: indexes.offsets.to_memory().map_err(failed)?,
-            times: indexes.times.to_memory().map_err(failed)?,
-            bytes_since_entry: indexes.bytes_since_entry,
-            max_timestamp: indexes.max_timestamp,
-            first_timestamp: indexes.first_timestamp,
-        });
+        copy.set_indexes(self.indexes(fs)?.to_memory().map_err(failed)?);
         Ok(copy)
     }
 }

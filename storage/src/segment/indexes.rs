@@ -71,6 +71,25 @@ impl Indexes {
         }
     }
 
+    /// Returns loaded indexes with these entries. The last time entry has the largest timestamp.
+    pub(super) fn from_entries(
+        base_offset: Offset,
+        offsets: Index<OffsetEntry>,
+        times: Index<TimeEntry>,
+    ) -> io::Result<Self> {
+        let mut indexes = Self { offsets, times, ..Self::empty(base_offset, true) };
+        if let Some(TimeEntry { timestamp, relative_offset }) = indexes.times.last()? {
+            let offset = base_offset + i64::from(relative_offset);
+            indexes.max_timestamp = TimestampOffset { timestamp, offset };
+        }
+        Ok(indexes)
+    }
+
+    /// Returns a copy that needs no files.
+    pub(super) fn to_memory(&self) -> io::Result<Self> {
+        Ok(Self { offsets: self.offsets.to_memory()?, times: self.times.to_memory()?, ..*self })
+    }
+
     /// Updates the indexes for a batch at `position`, as Kafka does.
     pub(super) fn add_batch(
         &mut self,
@@ -202,14 +221,8 @@ impl Segment {
     }
 
     fn read_indexes(&self) -> io::Result<Indexes> {
-        let mut indexes = Indexes::empty(self.base_offset, true);
-        indexes.offsets = self.read_index(OFFSET_INDEX_SUFFIX)?;
-        indexes.times = self.read_index(TIME_INDEX_SUFFIX)?;
-        if let Some(last) = indexes.times.last()? {
-            let offset = self.base_offset + i64::from(last.relative_offset);
-            indexes.max_timestamp = TimestampOffset { timestamp: last.timestamp, offset };
-        }
-        Ok(indexes)
+        let offsets = self.read_index(OFFSET_INDEX_SUFFIX)?;
+        Indexes::from_entries(self.base_offset, offsets, self.read_index(TIME_INDEX_SUFFIX)?)
     }
 
     fn read_index<E: IndexEntry>(&self, suffix: &'static str) -> io::Result<Index<E>> {

@@ -13,7 +13,7 @@ use super::intact::IntactBatches;
 use super::reader::BatchReader;
 use super::scan::BULK_READ_BYTES;
 use super::verify::{Expected, Verified, Visit, verify};
-use super::{BatchInfo, Indexes, Segment, SegmentError, TimestampOffset};
+use super::{BatchInfo, Indexes, Segment, SegmentError};
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::{Fs, Rewriter};
 
@@ -53,7 +53,7 @@ impl Segment {
         let mut indexes = Indexes::empty(self.base_offset, true);
         let mut start = 0;
         if position > 0 {
-            self.copy_index_prefix(fs, offset, position, &mut indexes)?;
+            indexes = self.index_prefix(fs, offset, position)?;
             let last = indexes.offsets.last().map_err(|error| self.io_error(error))?;
             start = last.map_or(0, |entry| u64::from(entry.position));
             let first = self.scan(fs, 0, position)?.next()?;
@@ -73,26 +73,20 @@ impl Segment {
         Ok(next_offset)
     }
 
-    /// Copies the index entries before `offset` and `position` into memory.
-    fn copy_index_prefix(
+    /// Returns the index entries before `offset` and `position`, in memory.
+    fn index_prefix(
         &self,
         fs: &dyn Fs,
         offset: Offset,
         position: u64,
-        into: &mut Indexes,
-    ) -> Result<(), SegmentError> {
+    ) -> Result<Indexes, SegmentError> {
         let relative = offset.0.saturating_sub(self.base_offset.0);
-        let indexes = self.indexes(fs)?;
         let failed = |error| self.io_error(error);
-        into.offsets = indexes.offsets.to_memory().map_err(failed)?;
-        into.times = indexes.times.to_memory().map_err(failed)?;
-        into.offsets.retain_front(|entry| u64::from(entry.position) < position);
-        into.times.retain_front(|entry| i64::from(entry.relative_offset) < relative);
-        if let Some(last) = into.times.last().map_err(failed)? {
-            let offset = self.base_offset + i64::from(last.relative_offset);
-            into.max_timestamp = TimestampOffset { timestamp: last.timestamp, offset };
-        }
-        Ok(())
+        let Indexes { mut offsets, mut times, .. } =
+            self.indexes(fs)?.to_memory().map_err(failed)?;
+        offsets.retain_front(|entry| u64::from(entry.position) < position);
+        times.retain_front(|entry| i64::from(entry.relative_offset) < relative);
+        Indexes::from_entries(self.base_offset, offsets, times).map_err(failed)
     }
 
     /// Scans the segment, verifies the checksums of batches that end after `recovery_point`, and rebuilds the indexes
