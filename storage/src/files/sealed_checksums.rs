@@ -34,7 +34,7 @@ use thiserror::Error;
 
 use crate::TopicPartition;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
-use crate::fs::WindowReader;
+use crate::fs::size_and_crc;
 use crate::fs::watch::IoMutex;
 use crate::fs::{Fs, OpenMode, is_out_of_space, read_file, replace_file, write_whole};
 
@@ -246,7 +246,7 @@ pub(crate) fn segment_of(name: &str) -> Option<Offset> {
 
 /// Computes the current checksum of a file.
 pub(crate) fn checksum_file(fs: &dyn Fs, path: &Path) -> io::Result<FileChecksum> {
-    let (bytes, crc) = WindowReader::open(fs, path)?.with_checksum().finish_checksum()?;
+    let (bytes, crc) = size_and_crc(&*fs.open(path, OpenMode::Read)?)?;
     Ok(FileChecksum { bytes, crc })
 }
 

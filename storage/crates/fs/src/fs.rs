@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 
+mod crc;
 mod dir_syncs;
 #[cfg(any(test, feature = "testing"))]
 mod faulty;
@@ -33,9 +34,9 @@ mod rewrite;
 mod throttled;
 pub mod watch;
 mod watched;
-mod window;
 
 pub use crate::platform::WritebackMode;
+pub use crc::{Crc, WINDOW_BYTES, size_and_crc};
 #[cfg(any(test, feature = "testing"))]
 pub use faulty::{Fault, FaultRule, FaultyFs, Op};
 #[cfg(any(test, feature = "testing"))]
@@ -45,7 +46,6 @@ pub use region::FileRegion;
 pub use rewrite::{Rewriter, rewrite_at};
 pub use throttled::ThrottledFs;
 pub use watched::WatchedFs;
-pub use window::{Crc, WINDOW_BYTES, WindowReader};
 
 /// The smallest unit in which the page cache reads a disk.
 const PAGE_BYTES: u64 = 4096;
