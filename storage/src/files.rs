@@ -4,6 +4,7 @@
 pub mod checkpoint;
 pub mod clean_shutdown;
 pub(crate) mod damaged;
+pub mod envelope;
 pub mod meta_properties;
 pub(crate) mod names;
 pub mod partition_metadata;

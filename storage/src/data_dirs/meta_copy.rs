@@ -3,20 +3,21 @@
 //! Kafka's format has no checksum, so a flipped bit can look like the ID of another cluster, node or directory. An
 //! intact copy therefore takes precedence. Each directory has its own, because the others cannot identify its owner.
 //!
-//! The first line is `barnabas-meta-copy 1 CRC`, and the bytes of `meta.properties` follow. Each file is written only
-//! while the other one is valid, so the writes are in place and usually need no free space.
+//! The body of its [`Envelope`] has the bytes of `meta.properties`. Each file is written only while the other one is
+//! valid, so the writes are in place and usually need no free space.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::meta_file;
+use crate::files::envelope::Envelope;
+use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::fs::{Fs, OpenMode, is_out_of_space, read_file, write_whole};
 
 /// The name of the file.
 pub const META_COPY_FILE: &str = "barnabas-meta-copy";
 
-/// Twice the limit of `meta.properties`, which leaves space for the first line.
-const FILE_BYTES_MAX: u64 = 128 << 10;
+/// Twice the limit of `meta.properties`, which leaves space for the envelope.
+const FORMAT: Envelope = Envelope { name: META_COPY_FILE, version: 1, bytes_max: 128 << 10 };
 
 /// The state of the copy in one directory.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,11 +32,10 @@ pub(super) enum MetaCopy {
 impl MetaCopy {
     pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Self> {
         let bytes = read_or_empty(fs, &dir.join(META_COPY_FILE))?;
-        let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
-        Ok(match parts.nth(1) {
-            Some(contents) if encode(contents) == bytes => Self::Intact(contents.to_vec()),
-            _ if bytes.is_empty() => Self::Missing,
-            _ => Self::Damaged,
+        Ok(match FORMAT.body(&bytes) {
+            Ok(contents) => Self::Intact(contents.to_vec()),
+            Err(_) if bytes.is_empty() => Self::Missing,
+            Err(_) => Self::Damaged,
         })
     }
 }
@@ -43,18 +43,18 @@ impl MetaCopy {
 /// Returns whether `meta.properties` differs from an intact copy.
 pub(crate) fn differs(fs: &dyn Fs, dir: &Path) -> bool {
     let Ok(MetaCopy::Intact(contents)) = MetaCopy::read(fs, dir) else { return false };
-    read_or_empty(fs, &meta_file(dir)).is_ok_and(|found| found != contents)
+    read_or_empty(fs, &dir.join(META_PROPERTIES_FILE)).is_ok_and(|found| found != contents)
 }
 
 /// Writes the copy of a complete `meta.properties`. The next fsync of `dir` makes its name durable.
 pub(super) fn write(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    let contents = read_file(fs, &meta_file(dir), FILE_BYTES_MAX)?;
-    overwrite(fs, &dir.join(META_COPY_FILE), &encode(&contents))
+    let contents = read_file(fs, &dir.join(META_PROPERTIES_FILE), FORMAT.bytes_max)?;
+    overwrite(fs, &dir.join(META_COPY_FILE), &FORMAT.wrap(contents))
 }
 
 /// Repairs `meta.properties` unless it has the `contents` of an intact copy, and returns whether it differed.
 pub(super) fn restore(fs: &dyn Fs, dir: &Path, contents: &[u8]) -> io::Result<bool> {
-    let path = meta_file(dir);
+    let path = dir.join(META_PROPERTIES_FILE);
     if read_or_empty(fs, &path)? == contents {
         return Ok(false);
     }
@@ -65,13 +65,9 @@ pub(super) fn restore(fs: &dyn Fs, dir: &Path, contents: &[u8]) -> io::Result<bo
     overwrite(fs, &path, contents).map(|()| true)
 }
 
-fn encode(contents: &[u8]) -> Vec<u8> {
-    [format!("{META_COPY_FILE} 1 {}\n", crc32c::crc32c(contents)).as_bytes(), contents].concat()
-}
-
 /// Returns no bytes for a file that is missing or too large.
 fn read_or_empty(fs: &dyn Fs, path: &Path) -> io::Result<Vec<u8>> {
-    match read_file(fs, path, FILE_BYTES_MAX) {
+    match read_file(fs, path, FORMAT.bytes_max) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData) => {
             Ok(Vec::new())
         }

@@ -26,13 +26,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use super::envelope::Envelope;
 use super::meta_properties::META_PROPERTIES_FILE;
 use super::names::LOG_SUFFIX;
-use crate::fs::{Fs, RealFs};
+use crate::fs::{Fs, RealFs, remove_if_exists};
 use crate::{TopicPartition, platform};
 
 /// The name of the marker in each log directory.
 pub const RUNNING_MARKER_FILE: &str = "barnabas-running";
+const FORMAT: Envelope = Envelope { name: RUNNING_MARKER_FILE, version: 1, bytes_max: 4096 };
 
 /// The timestamps that one system call sets on a directory and on its entry differ by less than this.
 const TIMESTAMP_TOLERANCE_NS: i128 = 10_000_000;
@@ -46,7 +48,7 @@ const PARTITIONS_PER_THREAD_MIN: usize = 1_000;
 /// The file cannot be written, or the kernel or the file system cannot give the proof (`Unsupported`).
 pub fn write(dir: &Path, broker_epoch: i64) -> io::Result<()> {
     let content = format!("{}broker.epoch={broker_epoch}\n", identity(dir)?);
-    fs::write(dir.join(RUNNING_MARKER_FILE), content)
+    fs::write(dir.join(RUNNING_MARKER_FILE), FORMAT.wrap(content))
 }
 
 /// Removes the markers of `dirs`. Returns the broker epoch of the killed process if every directory provably has
@@ -62,18 +64,16 @@ pub fn take(dirs: &[PathBuf]) -> Option<i64> {
 /// # Errors
 /// The file exists and cannot be removed.
 pub fn remove(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(dir.join(RUNNING_MARKER_FILE)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    remove_if_exists(&RealFs, &dir.join(RUNNING_MARKER_FILE))
 }
 
 fn take_one(dir: &Path) -> Option<i64> {
     let path = dir.join(RUNNING_MARKER_FILE);
-    let (content, marker) = (fs::read_to_string(&path), fs::metadata(&path));
+    let content = FORMAT.read(&RealFs, &path);
+    let marker = fs::metadata(&path);
     let has_lost_entry = has_lost_entry(dir);
     remove(dir).ok()?;
-    let content = content.ok()?;
+    let content = content.ok()??;
     let epoch = content.strip_prefix(&identity(dir).ok()?)?.strip_prefix("broker.epoch=")?;
     let is_restored = has_restored_segment(dir, &marker.ok()?).ok()? || has_lost_entry.ok()?;
     let epoch = epoch.strip_suffix('\n')?.parse().ok().filter(|_| !is_restored)?;
@@ -88,7 +88,7 @@ fn identity(dir: &Path) -> io::Result<String> {
     let (boot_id, mount_id) = platform::boot_and_mount_id(dir)?;
     let anchor = fs::metadata(dir.join(META_PROPERTIES_FILE))?;
     Ok(format!(
-        "version=0\nboot.id={boot_id}\nmount.id={mount_id}\ninode={}\nctime={}\n",
+        "boot.id={boot_id}\nmount.id={mount_id}\ninode={}\nctime={}\n",
         anchor.ino(),
         changed(&anchor),
     ))
@@ -186,7 +186,8 @@ mod tests {
 
     fn edit_marker(dir: &Path, from: &str, to: &str) {
         let path = dir.join(RUNNING_MARKER_FILE);
-        fs::write(&path, fs::read_to_string(&path).unwrap().replace(from, to)).unwrap();
+        let body = FORMAT.read(&RealFs, &path).unwrap().unwrap();
+        fs::write(&path, FORMAT.wrap(body.replace(from, to))).unwrap();
     }
 
     #[test]

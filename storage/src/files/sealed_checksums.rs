@@ -11,7 +11,7 @@
 //! crc 76543210
 //! ```
 //!
-//! The last line is the CRC-32C of everything before it.
+//! The first and the last line are the [`Envelope`].
 //!
 //! A background thread computes the checksums after a segment is sealed (see [`crate::inspect::scrub`]). A file without
 //! an entry is not covered, which is allowed; a stale entry is not. Therefore:
@@ -29,22 +29,18 @@ use std::{io, mem};
 
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::Offset;
-use protocol_codec::records::crc32c;
 use thiserror::Error;
 
 use crate::TopicPartition;
+use crate::files::envelope::{Envelope, FileError};
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::size_and_crc;
 use crate::fs::watch::IoMutex;
-use crate::fs::{Fs, OpenMode, is_out_of_space, read_file, replace_file, write_whole};
+use crate::fs::{Fs, OpenMode, is_out_of_space, replace_file, write_whole};
 
 /// The name of the file in a partition directory.
 pub const SEALED_CHECKSUMS_FILE: &str = "barnabas-sealed";
-const HEADER_PREFIX: &str = "barnabas-sealed ";
-const VERSION: u32 = 1;
-const CRC_PREFIX: &str = "crc ";
-/// Far more than any partition needs.
-const FILE_BYTES_MAX: u64 = 256 << 20;
+const FORMAT: Envelope = Envelope { name: SEALED_CHECKSUMS_FILE, version: 1, bytes_max: 256 << 20 };
 
 /// The size and checksum of a sealed file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,30 +66,13 @@ pub(crate) struct LostSegment {
     pub(crate) previous_bytes: u64,
 }
 
-/// An error reading a `barnabas-sealed` file.
-#[derive(Debug, Error)]
-pub enum SealedChecksumsError {
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error("unsupported version {0}, expected at most {VERSION}")]
-    NewerVersion(u32),
-    #[error("line {number} is malformed: '{text}'")]
-    Malformed { number: usize, text: String },
-    #[error("checksum mismatch (stored crc = {stored:08x}, computed crc = {computed:08x})")]
-    Checksum { stored: u32, computed: u32 },
-}
-
 impl SealedChecksums {
     /// Reads the checksums of the partition directory `dir`. A missing file has none.
     ///
     /// # Errors
     /// Fails if the file is unreadable or invalid.
-    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, SealedChecksumsError> {
-        match read_file(fs, &dir.join(SEALED_CHECKSUMS_FILE), FILE_BYTES_MAX) {
-            Ok(bytes) => Self::decode(&bytes),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(error.into()),
-        }
+    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, FileError> {
+        Self::parse(&FORMAT.read(fs, &dir.join(SEALED_CHECKSUMS_FILE))?.unwrap_or_default())
     }
 
     /// Durably replaces the file.
@@ -101,7 +80,7 @@ impl SealedChecksums {
     /// # Errors
     /// Returns any I/O error.
     pub fn write(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        replace_file(fs, &dir.join(SEALED_CHECKSUMS_FILE), self.encode().as_bytes())
+        replace_file(fs, &dir.join(SEALED_CHECKSUMS_FILE), &self.encode())
     }
 
     /// Returns the checksum of the file `name`.
@@ -173,70 +152,35 @@ impl SealedChecksums {
     }
 
     /// Returns the contents of the file.
-    pub fn encode(&self) -> String {
-        let mut text = format!("{HEADER_PREFIX}{VERSION}\n");
+    pub fn encode(&self) -> Vec<u8> {
+        let mut text = String::new();
         for (name, checksum) in &self.files {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{name} {} {:08x}", checksum.bytes, checksum.crc);
         }
-        let crc = crc32c(text.as_bytes());
-        let _ = writeln!(text, "{CRC_PREFIX}{crc:08x}");
-        text
+        FORMAT.wrap(text)
     }
 
     /// Parses a file written by [`Self::encode`].
     ///
     /// # Errors
     /// Fails if the file is malformed, has a newer version or fails its checksum.
-    pub fn decode(file: &[u8]) -> Result<Self, SealedChecksumsError> {
-        let text = String::from_utf8_lossy(file);
-        let malformed = |number: usize, text: &str| SealedChecksumsError::Malformed {
-            number,
-            text: text.chars().take(80).collect(),
-        };
-        let first = text.lines().next().unwrap_or_default();
-        let version = first.strip_prefix(HEADER_PREFIX).and_then(|version| version.parse().ok());
-        match version.ok_or_else(|| malformed(1, first))? {
-            VERSION => {}
-            version if version > VERSION => {
-                return Err(SealedChecksumsError::NewerVersion(version));
-            }
-            _ => return Err(malformed(1, first)),
-        }
-        let mut checksums = Self::default();
-        let mut covered_len = first.len() + 1;
-        for (at, line) in text.lines().enumerate().skip(1) {
-            if let Some(crc) = line.strip_prefix(CRC_PREFIX) {
-                let stored = hex(crc).ok_or_else(|| malformed(at + 1, line))?;
-                let computed = crc32c(file.get(..covered_len).unwrap_or_default());
-                let is_end = file.len() == covered_len + line.len() + 1;
-                return match (stored == computed, is_end) {
-                    (true, true) => Ok(checksums),
-                    (true, false) => Err(malformed(at + 1, line)),
-                    (false, _) => Err(SealedChecksumsError::Checksum { stored, computed }),
-                };
-            }
-            let (name, checksum) = parse(line).ok_or_else(|| malformed(at + 1, line))?;
-            checksums.files.insert(name.to_owned(), checksum);
-            covered_len += line.len() + 1;
-        }
-        let end = text.lines().count() + 1;
-        Err(malformed(end, "the file ends before its checksum"))
+    pub fn decode(file: &[u8]) -> Result<Self, FileError> {
+        Self::parse(FORMAT.text(file)?)
+    }
+
+    fn parse(body: &str) -> Result<Self, FileError> {
+        let entry = |line| parse_entry(line).ok_or_else(|| FileError::malformed(line));
+        Ok(Self { files: body.lines().map(entry).collect::<Result<_, _>>()? })
     }
 }
 
-fn parse(line: &str) -> Option<(&str, FileChecksum)> {
-    let mut words = line.split(' ');
-    let name = words.next().filter(|name| segment_of(name).is_some())?;
-    let bytes = words.next()?.parse().ok()?;
-    let crc = hex(words.next()?)?;
-    words.next().is_none().then_some((name, FileChecksum { bytes, crc }))
-}
-
-fn hex(text: &str) -> Option<u32> {
-    let digits = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
-    let is_ours = text.len() == 8 && text.bytes().all(digits);
-    u32::from_str_radix(text, 16).ok().filter(|_| is_ours)
+fn parse_entry(line: &str) -> Option<(String, FileChecksum)> {
+    let (name, rest) = line.split_once(' ')?;
+    let (bytes, crc) = rest.split_once(' ')?;
+    let checksum =
+        FileChecksum { bytes: bytes.parse().ok()?, crc: u32::from_str_radix(crc, 16).ok()? };
+    segment_of(name).map(|_| (name.to_owned(), checksum))
 }
 
 /// Returns the base offset of the segment that a file belongs to.
@@ -349,9 +293,7 @@ pub(crate) fn invalidate(
     let path = dir.join(SEALED_CHECKSUMS_FILE);
     let remaining = match SealedChecksums::read(fs, dir) {
         Ok(mut checksums) => checksums.retain(|base| !is_changed(base)).then_some(checksums),
-        Err(SealedChecksumsError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {
-            return Err(error);
-        }
+        Err(FileError::Io(error)) => return Err(error),
         Err(error) => {
             tracing::warn!(path = %path.display(), %error, "Rebuilding the checksums of sealed files");
             Some(SealedChecksums::default())
@@ -362,7 +304,7 @@ pub(crate) fn invalidate(
         // The shorter contents fit into the blocks of the file. A torn write fails its CRC, which resets the file.
         Err(error) if is_out_of_space(&error) => {
             fs.open(&path, OpenMode::ReadWrite).and_then(|file| {
-                write_whole(&*file, remaining.encode().as_bytes()).and_then(|()| file.sync_data())
+                write_whole(&*file, &remaining.encode()).and_then(|()| file.sync_data())
             })
         }
         written => written,
@@ -420,7 +362,7 @@ mod tests {
 
     #[test]
     fn the_file_is_plain_text() {
-        let text = sample().encode();
+        let text = String::from_utf8(sample().encode()).unwrap();
         let expected = "barnabas-sealed 1\n\
             00000000000000000000.index 0 00000000\n\
             00000000000000000000.log 100 89abcdef\n\
@@ -432,7 +374,7 @@ mod tests {
 
     #[test]
     fn detects_every_bit_flip_and_truncation() {
-        let good = sample().encode().into_bytes();
+        let good = sample().encode();
         for len in 0..good.len() {
             assert!(SealedChecksums::decode(&good[..len]).is_err(), "{len}");
         }
@@ -443,7 +385,8 @@ mod tests {
                 assert!(SealedChecksums::decode(&bytes).is_err(), "byte {at} bit {bit}");
             }
         }
-        let newer = SealedChecksums::decode(b"barnabas-sealed 2\n?").unwrap_err();
+        let newer = Envelope { version: 2, ..FORMAT }.wrap("?");
+        let newer = SealedChecksums::decode(&newer).unwrap_err();
         assert!(newer.to_string().contains("version 2"), "{newer}");
     }
 

@@ -1,11 +1,11 @@
 //! A checkpoint of the active segment's indexes, so that recovery scans only later appends.
 //!
 //! Kafka's index files cannot serve this purpose, because nothing shows whether they are complete after a power
-//! failure. Kafka ignores this file. It is written only after the data that it describes is durable. It has a checksum
-//! and is not fsynced. If it is missing or corrupt, the segment is scanned from the start.
+//! failure. Kafka ignores this file. It is written only after the data that it describes is durable, and is not fsynced.
+//! If it is missing or corrupt, the segment is scanned from the start. The body of its [`Envelope`] is:
 //!
 //! ```text
-//! "barnabas-active 1\n" | crc32c u32 of the rest | base offset i64 | next offset i64
+//! base offset i64 | next offset i64
 //! | position u64 | largest timestamp i64, its offset i64 | first timestamp: known u8, i64
 //! | bytes since the last entry u64 | any aborted transactions u8 | offset entries u32
 //! | time entries u32 | entries as in `.index` and `.timeindex`
@@ -13,9 +13,9 @@
 
 use bytes::Buf;
 use protocol_codec::Offset;
-use protocol_codec::records::crc32c;
 
 use super::{Indexes, Segment, TimestampOffset};
+use crate::files::envelope::Envelope;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
 use crate::segment::index::{Index, IndexEntry, decode_all};
@@ -24,8 +24,8 @@ use crate::segment::index::{Index, IndexEntry, decode_all};
 pub(crate) const INDEX_CHECKPOINT_FILE: &str = "barnabas-active";
 /// Upper bound on the file size.
 pub(crate) const INDEX_CHECKPOINT_BYTES_MAX: u64 = 128 << 20;
-const MAGIC: &[u8] = b"barnabas-active 1\n";
-const CRC_BYTES: usize = 4;
+const FORMAT: Envelope =
+    Envelope { name: INDEX_CHECKPOINT_FILE, version: 1, bytes_max: INDEX_CHECKPOINT_BYTES_MAX };
 
 /// The decoded index checkpoint of a segment.
 #[derive(Debug)]
@@ -61,11 +61,7 @@ impl Segment {
         body.extend_from_slice(&u32::try_from(times.len()).ok()?.to_be_bytes());
         offsets.iter().for_each(|entry| entry.encode(&mut body));
         times.iter().for_each(|entry| entry.encode(&mut body));
-        let mut file = Vec::with_capacity(MAGIC.len() + CRC_BYTES + body.len());
-        file.extend_from_slice(MAGIC);
-        file.extend_from_slice(&crc32c(&body).to_be_bytes());
-        file.extend_from_slice(&body);
-        Some(file)
+        Some(FORMAT.wrap(body))
     }
 }
 
@@ -78,10 +74,7 @@ impl IndexCheckpoint {
 
     /// Decodes the file. Returns `None` if it is incomplete or corrupt.
     pub(crate) fn decode(file: &[u8]) -> Option<Self> {
-        let mut fields = file.strip_prefix(MAGIC)?;
-        if fields.try_get_u32().ok()? != crc32c(fields) {
-            return None;
-        }
+        let mut fields = FORMAT.body(file).ok()?;
         let base_offset = Offset(fields.try_get_i64().ok()?);
         let next_offset = Offset(fields.try_get_i64().ok()?);
         let position = fields.try_get_u64().ok()?;

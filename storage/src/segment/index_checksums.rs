@@ -37,7 +37,7 @@ impl Segment {
         }
         let written = fs
             .open(&self.checksums_path(), OpenMode::Create)
-            .and_then(|file| write_whole(&*file, checksums.encode().as_bytes()).map(|()| file));
+            .and_then(|file| write_whole(&*file, &checksums.encode()).map(|()| file));
         match written {
             Ok(file) => files.push(file),
             // A full disk must not make the shutdown unclean.

@@ -3,28 +3,26 @@
 //! The file `taken-over` in the Barnabas metadata folder lists Kafka's metadata files at the time of the import:
 //!
 //! ```text
-//! 1
+//! taken-over 1
 //! 00000000000000000000.log 104857
-//! crc32c CRC
+//! crc 76543210
 //! ```
 //!
-//! The first line is the format version, the last one has the checksum of all others, and each line in between has a
-//! name and a size. A running Kafka appends to its metadata log twice a second, so every run is detected. If Kafka's
-//! metadata folder has been deleted or the file is damaged, the check passes.
+//! Each line in the [`Envelope`] has a name and a size. A running Kafka appends to its metadata log twice a second, so
+//! every run is detected. If Kafka's metadata folder has been deleted or the file is damaged, the check passes.
 
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use protocol_codec::records::crc32c;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
-use storage::fs::{Fs, read_file};
+use storage::files::envelope::{Envelope, FileError};
+use storage::fs::Fs;
 
 pub(super) const FINGERPRINT_FILE: &str = "taken-over";
 
-const FORMAT: &str = "1";
-const CHECKSUM_PREFIX: &str = "crc32c ";
-const FILE_BYTES_MAX: u64 = 16 << 20;
+pub(super) const FORMAT: Envelope =
+    Envelope { name: FINGERPRINT_FILE, version: 1, bytes_max: 16 << 20 };
 const SUFFIXES: [&str; 2] = [".log", ".checkpoint"];
 
 /// The reason that a node must not start on imported data.
@@ -37,15 +35,15 @@ pub enum FingerprintError {
     )]
     KafkaHasRun(PathBuf),
     #[error("{} has format {found}, written by a newer release; this one reads format 1", path.display())]
-    NewerFormat { path: PathBuf, found: String },
+    NewerFormat { path: PathBuf, found: u32 },
     #[error("cannot read {}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
 }
 
-/// Returns the file contents for the current state of Kafka's metadata.
+/// Returns the body of the file for the current state of Kafka's metadata.
 pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
     let kafka_dir = metadata_dir.join(KAFKA_METADATA_FOLDER);
-    let mut text = format!("{FORMAT}\n");
+    let mut text = String::new();
     // An older Kafka creates this folder only at its first startup.
     let entries = if fs.exists(&kafka_dir)? { fs.list(&kafka_dir)? } else { Vec::new() };
     for entry in entries {
@@ -55,11 +53,7 @@ pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
             let _ = writeln!(text, "{} {size}", entry.name);
         }
     }
-    Ok(with_checksum(&text))
-}
-
-fn with_checksum(lines: &str) -> String {
-    format!("{lines}{CHECKSUM_PREFIX}{}\n", crc32c(lines.as_bytes()))
+    Ok(text)
 }
 
 /// Checks that Kafka's metadata is unchanged since the import. Succeeds if there was no import.
@@ -69,26 +63,22 @@ fn with_checksum(lines: &str) -> String {
 pub fn check(fs: &dyn Fs, metadata_dir: &Path) -> Result<(), FingerprintError> {
     let path = metadata_dir.join(METADATA_FOLDER).join(FINGERPRINT_FILE);
     let io = |source| FingerprintError::Io { path: path.clone(), source };
-    let recorded = match read_file(fs, &path, FILE_BYTES_MAX) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(io(error)),
+    let recorded = match FORMAT.read(fs, &path) {
+        Ok(Some(recorded)) => recorded,
+        Ok(None) => return Ok(()),
+        Err(FileError::Io(error)) => return Err(io(error)),
+        Err(FileError::Newer { version, .. }) => {
+            return Err(FingerprintError::NewerFormat { found: version, path });
+        }
+        Err(FileError::Corrupt(_)) => {
+            tracing::warn!(
+                path = %path.display(),
+                "Ignoring a damaged file, so this node cannot detect whether Kafka has run since the import. \
+                 Delete the file to stop this warning"
+            );
+            return Ok(());
+        }
     };
-    if recorded
-        .rsplit_once(CHECKSUM_PREFIX)
-        .is_none_or(|(lines, _)| with_checksum(lines) != recorded)
-    {
-        tracing::warn!(
-            path = %path.display(),
-            "Ignoring a damaged file, so this node cannot detect whether Kafka has run since the import. \
-             Delete the file to stop this warning"
-        );
-        return Ok(());
-    }
-    match recorded.lines().next().unwrap_or_default() {
-        FORMAT => {}
-        found => return Err(FingerprintError::NewerFormat { found: found.to_owned(), path }),
-    }
     if !fs.exists(&metadata_dir.join(KAFKA_METADATA_FOLDER)).map_err(io)? {
         return Ok(());
     }
@@ -121,8 +111,9 @@ mod tests {
         write(&fs, LOG, b"records");
         write(&fs, "/d/__cluster_metadata-0/quorum-state", b"{}");
         let text = describe(&fs, Path::new("/d")).unwrap();
-        assert_eq!(text, with_checksum("1\n00000000000000000000.log 7\n"));
-        write(&fs, "/d/__cluster_metadata-1/taken-over", text.as_bytes());
+        let file = FORMAT.wrap(text);
+        assert!(file.starts_with(b"taken-over 1\n00000000000000000000.log 7\ncrc "));
+        write(&fs, "/d/__cluster_metadata-1/taken-over", &file);
         fs
     }
 
@@ -148,7 +139,7 @@ mod tests {
     #[test]
     fn damage_is_not_mistaken_for_a_run_of_kafka_or_a_newer_format() {
         let fs = imported();
-        let good = describe(&fs, Path::new("/d")).unwrap().into_bytes();
+        let good = FORMAT.wrap(describe(&fs, Path::new("/d")).unwrap());
         for at in 0..good.len() {
             let mut flipped = good.clone();
             flipped[at] ^= 2;
@@ -162,7 +153,11 @@ mod tests {
     #[test]
     fn rejects_a_newer_format() {
         let fs = imported();
-        write(&fs, "/d/__cluster_metadata-1/taken-over", with_checksum("2\n").as_bytes());
+        write(
+            &fs,
+            "/d/__cluster_metadata-1/taken-over",
+            &Envelope { version: 2, ..FORMAT }.wrap(""),
+        );
         let error = check(&fs, Path::new("/d"));
         assert!(matches!(error, Err(FingerprintError::NewerFormat { .. })), "{error:?}");
     }

@@ -312,7 +312,8 @@ impl ImportPlan {
             remove_outdated_files(fs, &dir.path)
                 .map_err(|source| ImportError::OutdatedFiles { dir: dir.path.clone(), source })?;
         }
-        let file = (fingerprint::FINGERPRINT_FILE, self.fingerprint.as_bytes());
+        let contents = fingerprint::FORMAT.wrap(&self.fingerprint);
+        let file = (fingerprint::FINGERPRINT_FILE, contents.as_slice());
         Ok(controller::import::write(&self.metadata_dir, &self.image, file)?)
     }
 }

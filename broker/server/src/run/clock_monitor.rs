@@ -4,7 +4,7 @@
 //! new time is accepted; see [`node_common::clock::trust`].
 
 use std::collections::HashMap;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,13 +18,13 @@ use broker_replication::node::NodeContext;
 use node_common::address::Address;
 use node_common::clock::trust::{PeerClock, Saved};
 use node_common::clock::{Clock, boot_ms};
-use storage::fs::{Fs, OpenMode, read_file, write_all_at};
+use storage::files::envelope::Envelope;
+use storage::fs::{Fs, OpenMode, read_file, write_whole};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 const FILE: &str = "barnabas-clock";
-const FILE_HEADER: &str = "barnabas-clock 1\n";
-const FILE_BYTES_MAX: u64 = 4096;
+const FORMAT: Envelope = Envelope { name: FILE, version: 1, bytes_max: 4096 };
 
 /// Larger times from the file or from other brokers are ignored, so that no calculation overflows.
 const TIME_MS_MAX: i64 = 1 << 60;
@@ -193,24 +193,23 @@ fn path(config: &BrokerConfig) -> PathBuf {
 }
 
 fn load(fs: &dyn Fs, path: &Path) -> io::Result<Saved> {
-    let content =
-        String::from_utf8(read_file(fs, path, FILE_BYTES_MAX)?).map_err(io::Error::other)?;
-    let lines = content.strip_prefix(FILE_HEADER).unwrap_or_default().lines();
-    let numbers = lines.map_while(|line| line.get(..20)?.parse::<i64>().ok());
+    let file = read_file(fs, path, FORMAT.bytes_max)?;
+    let lines = FORMAT.text(&file).map_err(io::Error::other)?.lines();
+    let numbers = lines.map_while(|line| line.parse::<i64>().ok());
     let numbers = numbers.take_while(|ms| (-TIME_MS_MAX..TIME_MS_MAX).contains(ms));
     let numbers: Vec<i64> = numbers.collect();
     let saved = numbers.first_chunk().copied();
-    saved.ok_or_else(|| io::Error::other("the file is incomplete or has an unknown version"))
+    saved.ok_or_else(|| io::Error::other("a time is missing or out of range"))
 }
 
 /// Overwrites one sector in place, which is atomic and needs no free space.
 ///
 /// Only the first value is fsynced. An old value is safe, but a single broker without one accepts any system time.
 fn save(fs: &dyn Fs, path: &Path, saved: Saved) -> io::Result<()> {
-    let content = format!("{FILE_HEADER}{}", saved.map(|ms| format!("{ms:020}\n")).concat());
+    let content = FORMAT.wrap(saved.map(|ms| format!("{ms:020}\n")).concat());
     let is_first = load(fs, path).is_err();
     let file = fs.open(path, OpenMode::Create)?;
-    write_all_at(&*file, &mut [IoSlice::new(content.as_bytes())], 0)?;
+    write_whole(&*file, &content)?;
     if is_first && let Some(dir) = path.parent() {
         file.sync_data()?;
         fs.sync_dir(dir)?;

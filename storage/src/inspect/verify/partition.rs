@@ -15,11 +15,10 @@ use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::damaged::JOURNAL_LOST_FILE;
+use crate::files::envelope::FileError;
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
 use crate::files::partition_metadata;
-use crate::files::sealed_checksums::{
-    SEALED_CHECKSUMS_FILE, SealedChecksums, SealedChecksumsError,
-};
+use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
 use crate::inspect::FileKind;
 use crate::inspect::batch_file::scan_file;
@@ -137,7 +136,7 @@ impl Pass<'_> {
         let file = self.dir.join(SEALED_CHECKSUMS_FILE);
         match SealedChecksums::read(self.fs, self.dir) {
             Ok(checksums) => return checksums,
-            Err(error @ SealedChecksumsError::NewerVersion(_)) => {
+            Err(error @ FileError::Newer { .. }) => {
                 self.report.note(format!("{}: {error}", file.display()));
             }
             Err(error) => self.add(&file, Remedy::DeleteChecksums, error),

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use protocol_codec::Offset;
 
-use crate::fs::{Fs, read_file, replace_file};
+use crate::files::envelope::{Envelope, FileError};
+use crate::fs::{Fs, replace_file};
 use crate::log::Log;
 use crate::log::recover::{OpenLogError, OpenLogParams};
 
@@ -18,10 +19,7 @@ pub(crate) const START_OFFSETS_FILE: &str = "barnabas-start-offsets";
 /// The names of the file `barnabas-start-offsets` and its copy. Both are durable before the log relies on their contents.
 pub const START_OFFSETS_FILES: [&str; 2] = [START_OFFSETS_FILE, "barnabas-start-offsets-copy"];
 
-const VERSION: u32 = 1;
-
-/// Leaves room for the fields of later versions, which must not be mistaken for corruption.
-const FILE_BYTES_MAX: u64 = 4096;
+const FORMAT: Envelope = Envelope { name: START_OFFSETS_FILE, version: 1, bytes_max: 4096 };
 
 /// The contents of [`START_OFFSETS_FILE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,57 +30,26 @@ pub(crate) struct StoredOffsets {
     pub(crate) compacted: Offset,
 }
 
-/// An error reading [`START_OFFSETS_FILE`].
-#[derive(Debug)]
-enum ReadError {
-    Io(io::Error),
-    Corrupt,
-    NewerVersion(u32),
-}
-
 impl StoredOffsets {
     /// The offsets of a log that needs no file.
     pub(crate) const NONE: Self = Self { removal: Offset::ZERO, compacted: Offset::ZERO };
 
     /// Returns the contents of the file.
     pub(crate) fn encode(self) -> Vec<u8> {
-        let Self { removal, compacted } = self;
-        with_checksum(&format!(
-            "{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\ncompacted {compacted}\n"
-        ))
+        FORMAT.wrap(format!("removal {}\ncompacted {}\n", self.removal, self.compacted))
     }
 
-    fn read(fs: &dyn Fs, path: &Path) -> Result<Self, ReadError> {
-        match read_file(fs, path, FILE_BYTES_MAX) {
-            Ok(bytes) => Self::decode(&bytes),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(ReadError::Corrupt),
-            Err(error) => Err(ReadError::Io(error)),
-        }
+    fn read(fs: &dyn Fs, path: &Path) -> Result<Self, FileError> {
+        Self::parse(&FORMAT.read(fs, path)?.unwrap_or_default())
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, ReadError> {
-        let text = std::str::from_utf8(bytes).map_err(|_| ReadError::Corrupt)?;
-        let lines = text.rsplit_once("crc ").map(|(lines, _)| lines);
-        let lines =
-            lines.filter(|lines| with_checksum(lines) == bytes).ok_or(ReadError::Corrupt)?;
-        let field = |name: &str| {
-            let value = lines.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-            value.ok_or(ReadError::Corrupt)
+    fn parse(body: &str) -> Result<Self, FileError> {
+        let field = |prefix: &str| {
+            let offset = body.lines().find_map(|line| line.strip_prefix(prefix)?.parse().ok());
+            offset.and_then(Offset::from_wire).ok_or_else(|| FileError::malformed(body))
         };
-        let offset = |digits: &str| {
-            digits.parse().ok().and_then(Offset::from_wire).ok_or(ReadError::Corrupt)
-        };
-        match field(START_OFFSETS_FILE)?.parse() {
-            Ok(VERSION) => {}
-            Ok(version) if version > VERSION => return Err(ReadError::NewerVersion(version)),
-            _ => return Err(ReadError::Corrupt),
-        }
-        Ok(Self { removal: offset(field("removal")?)?, compacted: offset(field("compacted")?)? })
+        Ok(Self { removal: field("removal ")?, compacted: field("compacted ")? })
     }
-}
-
-fn with_checksum(lines: &str) -> Vec<u8> {
-    format!("{lines}crc {:08x}\n", crc32c::crc32c(lines.as_bytes())).into_bytes()
 }
 
 /// Returns the offsets of a log that is being opened, and whose directory has the files `names`. The second value is
@@ -100,14 +67,14 @@ pub(in crate::log) fn load(
         let path = open.path.join(name);
         match StoredOffsets::read(fs, &path) {
             Ok(stored) => valid.push(stored),
-            Err(ReadError::Corrupt) => {
+            Err(FileError::Corrupt(_)) => {
                 tracing::warn!(path = %path.display(), "Replacing a corrupt file of start offsets");
                 fallback.removal = Offset::MAX;
             }
-            Err(ReadError::NewerVersion(version)) => {
-                return Err(OpenLogError::NewerFormat { path, version, supported: VERSION });
+            Err(FileError::Newer { version, supported }) => {
+                return Err(OpenLogError::NewerFormat { path, version, supported });
             }
-            Err(ReadError::Io(source)) => return Err(OpenLogError::Io { path, source }),
+            Err(FileError::Io(source)) => return Err(OpenLogError::Io { path, source }),
         }
     }
     let highest = valid.iter().copied().reduce(|first, second| StoredOffsets {
@@ -147,26 +114,27 @@ impl Log {
 mod tests {
     use super::*;
 
+    fn decode(file: &[u8]) -> Result<StoredOffsets, FileError> {
+        StoredOffsets::parse(FORMAT.text(file)?)
+    }
+
     #[test]
     fn decodes_what_it_encodes_and_detects_every_flipped_bit() {
         let some = StoredOffsets { removal: Offset(1200), compacted: Offset(1500) };
         for stored in [some, StoredOffsets::NONE, StoredOffsets { removal: Offset::MAX, ..some }] {
             let bytes = stored.encode();
-            assert_eq!(StoredOffsets::decode(&bytes).unwrap(), stored);
+            assert_eq!(decode(&bytes).unwrap(), stored);
             for bit in 0..bytes.len() * 8 {
                 let mut flipped = bytes.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
-                assert!(
-                    matches!(StoredOffsets::decode(&flipped), Err(ReadError::Corrupt)),
-                    "{bit}"
-                );
+                assert!(matches!(decode(&flipped), Err(FileError::Corrupt(_))), "{bit}");
             }
         }
     }
 
     #[test]
     fn rejects_a_newer_version() {
-        let newer = with_checksum("barnabas-start-offsets 2\nremoval 1\n");
-        assert!(matches!(StoredOffsets::decode(&newer), Err(ReadError::NewerVersion(2))));
+        let newer = Envelope { version: 2, ..FORMAT }.wrap("removal 1\n");
+        assert!(matches!(decode(&newer), Err(FileError::Newer { version: 2, .. })));
     }
 }

@@ -8,9 +8,10 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use protocol_codec::records::{BATCH_OVERHEAD, crc32c, split_batches};
+use protocol_codec::records::{BATCH_OVERHEAD, split_batches};
 use storage::TopicPartition;
 use storage::data_dirs::META_COPY_FILE;
+use storage::files::envelope::Envelope;
 use storage::files::sealed_checksums::SealedChecksums;
 use storage::fs::{Fs, MemFs, read_file, remove_if_exists, replace_file};
 
@@ -154,8 +155,8 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
 
 fn has_both_meta_files(files: &MemFs, log_dir: &Path) -> bool {
     let original = read(files, &log_dir.join("meta.properties"));
-    let header = format!("{META_COPY_FILE} 1 {}\n", crc32c(&original));
-    read(files, &log_dir.join(META_COPY_FILE)) == [header.into_bytes(), original].concat()
+    let format = Envelope { name: META_COPY_FILE, version: 1, bytes_max: u64::MAX };
+    read(files, &log_dir.join(META_COPY_FILE)) == format.wrap(original)
 }
 
 fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()> {

@@ -87,11 +87,19 @@ fn newer_journal_is_rejected() {
     assert_rejected(&fixture.node, expected, |path| !path.starts_with(&folder));
 }
 
+fn with_checksum(lines: &str) -> String {
+    format!("{lines}crc {:08x}\n", crc32c(lines.as_bytes()))
+}
+
 #[test]
 fn newer_reserved_directory_id_is_rejected() {
     let node = Node::new();
     fs::create_dir(node.data()).unwrap();
-    fs::write(node.data().join("barnabas-directory-id"), "barnabas-directory-id 2\n").unwrap();
+    fs::write(
+        node.data().join("barnabas-directory-id"),
+        with_checksum("barnabas-directory-id 2\n"),
+    )
+    .unwrap();
     assert_rejected(
         &node,
         "barnabas-directory-id has format 2, written by a newer release",
@@ -105,7 +113,7 @@ fn reserved_directory_id_of_the_first_release_is_used() {
     fs::create_dir(node.data()).unwrap();
     fs::write(
         node.data().join("barnabas-directory-id"),
-        format!("barnabas-directory-id 1\n{id}\n"),
+        with_checksum(&format!("barnabas-directory-id 1\n{id}\n")),
     )
     .unwrap();
     node.start().stop();
