@@ -7,121 +7,43 @@
 //! ...
 //! ```
 //!
-//! The reader verifies the entry count at the end and never uses it as an allocation size. Leader epoch checkpoints use
-//! the same format; see [`crate::log::leader_epoch_cache`].
+//! The format has no checksum, so each checkpoint has a private copy, which takes precedence. A copy counts only while
+//! Kafka's file exists, so an operator can reset a checkpoint as in Kafka, by deleting that file.
 
 pub mod offsets;
 
-use std::fmt::{self, Write as _};
-use std::str;
+use std::fmt::{Display, Write as _};
 
-use thiserror::Error;
+use super::envelope::FileError;
 
 const VERSION: &str = "0";
-/// Maximum number of characters of a malformed line in an error message.
-const SHOWN_CHARS_MAX: usize = 80;
 
-/// An error parsing a checkpoint file.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum CheckpointError {
-    #[error("the file is not text")]
-    NotText,
-    #[error("unrecognized version of the checkpoint file: '{version}'")]
-    UnknownVersion { version: String },
-    #[error("malformed line {number}: '{text}'")]
-    MalformedLine { number: usize, text: String },
-    #[error("expected {expected} entries but found {found}")]
-    WrongCount { expected: usize, found: usize },
-    #[error("checksum mismatch (stored crc = {stored}, computed crc = {computed})")]
-    Checksum { stored: u32, computed: u32 },
-}
-
-/// Builds the text of a checkpoint file.
-#[derive(Debug)]
-pub struct CheckpointWriter {
-    text: String,
-}
-
-impl CheckpointWriter {
-    /// Starts a file that will have `entries` entries.
-    pub fn new(entries: usize) -> Self {
-        Self { text: format!("{VERSION}\n{entries}\n") }
-    }
-
-    /// Appends one entry.
-    pub fn line(&mut self, entry: fmt::Arguments<'_>) {
+/// Returns the contents of a checkpoint file with one line per entry.
+pub(crate) fn encode(entries: impl ExactSizeIterator<Item = impl Display>) -> Vec<u8> {
+    let mut text = format!("{VERSION}\n{}\n", entries.len());
+    for entry in entries {
         // Writing to a string cannot fail.
-        let _ = self.text.write_fmt(entry);
-        self.text.push('\n');
+        let _ = writeln!(text, "{entry}");
     }
-
-    /// Returns the contents of the file.
-    pub fn finish(self) -> Vec<u8> {
-        self.text.into_bytes()
-    }
+    text.into_bytes()
 }
 
-/// One entry of a checkpoint file.
-#[derive(Clone, Copy, Debug)]
-pub struct CheckpointLine<'a> {
-    pub text: &'a str,
-    number: usize,
-}
-
-impl CheckpointLine<'_> {
-    /// Returns a `MalformedLine` error for this line.
-    pub fn malformed(&self) -> CheckpointError {
-        CheckpointError::MalformedLine { number: self.number, text: abbreviate(self.text) }
+/// Parses each entry of a checkpoint file. An empty file, as Kafka initially creates it, has none.
+pub(crate) fn decode<T>(file: &[u8], parse: fn(&str) -> Option<T>) -> Result<Vec<T>, FileError> {
+    let text = String::from_utf8_lossy(file);
+    let malformed =
+        |number, line: &str| FileError::Corrupt(format!("malformed line {number}: '{line:.80}'"));
+    let mut lines = text.lines();
+    let Some(version) = lines.next() else { return Ok(Vec::new()) };
+    if version.trim() != VERSION {
+        return Err(malformed(1, version));
     }
-}
-
-/// Reads the entries of a checkpoint file one by one.
-#[derive(Debug)]
-pub struct CheckpointReader<'a> {
-    lines: str::Lines<'a>,
-    expected: usize,
-    found: usize,
-}
-
-impl<'a> CheckpointReader<'a> {
-    /// Parses the header. An empty file, as Kafka initially creates it, has no entries.
-    ///
-    /// # Errors
-    /// Fails if the file is not UTF-8, or its version or count is invalid.
-    pub fn new(file: &'a [u8]) -> Result<Self, CheckpointError> {
-        if file.is_empty() {
-            return Ok(Self { lines: "".lines(), expected: 0, found: 0 });
-        }
-        let mut lines = str::from_utf8(file).map_err(|_| CheckpointError::NotText)?.lines();
-        let version = lines.next().unwrap_or_default().trim();
-        if version != VERSION {
-            return Err(CheckpointError::UnknownVersion { version: abbreviate(version) });
-        }
-        let count = lines.next().unwrap_or_default();
-        let expected = count
-            .trim()
-            .parse()
-            .map_err(|_| CheckpointError::MalformedLine { number: 2, text: abbreviate(count) })?;
-        Ok(Self { lines, expected, found: 0 })
+    let count = lines.next().unwrap_or_default();
+    let expected: usize = count.trim().parse().map_err(|_| malformed(2, count))?;
+    let entry = |(line, number)| parse(line).ok_or_else(|| malformed(number, line));
+    let entries = lines.zip(3_usize..).map(entry).collect::<Result<Vec<T>, _>>()?;
+    match entries.len() {
+        found if found == expected => Ok(entries),
+        found => Err(FileError::Corrupt(format!("expected {expected} entries but found {found}"))),
     }
-
-    /// Returns the next entry, or `None` at the end of the file.
-    ///
-    /// # Errors
-    /// `WrongCount` if the number of entries differs from the header.
-    pub fn line(&mut self) -> Result<Option<CheckpointLine<'a>>, CheckpointError> {
-        let Some(text) = self.lines.next() else {
-            if self.found != self.expected {
-                let (expected, found) = (self.expected, self.found);
-                return Err(CheckpointError::WrongCount { expected, found });
-            }
-            return Ok(None);
-        };
-        self.found += 1;
-        Ok(Some(CheckpointLine { text, number: self.found + 2 }))
-    }
-}
-
-fn abbreviate(text: &str) -> String {
-    text.chars().take(SHOWN_CHARS_MAX).collect()
 }

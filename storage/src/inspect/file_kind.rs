@@ -7,9 +7,7 @@ use protocol_codec::Offset;
 
 use crate::TopicPartition;
 use crate::data_dirs::format_version;
-use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
-};
+pub(crate) use crate::files::checkpoint::offsets::OFFSET_CHECKPOINTS;
 use crate::files::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::files::names::{
@@ -23,10 +21,6 @@ use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
-
-/// The checkpoint files of a log directory that store one offset per partition.
-pub(crate) const OFFSET_CHECKPOINTS: [&str; 4] =
-    [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, LOG_START_CHECKPOINT, CLEANER_CHECKPOINT];
 
 /// The type of a file in a log or partition directory. Segment files carry their base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

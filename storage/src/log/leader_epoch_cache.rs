@@ -3,21 +3,15 @@
 //! It does no I/O. [`LeaderEpochCache::encode`] and [`LeaderEpochCache::decode`] use Kafka's `leader-epoch-checkpoint`
 //! format; the log writes that file when a method reports a change.
 //!
-//! A file with entries ends with their checksum, because a changed digit would make a follower truncate at the wrong offset.
-//! Kafka accepts only lines with two numbers, so that line repeats the last epoch with a higher offset. Kafka skips it like
-//! any later batch of an epoch.
-//!
 //! Invariant: epochs strictly increase from entry to entry, and start offsets increase.
 
 use protocol_codec::{LeaderEpoch, Offset};
 
-use crate::files::checkpoint::{CheckpointError, CheckpointReader, CheckpointWriter};
+use crate::files::checkpoint;
+use crate::files::envelope::FileError;
 
 /// The name of the file in a partition directory.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
-
-/// The offset in the checksum line is this number plus the CRC. It is the highest offset that ends with ten zeros.
-const CHECKSUM_BASE: i64 = 9_223_372_030_000_000_000;
 
 /// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,64 +154,30 @@ impl LeaderEpochCache {
     /// Like [`Self::encode`], without the epochs that start at or after `end`.
     pub fn encode_before(&self, end: Offset) -> Vec<u8> {
         let before = self.entries.partition_point(|entry| entry.start_offset < end);
-        let entries = &self.entries[..before];
-        let checksum_line = entries.last().map(|last| EpochEntry {
-            epoch: last.epoch,
-            start_offset: Offset(CHECKSUM_BASE + i64::from(checksum(entries))),
-        });
-        encode_lines(entries, checksum_line)
+        let entries = self.entries.iter().take(before);
+        checkpoint::encode(entries.map(|entry| format!("{} {}", entry.epoch, entry.start_offset)))
     }
 
-    /// Returns whether `file` has exactly these entries, with or without their checksum.
+    /// Returns whether `file` has exactly these entries.
     pub(crate) fn is_encoded_as(&self, file: &[u8]) -> bool {
-        file == self.encode() || file == encode_lines(&self.entries, None)
+        file == self.encode()
     }
 
     /// Parses a file written by [`Self::encode`] or Kafka. As in Kafka, later entries override conflicting ones.
     ///
     /// # Errors
-    /// Fails if the header or any line is malformed, or if the file has a checksum that does not match.
-    pub fn decode(file: &[u8]) -> Result<Self, CheckpointError> {
-        let mut reader = CheckpointReader::new(file)?;
-        let mut cache = Self::new();
-        while let Some(line) = reader.line()? {
-            let (epoch, start_offset) =
-                line.text.split_once(' ').ok_or_else(|| line.malformed())?;
-            let epoch = epoch.parse().ok().and_then(LeaderEpoch::from_wire);
-            let start_offset = start_offset.trim_end().parse().ok().and_then(Offset::from_wire);
-            let (epoch, start_offset) = epoch.zip(start_offset).ok_or_else(|| line.malformed())?;
-            let repeats_epoch = cache.latest().is_some_and(|latest| latest.epoch == epoch);
-            match (repeats_epoch, u32::try_from(start_offset.0 - CHECKSUM_BASE).ok()) {
-                (false, None) => {
-                    cache.assign(epoch, start_offset);
-                }
-                (true, Some(stored)) => {
-                    let computed = checksum(&cache.entries);
-                    if stored != computed {
-                        return Err(CheckpointError::Checksum { stored, computed });
-                    }
-                }
-                // Kafka never repeats an epoch, so one of the two numbers is damaged.
-                _ => return Err(line.malformed()),
-            }
-        }
-        Ok(cache)
+    /// Fails if the header or any line is malformed.
+    pub fn decode(file: &[u8]) -> Result<Self, FileError> {
+        Ok(checkpoint::decode(file, parse_entry)?.into_iter().collect())
     }
 }
 
-fn checksum(entries: &[EpochEntry]) -> u32 {
-    entries.iter().fold(0, |crc, entry| {
-        let crc = crc32c::crc32c_append(crc, &entry.epoch.0.to_be_bytes());
-        crc32c::crc32c_append(crc, &entry.start_offset.0.to_be_bytes())
+fn parse_entry(line: &str) -> Option<EpochEntry> {
+    let (epoch, start_offset) = line.split_once(' ')?;
+    Some(EpochEntry {
+        epoch: LeaderEpoch::from_wire(epoch.parse().ok()?)?,
+        start_offset: Offset::from_wire(start_offset.trim_end().parse().ok()?)?,
     })
-}
-
-fn encode_lines(entries: &[EpochEntry], checksum_line: Option<EpochEntry>) -> Vec<u8> {
-    let mut writer = CheckpointWriter::new(entries.len() + usize::from(checksum_line.is_some()));
-    for entry in entries.iter().chain(&checksum_line) {
-        writer.line(format_args!("{} {}", entry.epoch, entry.start_offset));
-    }
-    writer.finish()
 }
 
 /// Collects entries in order. Later entries override conflicting ones, as in [`LeaderEpochCache::assign`].
@@ -333,15 +293,10 @@ mod tests {
     #[test]
     fn matches_kafka_format() {
         let cache = cache(&[(0, 0), (3, 42)]);
-        assert_eq!(cache.encode(), b"0\n3\n0 0\n3 42\n3 9223372033591063073\n");
-        assert_eq!(LeaderEpochCache::decode(b"0\n2\n0 0\n3 42\n").as_ref(), Ok(&cache));
-        assert_eq!(LeaderEpochCache::decode(&cache.encode()), Ok(cache));
+        assert_eq!(cache.encode(), b"0\n2\n0 0\n3 42\n");
+        assert_eq!(LeaderEpochCache::decode(&cache.encode()).unwrap(), cache);
         assert_eq!(LeaderEpochCache::new().encode(), b"0\n0\n");
-        assert_eq!(
-            LeaderEpochCache::decode(b""),
-            Ok(LeaderEpochCache::new()),
-            "Kafka creates empty files"
-        );
+        assert!(LeaderEpochCache::decode(b"").unwrap().is_empty(), "Kafka creates empty files");
     }
 
     #[test]

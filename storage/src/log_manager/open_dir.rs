@@ -21,7 +21,7 @@ use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::checkpoint::offsets::{
     self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, Offsets, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_CHECKPOINT, ReadCheckpointError,
+    REPLICATION_CHECKPOINT,
 };
 use crate::files::clean_shutdown;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
@@ -140,20 +140,13 @@ impl ManagedDir {
         lost
     }
 
-    /// Treats a corrupt checkpoint as empty. Recovery then scans more, and followers take their start offsets from the leader.
+    /// Loads and caches a checkpoint. Returns `None` if the directory has failed.
     fn read_checkpoint(&self, name: &'static str) -> Option<Offsets> {
-        let path = self.log_dir().path();
-        let offsets = match offsets::read_entries(self.fs(), path, name) {
-            Ok(offsets) => offsets,
-            Err(ReadCheckpointError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {
-                self.log_dir().take_offline(&format!("cannot read {name}: {error}"));
-                return None;
-            }
-            Err(error) => {
-                tracing::warn!(dir = %path.display(), file = name, %error, "Ignoring a corrupt checkpoint file");
-                Offsets::new()
-            }
+        let fail = |error: &io::Error| {
+            self.log_dir().take_offline(&format!("cannot read {name}: {error}"))
         };
+        let offsets =
+            offsets::load(self.fs(), self.log_dir().path(), name).inspect_err(fail).ok()?;
         self.cache_checkpoint(name, &offsets);
         Some(offsets)
     }

@@ -259,6 +259,10 @@ fn flipped_bit_never_returns_wrong_record() {
         "log-start-offset-checkpoint",
         "replication-offset-checkpoint",
         "cleaner-offset-checkpoint",
+        "barnabas-recovery-point-offset-checkpoint",
+        "barnabas-log-start-offset-checkpoint",
+        "barnabas-replication-offset-checkpoint",
+        "barnabas-cleaner-offset-checkpoint",
         ".kafka_cleanshutdown",
         "barnabas-sealed",
     ] {

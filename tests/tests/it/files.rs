@@ -411,7 +411,7 @@ fn a_flipped_bit_in_each_kind_of_file_is_found() {
     flip_and_verify(&node.data(), snapshot, 20);
     let active = *with_suffix(&all, ".log").last().unwrap();
     flip_and_verify(&node.data(), active, 70);
-    for name in ["recovery-point-offset-checkpoint", "meta.properties"] {
+    for name in ["barnabas-recovery-point-offset-checkpoint", "meta.properties"] {
         flip_and_verify(&node.data(), &node.data().join(name), 1);
     }
     assert!(verify(&node.data()).success, "all files are restored");

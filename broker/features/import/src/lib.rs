@@ -34,6 +34,7 @@ use controller::raft::store::StoreError;
 use protocol_codec::BrokerId;
 use storage::TopicPartition;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER, format_version};
+use storage::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
 use storage::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use storage::fs::{Fs, RealFs};
@@ -318,17 +319,21 @@ impl ImportPlan {
     }
 }
 
-/// Removes the checksums and start offsets that Barnabas has left before a rollback. Kafka changes segments without
-/// updating them, which would look like damage and hide the removal of tombstones.
+/// Removes the checksums, start offsets and copies of checkpoints that Barnabas has left before a rollback. Kafka does not
+/// update them, so they would report damage, hide the removal of tombstones and overrule Kafka's checkpoints.
 fn remove_outdated_files(fs: &dyn Fs, log_dir: &Path) -> std::io::Result<()> {
+    let mut files = OFFSET_CHECKPOINTS.map(|name| offsets::copy_path(log_dir, name)).to_vec();
     for entry in fs.list(log_dir)?.iter().filter(|entry| entry.is_dir) {
         let folder = log_dir.join(&entry.name);
-        for name in storage::START_OFFSETS_FILES.into_iter().chain([SEALED_CHECKSUMS_FILE]) {
-            let file = folder.join(name);
-            if is_partition(&folder) && fs.exists(&file)? {
-                fs.remove_file(&file)?;
-                fs.sync_dir(&folder)?;
-            }
+        if is_partition(&folder) {
+            let names = storage::START_OFFSETS_FILES.into_iter().chain([SEALED_CHECKSUMS_FILE]);
+            files.extend(names.map(|name| folder.join(name)));
+        }
+    }
+    for file in files {
+        if fs.exists(&file)? {
+            fs.remove_file(&file)?;
+            fs.sync_dir(file.parent().unwrap_or(log_dir))?;
         }
     }
     Ok(())

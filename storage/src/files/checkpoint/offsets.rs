@@ -1,21 +1,24 @@
 //! Offset checkpoint files of a log directory, with one `topic partition offset` line per partition.
 //!
-//! A file with entries ends with their checksum, because a changed digit would skip recovery or compaction, or would delete,
-//! revive or commit records. The checksum has the form of an entry, which Kafka ignores, and drops when it rewrites the file.
+//! A changed digit would skip recovery or compaction, or would delete, revive or commit records, and an old file would
+//! apply to a new topic with the same name. The private copy of a checkpoint therefore has a checksum and the topic IDs.
 //!
-//! The topic IDs have that form too. Without them, an old copy of a file would apply to a new topic with the same name.
+//! Only the copy is fsynced. Kafka's file is exported from it afterwards, and again at startup if a crash has left it
+//! outdated. It is read only if there is no usable copy, as after an import.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::Path;
-use std::{io, iter};
+use std::fmt::Write as _;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
 use protocol_codec::{Offset, Uuid};
-use thiserror::Error;
 
-use super::{CheckpointError, CheckpointReader, CheckpointWriter};
+use crate::files::envelope::{Envelope, FileError};
 use crate::files::partition_metadata::{self, is_same_topic};
-use crate::fs::{Fs, read_file, replace_file};
+use crate::fs::{
+    Fs, OpenMode, is_out_of_space, read_file, remove_if_exists, replace_file, write_whole,
+};
 
 /// The recovery points: the offset up to which each log has been flushed.
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
@@ -26,23 +29,13 @@ pub const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 /// The first dirty offset of each compacted log.
 pub const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
-/// The beginning of the line with the checksum. No topic can have this name.
-const CHECKSUM_PREFIX: &str = "barnabas:crc32c 0 ";
-/// The text before and after a topic ID, which applies to the entries up to the next such line.
-const TOPIC_ID_PREFIX: &str = "barnabas:topic-id:";
-const TOPIC_ID_SUFFIX: &str = " 0 0";
+/// The names of all offset checkpoints.
+pub const OFFSET_CHECKPOINTS: [&str; 4] =
+    [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, LOG_START_CHECKPOINT, CLEANER_CHECKPOINT];
 
-/// Enough for half a million topics with the longest names.
-const FILE_BYTES_MAX: u64 = 160 << 20;
-
-/// An error reading a checkpoint file.
-#[derive(Debug, Error)]
-pub enum ReadCheckpointError {
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error(transparent)]
-    Corrupt(#[from] CheckpointError),
-}
+/// The format of the copies. The size is enough for half a million topics with the longest names.
+const COPY_FORMAT: Envelope =
+    Envelope { name: "barnabas-offsets", version: 1, bytes_max: 160 << 20 };
 
 /// The offset of one partition in a checkpoint file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,70 +62,36 @@ impl OffsetEntry {
 /// The contents of a checkpoint file.
 pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetEntry>;
 
-/// Serializes `offsets` as a checkpoint file.
+/// Returns the path of the private copy of the checkpoint `name` in the log directory `dir`.
+pub fn copy_path(dir: &Path, name: &str) -> PathBuf {
+    dir.join(format!("barnabas-{name}"))
+}
+
 fn encode(offsets: &Offsets) -> Vec<u8> {
-    let ids = || offsets.values().map(|entry| entry.topic_id);
-    let id_changes = || ids().zip(iter::once(Uuid::ZERO).chain(ids())).map(|(id, last)| id != last);
-    let id_lines = id_changes().filter(|has_new_id| *has_new_id).count();
-    let has_checksum = !offsets.is_empty();
-    let mut writer = CheckpointWriter::new(offsets.len() + id_lines + usize::from(has_checksum));
-    let mut crc = 0;
-    for ((partition, OffsetEntry { offset, topic_id }), has_new_id) in
-        offsets.iter().zip(id_changes())
-    {
-        if has_new_id {
-            writer.line(format_args!("{TOPIC_ID_PREFIX}{topic_id}{TOPIC_ID_SUFFIX}"));
-            crc = crc32c::crc32c_append(crc, topic_id.as_bytes());
-        }
-        writer.line(format_args!("{} {} {offset}", partition.topic, partition.partition));
-        crc = extend_checksum(crc, partition, *offset);
-    }
-    if has_checksum {
-        writer.line(format_args!("{CHECKSUM_PREFIX}{crc}"));
-    }
-    writer.finish()
+    super::encode(offsets.iter().map(|(partition, entry)| {
+        format!("{} {} {}", partition.topic, partition.partition, entry.offset)
+    }))
 }
 
-fn extend_checksum(crc: u32, partition: &TopicPartition, offset: Offset) -> u32 {
-    let fields: [&[u8]; 3] =
-        [partition.topic.as_bytes(), &partition.partition.to_be_bytes(), &offset.0.to_be_bytes()];
-    fields.into_iter().fold(crc, crc32c::crc32c_append)
+fn encode_copy(offsets: &Offsets) -> Vec<u8> {
+    let mut body = String::new();
+    for (partition, OffsetEntry { offset, topic_id }) in offsets {
+        // Writing to a string cannot fail.
+        let _ = writeln!(body, "{} {} {offset} {topic_id}", partition.topic, partition.partition);
+    }
+    COPY_FORMAT.wrap(body)
 }
 
-/// Parses the offsets in a file written by Barnabas or Kafka. The last line for a partition wins.
+/// Parses a file in Kafka's format. The last line for a partition wins.
 ///
 /// # Errors
-/// Fails if the header or any line is malformed, or if the file has a checksum that does not match.
-pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, Offset>, CheckpointError> {
-    Ok(without_ids(&decode_entries(file)?))
+/// Fails if the header or any line is malformed.
+pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, Offset>, FileError> {
+    Ok(super::decode(file, parse)?.into_iter().collect())
 }
 
 pub(crate) fn without_ids(offsets: &Offsets) -> HashMap<TopicPartition, Offset> {
     offsets.iter().map(|(partition, entry)| (partition.clone(), entry.offset)).collect()
-}
-
-fn decode_entries(file: &[u8]) -> Result<Offsets, CheckpointError> {
-    let mut reader = CheckpointReader::new(file)?;
-    let mut offsets = Offsets::new();
-    let mut computed = 0;
-    let mut topic_id = Uuid::ZERO;
-    while let Some(line) = reader.line()? {
-        if let Some(stored) = line.text.strip_prefix(CHECKSUM_PREFIX) {
-            let stored = stored.parse().map_err(|_| line.malformed())?;
-            if stored != computed {
-                return Err(CheckpointError::Checksum { stored, computed });
-            }
-        } else if let Some(rest) = line.text.strip_prefix(TOPIC_ID_PREFIX) {
-            let id = rest.strip_suffix(TOPIC_ID_SUFFIX).and_then(|id| id.parse().ok());
-            topic_id = id.ok_or_else(|| line.malformed())?;
-            computed = crc32c::crc32c_append(computed, topic_id.as_bytes());
-        } else {
-            let (partition, offset) = parse(line.text).ok_or_else(|| line.malformed())?;
-            computed = extend_checksum(computed, &partition, offset);
-            offsets.insert(partition, OffsetEntry { offset, topic_id });
-        }
-    }
-    Ok(offsets)
 }
 
 fn parse(line: &str) -> Option<(TopicPartition, Offset)> {
@@ -141,6 +100,18 @@ fn parse(line: &str) -> Option<(TopicPartition, Offset)> {
     let partition: i32 = words.next()?.parse().ok().filter(|partition| *partition >= 0)?;
     let offset = Offset::from_wire(words.next()?.parse().ok()?)?;
     words.next().is_none().then(|| (TopicPartition::new(topic, partition), offset))
+}
+
+fn parse_with_id(line: &str) -> Option<(TopicPartition, OffsetEntry)> {
+    let (rest, topic_id) = line.rsplit_once(' ')?;
+    let (partition, offset) = parse(rest)?;
+    Some((partition, OffsetEntry { offset, topic_id: topic_id.parse().ok()? }))
+}
+
+fn read_copy(fs: &dyn Fs, dir: &Path, name: &str) -> Result<Option<Offsets>, FileError> {
+    let entry = |line: &str| parse_with_id(line).ok_or_else(|| FileError::malformed(line));
+    let body = COPY_FORMAT.read(fs, &copy_path(dir, name))?;
+    body.map(|body| body.lines().map(entry).collect()).transpose()
 }
 
 /// Reads the checkpoint `name` in the log directory `dir`, without the offsets whose partition directory belongs to
@@ -152,7 +123,7 @@ pub fn read(
     fs: &dyn Fs,
     dir: &Path,
     name: &str,
-) -> Result<HashMap<TopicPartition, Offset>, ReadCheckpointError> {
+) -> Result<HashMap<TopicPartition, Offset>, FileError> {
     let applicable = read_entries(fs, dir, name)?.into_iter().filter_map(|(partition, entry)| {
         let topic_id = partition_metadata::read(fs, &dir.join(partition.dir_name()));
         Some((partition, entry.offset_for(topic_id.unwrap_or_default())?))
@@ -160,17 +131,45 @@ pub fn read(
     Ok(applicable.collect())
 }
 
-/// Like [`read`], but returns all entries with their topic IDs, and reads no other file.
-pub(crate) fn read_entries(
-    fs: &dyn Fs,
-    dir: &Path,
-    name: &str,
-) -> Result<Offsets, ReadCheckpointError> {
-    match read_file(fs, &dir.join(name), FILE_BYTES_MAX) {
-        Ok(bytes) => Ok(decode_entries(&bytes)?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Offsets::new()),
-        Err(error) => Err(error.into()),
+/// Like [`read`], but returns all entries with their topic IDs, and reads no partition directory.
+pub(crate) fn read_entries(fs: &dyn Fs, dir: &Path, name: &str) -> Result<Offsets, FileError> {
+    let path = dir.join(name);
+    if !fs.exists(&path)? {
+        return Ok(Offsets::new());
     }
+    if let Some(offsets) = read_copy(fs, dir, name)? {
+        return Ok(offsets);
+    }
+    let offsets = decode(&read_file(fs, &path, COPY_FORMAT.bytes_max)?)?.into_iter();
+    Ok(offsets.map(|(partition, offset)| (partition, OffsetEntry::new(offset, None))).collect())
+}
+
+/// Like [`read_entries`], for a startup. It removes an unusable copy, and exports Kafka's file if it differs from an
+/// intact one. If neither file is usable, there are no offsets: recovery then scans more, and followers take their start
+/// offsets from the leader.
+pub(crate) fn load(fs: &dyn Fs, dir: &Path, name: &str) -> io::Result<Offsets> {
+    let path = dir.join(name);
+    let copy_path = copy_path(dir, name);
+    let ignore = |path: &Path, error| match error {
+        FileError::Io(error) => Err(error),
+        error => {
+            tracing::warn!(path = %path.display(), %error, "Ignoring a corrupt checkpoint file");
+            Ok(())
+        }
+    };
+    match read_copy(fs, dir, name) {
+        Ok(None) => {}
+        Ok(Some(offsets)) if fs.exists(&path)? => {
+            let contents = encode(&offsets);
+            if !read_file(fs, &path, COPY_FORMAT.bytes_max).is_ok_and(|found| found == contents) {
+                export(fs, &path, &contents)?;
+            }
+            return Ok(offsets);
+        }
+        Ok(Some(_)) => fs.remove_file(&copy_path)?,
+        Err(error) => ignore(&copy_path, error).and_then(|()| remove_if_exists(fs, &copy_path))?,
+    }
+    read_entries(fs, dir, name).or_else(|error| ignore(&path, error).map(|()| Offsets::new()))
 }
 
 /// Atomically and durably replaces the checkpoint `name` in the log directory `dir`.
@@ -178,7 +177,22 @@ pub(crate) fn read_entries(
 /// # Errors
 /// Returns any I/O error.
 pub(crate) fn write(fs: &dyn Fs, dir: &Path, name: &str, offsets: &Offsets) -> io::Result<()> {
-    replace_file(fs, &dir.join(name), &encode(offsets))
+    let path = dir.join(name);
+    // The fsync of the directory makes both names durable.
+    drop(fs.open(&path, OpenMode::Create)?);
+    replace_file(fs, &copy_path(dir, name), &encode_copy(offsets))?;
+    export(fs, &path, &encode(offsets))
+}
+
+/// Replaces Kafka's file without an fsync, and without a moment at which it is missing. A full disk leaves it empty,
+/// because outdated offsets could hide the records of a recreated topic.
+fn export(fs: &dyn Fs, path: &Path, contents: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("tmp");
+    let written = fs.open(&temporary, OpenMode::Create).and_then(|it| write_whole(&*it, contents));
+    match written.and_then(|()| fs.rename(&temporary, path)) {
+        Err(error) if is_out_of_space(&error) => fs.open(path, OpenMode::ReadWrite)?.set_len(0),
+        exported => exported,
+    }
 }
 
 #[cfg(test)]
@@ -197,38 +211,72 @@ mod tests {
         some
     }
 
+    const NAME: &str = LOG_START_CHECKPOINT;
+
+    fn file(fs: &MemFs, path: &Path) -> Vec<u8> {
+        read_file(fs, path, u64::MAX).unwrap()
+    }
+
+    /// Returns a disk with a checkpoint in its root, and the paths of Kafka's file and of the copy.
+    fn written() -> (MemFs, &'static Path, [PathBuf; 2]) {
+        let fs = MemFs::new();
+        let dir = Path::new("/");
+        write(&fs, dir, NAME, &with_topic_ids()).unwrap();
+        (fs, dir, [dir.join(NAME), copy_path(dir, NAME)])
+    }
+
     #[test]
-    fn a_topic_id_applies_until_the_next_one() {
-        let file = encode(&with_topic_ids());
-        let lines = "0\n6\nbarnabas:topic-id:AAAAAAAAAAAAAAAAAAAAAQ 0 0\nt 0 42\nt 1 7\n\
-                     barnabas:topic-id:AAAAAAAAAAAAAAAAAAAAAA 0 0\nt 2 8\nbarnabas:crc32c 0 ";
-        assert!(file.starts_with(lines.as_bytes()));
-        assert_eq!(decode_entries(&file), Ok(with_topic_ids()));
+    fn only_the_copy_has_topic_ids() {
+        let (fs, dir, [kafka, copy]) = written();
+        assert_eq!(file(&fs, &kafka), b"0\n3\nt 0 42\nt 1 7\nt 2 8\n");
+        let lines = "barnabas-offsets 1\nt 0 42 AAAAAAAAAAAAAAAAAAAAAQ\nt 1 7 AAAAAAAAAAAAAAAAAAAAAQ\n\
+                     t 2 8 AAAAAAAAAAAAAAAAAAAAAA\ncrc ";
+        assert!(file(&fs, &copy).starts_with(lines.as_bytes()));
+        assert_eq!(read_entries(&fs, dir, NAME).unwrap(), with_topic_ids());
     }
 
     #[test]
     fn matches_kafka_format() {
         let some = offsets(&[("orders", 0, 42), ("__consumer_offsets", 49, i64::MAX)]);
-        let lines = format!("__consumer_offsets 49 {}\norders 0 42\n", i64::MAX);
-        assert!(encode(&some).starts_with(format!("0\n3\n{lines}{CHECKSUM_PREFIX}").as_bytes()));
-        let text = format!("0\n2\n{lines}");
-        assert_eq!(decode_entries(text.as_bytes()), Ok(some));
+        let text = format!("0\n2\n__consumer_offsets 49 {}\norders 0 42\n", i64::MAX);
+        assert_eq!(encode(&some), text.as_bytes());
+        assert_eq!(decode(text.as_bytes()).unwrap(), without_ids(&some));
         assert_eq!(encode(&BTreeMap::new()), b"0\n0\n");
         assert_eq!(decode(b"").unwrap(), HashMap::new(), "Kafka creates empty files");
     }
 
     #[test]
-    fn no_flipped_bit_changes_an_entry() {
-        let intact = encode(&with_topic_ids());
-        for bit in 0..intact.len() * 8 {
-            let mut bytes = intact.clone();
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            if let Ok(mut found) = decode_entries(&bytes) {
-                // A flipped colon turns the checksum into the entry of another topic.
-                found.retain(|partition, _| !partition.topic.ends_with("crc32c"));
-                assert_eq!(found, with_topic_ids(), "bit {bit}");
+    fn no_flipped_bit_in_either_file_changes_an_offset() {
+        let (intact, dir, paths) = written();
+        for path in &paths {
+            for bit in 0..file(&intact, path).len() * 8 {
+                let fs = intact.copy();
+                let mut bytes = file(&fs, path);
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                replace_file(&fs, path, &bytes).unwrap();
+                let found = load(&fs, dir, NAME).unwrap();
+                assert_eq!(without_ids(&found), without_ids(&with_topic_ids()), "bit {bit}");
+                assert_eq!(file(&fs, &paths[0]), file(&intact, &paths[0]), "bit {bit}");
             }
         }
+    }
+
+    #[test]
+    fn startup_exports_the_file_that_a_power_failure_has_lost() {
+        let (fs, dir, [kafka, _]) = written();
+        fs.crash();
+        assert_eq!(file(&fs, &kafka), b"");
+        assert_eq!(load(&fs, dir, NAME).unwrap(), with_topic_ids());
+        assert_eq!(file(&fs, &kafka), encode(&with_topic_ids()));
+    }
+
+    #[test]
+    fn deleting_the_file_of_kafka_resets_the_checkpoint() {
+        let (fs, dir, [kafka, copy]) = written();
+        fs.remove_file(&kafka).unwrap();
+        assert!(read(&fs, dir, NAME).unwrap().is_empty());
+        assert!(load(&fs, dir, NAME).unwrap().is_empty());
+        assert!(!fs.exists(&copy).unwrap());
     }
 
     #[test]
@@ -250,7 +298,7 @@ mod tests {
         ] {
             assert!(decode(bad.as_bytes()).is_err(), "{bad:?}");
         }
-        assert_eq!(decode(b"0\n1\n\xff 0 0\n"), Err(CheckpointError::NotText));
+        assert!(decode(b"0\n1\n\xff 0 0\n").is_err());
         let long = format!("0\n1\n{}\n", "x".repeat(100_000));
         let error = decode(long.as_bytes()).unwrap_err().to_string();
         assert!(error.len() < 200, "{error}");

@@ -11,9 +11,10 @@ use crate::TopicPartition;
 use crate::data_dirs::{META_COPY_FILE, METADATA_FOLDER, meta_copy};
 use crate::files::checkpoint::offsets::{
     self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_CHECKPOINT, ReadCheckpointError,
+    REPLICATION_CHECKPOINT,
 };
 use crate::files::clean_shutdown::{self, CLEAN_SHUTDOWN_FILE};
+use crate::files::envelope::FileError;
 use crate::files::meta_properties::{META_PROPERTIES_FILE, MetaProperties};
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::{DirEntry, Fs};
@@ -38,10 +39,12 @@ impl Checkpoints {
             Ok(offsets) => offsets,
             Err(error) => {
                 let message = match error {
-                    ReadCheckpointError::Io(error) => format!("the file cannot be read: {error}"),
-                    ReadCheckpointError::Corrupt(error) => error.to_string(),
+                    FileError::Io(error) => format!("the file cannot be read: {error}"),
+                    error => error.to_string(),
                 };
-                report.add_corruption(&dir.join(name), None, remedy, message);
+                let copy = offsets::copy_path(dir, name);
+                let file = if fs.exists(&copy).unwrap_or(false) { copy } else { dir.join(name) };
+                report.add_corruption(&file, None, remedy, message);
                 HashMap::new()
             }
         };

@@ -272,6 +272,8 @@ fn checkpoints_beyond_the_log_are_found() {
     ] {
         let fs = directory(true);
         let path = Path::new(DIR).join(name);
+        let copy = crate::files::checkpoint::offsets::copy_path(Path::new(DIR), name);
+        crate::fs::remove_if_exists(&fs, &copy).unwrap();
         replace_file(&fs, &path, b"0\n1\norders 0 73\n").unwrap();
         let message = only_corruption(&fs);
         let expected =
@@ -434,7 +436,7 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
     assert!(starts.starts_with(b"0\n0\n"), "the entry of the shutdown must not outlive it");
     assert!(manager.close(2));
     drop(manager);
-    assert!(read(&fs, &file("leader-epoch-checkpoint")).starts_with(b"0\n4\n0 0\n1 24\n2 48\n"));
+    assert!(read(&fs, &file("leader-epoch-checkpoint")).starts_with(b"0\n3\n0 0\n1 24\n2 48\n"));
     let report = run_verify(&fs, DIR);
     assert!(report.is_ok(), "{:#?}", report.corruptions);
     fs.remove_file(&file("00000000000000000024.log")).unwrap();

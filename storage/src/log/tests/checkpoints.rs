@@ -154,14 +154,14 @@ fn epoch_is_persisted_with_its_first_record() {
     log.flush().unwrap();
     log.become_leader(LeaderEpoch(7));
     log.flush().unwrap();
-    assert!(written(&disk).starts_with("0\n2\n3 0\n3 "));
+    assert_eq!(written(&disk), "0\n1\n3 0\n");
     assert_eq!(log.latest_epoch().map(|latest| latest.start_offset), Some(Offset(2)));
     log.lead_alone(7)
         .append_as_leader(&batch(1, 2), LeaderEpoch(7), RequiredAcks::Leader, 0)
         .unwrap();
     log.become_leader(LeaderEpoch(8));
     log.flush().unwrap();
-    assert!(written(&disk).starts_with("0\n3\n3 0\n7 2\n7 "));
+    assert_eq!(written(&disk), "0\n2\n3 0\n7 2\n");
     let log = disk.restart(log);
     assert_eq!(
         log.latest_epoch().map(|latest| (latest.epoch, latest.start_offset)),

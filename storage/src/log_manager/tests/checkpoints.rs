@@ -82,8 +82,9 @@ fn ignores_corrupt_checkpoints() {
     append_durably(&create(&manager, 0), 5);
     manager.checkpoint_recovery_points();
     machine.crash(manager);
-    for name in [RECOVERY_POINT_CHECKPOINT, LOG_START_CHECKPOINT, REPLICATION_CHECKPOINT] {
-        let path = Path::new("/a").join(name);
+    let dir = Path::new("/a");
+    let names = [RECOVERY_POINT_CHECKPOINT, LOG_START_CHECKPOINT, REPLICATION_CHECKPOINT];
+    for path in names.iter().flat_map(|name| [dir.join(name), offsets::copy_path(dir, name)]) {
         let file = machine.mem.open(&path, OpenMode::Create).unwrap();
         file.write_at(&[IoSlice::new(b"\x00\xff\x00\x00\x00\x00\x00\x00")], 0).unwrap();
     }
@@ -136,7 +137,7 @@ fn damage_to_the_start_checkpoint_hides_no_record() {
     log.delete_records_before(Offset(4)).unwrap();
     manager.checkpoint_log_start_offsets();
     machine.crash(manager);
-    let path = Path::new("/a").join(LOG_START_CHECKPOINT);
+    let path = offsets::copy_path(Path::new("/a"), LOG_START_CHECKPOINT);
     let intact = crate::fs::read_file(&machine.mem, &path, u64::MAX).unwrap();
     for bit in 0..intact.len() * 8 {
         let (mem, mut damaged) = (machine.mem.copy(), intact.clone());
@@ -156,7 +157,7 @@ fn failed_checkpoint_write_takes_directory_offline() {
     append_durably(&create(&manager, 0), 5);
     append_durably(&create(&manager, 1), 5);
     machine.faulty.add(FaultRule {
-        path_contains: "/b/recovery-point".to_owned(),
+        path_contains: "/b/barnabas-recovery-point".to_owned(),
         ..FaultRule::next(Op::SyncData, 1, Fault::Io)
     });
     manager.checkpoint_recovery_points();

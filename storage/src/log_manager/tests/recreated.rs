@@ -30,7 +30,9 @@ fn machine_with_old_checkpoints(records: usize) -> Machine {
     let log = create(&manager, 0);
     (0..records).for_each(|_| append(&log, 1));
     assert!(manager.close(EPOCH));
-    for path in OFFSET_CHECKPOINTS.map(|name| Path::new("/a").join(name)) {
+    let dir = Path::new("/a");
+    for path in OFFSET_CHECKPOINTS.iter().flat_map(|it| [dir.join(it), offsets::copy_path(dir, it)])
+    {
         replace_file(&machine.mem, &path, &read_file(&old.mem, &path, u64::MAX).unwrap()).unwrap();
     }
     machine

@@ -47,10 +47,13 @@ const LOSSES: [Fault; 3] = [Fault::Truncation, Fault::Deletion, Fault::OldVersio
 
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
 
-const DIRECTORY_FILES: [&str; 4] = [
+const DIRECTORY_FILES: [&str; 7] = [
     "replication-offset-checkpoint",
     "log-start-offset-checkpoint",
     "cleaner-offset-checkpoint",
+    "barnabas-replication-offset-checkpoint",
+    "barnabas-log-start-offset-checkpoint",
+    "barnabas-cleaner-offset-checkpoint",
     "barnabas-clock",
 ];
 
@@ -122,7 +125,11 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
         0..=5 | 14 | 15 => (active, pick(&LOSSES)),
         6 => (dir, Fault::Deletion),
         7 => (
-            log_dir.join(pick(&["barnabas-journal", "recovery-point-offset-checkpoint"])),
+            log_dir.join(pick(&[
+                "barnabas-journal",
+                "recovery-point-offset-checkpoint",
+                "barnabas-recovery-point-offset-checkpoint",
+            ])),
             any_fault,
         ),
         8 => (log_dir.join(pick(&DIRECTORY_FILES)), any_fault),

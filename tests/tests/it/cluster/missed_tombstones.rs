@@ -124,7 +124,7 @@ fn a_restored_node_revives_no_key_if_the_leader_has_an_old_high_watermark() {
     cluster.stop(3);
     cluster.stop_together(&[1, 2]);
     for id in [1, 2] {
-        fs::write(cluster.data_of(id).join("replication-offset-checkpoint"), "0\n0\n").unwrap();
+        fs::remove_file(cluster.data_of(id).join("replication-offset-checkpoint")).unwrap();
     }
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&backup, &data).unwrap();

@@ -22,6 +22,7 @@ const FILES: &[(&str, &str, Range<usize>)] = &[
     ("*/recovery-point-offset-checkpoint", "", 0..2),
     ("*/cleaner-offset-checkpoint", "", 0..2),
     ("*/log-start-offset-checkpoint", "", 0..2),
+    ("*/barnabas-*-offset-checkpoint", "", 0..19),
     ("*/barnabas-journal", "", 0..20),
     ("*/barnabas-clock", "", 0..17),
     ("*/__cluster_metadata-1/*.checkpoint", "", 0..8),

@@ -76,12 +76,14 @@ fn a_bad_sector_in_any_file_of_a_stopped_node_heals() {
         &[
             "meta.properties",
             "recovery-point-offset-checkpoint",
+            "barnabas-replication-offset-checkpoint",
             "barnabas-journal",
             "barnabas-clock",
             "__cluster_metadata-1/raft/db",
         ],
         &[
             "replication-offset-checkpoint",
+            "barnabas-recovery-point-offset-checkpoint",
             ".kafka_cleanshutdown",
             "__cluster_metadata-1/copy",
             "__cluster_metadata-1/durable",

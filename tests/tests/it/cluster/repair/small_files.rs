@@ -118,17 +118,21 @@ fn delete_records(cluster: &Cluster, trimmed: &Topics<'_>, compacted: &Topics<'_
 /// A file and its second copy are in different rounds. Node 1 leads one topic of each kind, and follows in the other.
 #[test]
 fn damage_to_the_files_of_a_log_directory_revives_no_record() {
-    let rounds: [&[&str]; 3] = [
+    let rounds: [&[&str]; 4] = [
         &[START_CHECKPOINT],
+        &["barnabas-log-start-offset-checkpoint"],
         &[
             "recovery-point-offset-checkpoint",
             "cleaner-offset-checkpoint",
+            "barnabas-replication-offset-checkpoint",
             "barnabas-journal",
             "keys-1-0/barnabas-start-offsets",
             "keys-2-0/barnabas-start-offsets",
         ],
         &[
             "replication-offset-checkpoint",
+            "barnabas-recovery-point-offset-checkpoint",
+            "barnabas-cleaner-offset-checkpoint",
             ".kafka_cleanshutdown",
             "barnabas-reserve",
             "barnabas-clock",
@@ -154,8 +158,8 @@ fn damage_to_the_files_of_a_log_directory_revives_no_record() {
     delete_records(&cluster, &trimmed, &compacted, 2);
     for (fault, files) in FAULTS.into_iter().flat_map(|fault| rounds.map(|files| (fault, files))) {
         elect_preferred_leaders(&cluster, &[&trimmed[..], &compacted[..]].concat());
-        // This file has no second copy, so node 1 needs a leader from which it learns the start offset.
-        if files != [START_CHECKPOINT] {
+        // If this checkpoint is deleted or outdated, node 1 needs a leader from which it learns the start offset.
+        if !files[0].ends_with(START_CHECKPOINT) {
             [2, 3].into_iter().for_each(|id| cluster.kill(id));
         }
         cluster.stop(1);

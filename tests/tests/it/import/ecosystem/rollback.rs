@@ -102,6 +102,8 @@ fn migrate_again(kafka: &StoppedKafka, snapshot: &str) {
     let folder = folders.iter().find(|folder| folder.exists()).unwrap();
     let outdated = ["barnabas-sealed", "barnabas-start-offsets", "barnabas-start-offsets-copy"]
         .map(|name| folder.join(name));
+    let copy = folder.with_file_name("barnabas-log-start-offset-checkpoint");
+    let outdated = [&outdated[..], &[copy]].concat();
     for file in &outdated {
         std::fs::write(file, "outdated").unwrap();
     }
