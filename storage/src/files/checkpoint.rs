@@ -10,6 +10,7 @@
 //! The format has no checksum, so each checkpoint has a private copy, which takes precedence. A copy counts only while
 //! Kafka's file exists, so an operator can reset a checkpoint as in Kafka, by deleting that file.
 
+pub mod epochs;
 pub mod offsets;
 
 use std::fmt::{Display, Write as _};

@@ -9,6 +9,7 @@ use super::lifecycle::Stage;
 use super::waiters::NotDurable;
 use super::writer::durability::DirState;
 use super::{FlushPlan, Log, Writer};
+use crate::files::checkpoint::epochs;
 use crate::fs::replace_file_unsynced;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 
@@ -72,7 +73,7 @@ impl Log {
         }
         if writer.durability.has_unwritten_epochs() {
             let path = self.path().join(LEADER_EPOCH_CHECKPOINT);
-            replace_file_unsynced(self.fs(), &path, &writer.encode_epochs())?;
+            epochs::write(self.fs(), &path, &writer.encode_epochs(), replace_file_unsynced)?;
             writer.durability.take_unwritten_epochs();
         }
         self.write_last_snapshot(writer);

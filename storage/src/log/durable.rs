@@ -21,6 +21,7 @@ use super::waiters::{Durable, NotDurable, Notifications};
 use super::writer::durability::SyncPoint;
 use super::{FlushPlan, Log};
 use crate::data_dirs::log_dir::is_out_of_descriptors;
+use crate::files::checkpoint::epochs;
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -179,7 +180,7 @@ impl Log {
         let Some(content) = content else { return Ok(()) };
         let path = self.path().join(LEADER_EPOCH_CHECKPOINT);
         let operation = |error| (error, format!("cannot write {}", path.display()));
-        replace_file(self.fs(), &path, content).map_err(operation)
+        epochs::write(self.fs(), &path, content, replace_file).map_err(operation)
     }
 }
 

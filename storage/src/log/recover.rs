@@ -41,6 +41,7 @@ use super::writer::durability::DirState;
 use super::{Log, LogContext, Writer, leftovers, producers, repair, transactions};
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
+use crate::files::checkpoint::epochs::read_copy;
 use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
@@ -421,7 +422,12 @@ impl<'a> LogLoader<'a> {
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         let decoded = match read_file(self.fs, &path, EPOCHS_BYTES_MAX) {
             Ok(bytes) => {
-                self.epoch_file = bytes;
+                let differing_copy = read_copy(self.fs, &path).filter(|copy| *copy != bytes);
+                if differing_copy.is_some() {
+                    tracing::warn!(path = %path.display(), "Repairing the leader epoch checkpoint from its copy");
+                    self.epochs_changed = true;
+                }
+                self.epoch_file = differing_copy.unwrap_or(bytes);
                 LeaderEpochCache::decode(&self.epoch_file).map_err(|error| error.to_string())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -21,6 +21,7 @@ use super::{Log, Unwritable, deleted_files, producers};
 use crate::Violation;
 use crate::clock_reading::ClockReading;
 use crate::delay::Delay;
+use crate::files::checkpoint::epochs;
 use crate::fs::{is_out_of_space, remove_if_exists, replace_file};
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
@@ -323,7 +324,7 @@ impl Log {
         }
         let content = self.lock_writer().encode_epochs();
         let (fs, path) = (self.fs(), self.path().join(LEADER_EPOCH_CHECKPOINT));
-        match replace_file(fs, &path, &content) {
+        match epochs::write(fs, &path, &content, replace_file) {
             Err(error) if is_out_of_space(&error) => {
                 remove_if_exists(fs, &path).and_then(|()| fs.sync_dir(self.path()))
             }

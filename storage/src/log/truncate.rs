@@ -20,6 +20,7 @@ use super::waiters::NotDurable;
 use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::reserve::{self, retry_with_reserve};
+use crate::files::checkpoint::epochs;
 use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
 use crate::files::partition_metadata;
 use crate::fs::{is_out_of_space, replace_file};
@@ -370,7 +371,9 @@ impl Log {
 
     fn write_epochs_now(&self, writer: &Writer) -> io::Result<()> {
         let (path, content) = (self.path().join(LEADER_EPOCH_CHECKPOINT), writer.epochs.encode());
-        retry_with_reserve(self.fs(), self.dir(), || replace_file(self.fs(), &path, &content))
+        retry_with_reserve(self.fs(), self.dir(), || {
+            epochs::write(self.fs(), &path, &content, replace_file)
+        })
     }
 
     /// Handles an error from before the log was changed, when a full disk can still postpone the truncation.

@@ -253,6 +253,7 @@ fn flipped_bit_never_returns_wrong_record() {
         "txnindex",
         "snapshot",
         "leader-epoch-checkpoint",
+        "barnabas-leader-epochs",
         "partition.metadata",
         "meta.properties",
         "recovery-point-offset-checkpoint",

@@ -34,6 +34,7 @@ use controller::raft::store::StoreError;
 use protocol_codec::BrokerId;
 use storage::TopicPartition;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER, format_version};
+use storage::files::checkpoint::epochs::EPOCHS_COPY_FILE;
 use storage::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
 use storage::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
@@ -326,7 +327,9 @@ fn remove_outdated_files(fs: &dyn Fs, log_dir: &Path) -> std::io::Result<()> {
     for entry in fs.list(log_dir)?.iter().filter(|entry| entry.is_dir) {
         let folder = log_dir.join(&entry.name);
         if is_partition(&folder) {
-            let names = storage::START_OFFSETS_FILES.into_iter().chain([SEALED_CHECKSUMS_FILE]);
+            let names = storage::START_OFFSETS_FILES
+                .into_iter()
+                .chain([SEALED_CHECKSUMS_FILE, EPOCHS_COPY_FILE]);
             files.extend(names.map(|name| folder.join(name)));
         }
     }

@@ -128,8 +128,10 @@ fn progress_ends_at_the_total() {
 #[test]
 fn a_flipped_bit_in_any_file_is_found() {
     let fs = directory(true);
-    let names: Vec<String> =
+    let mut names: Vec<String> =
         fs.list(Path::new(PARTITION_DIR)).unwrap().into_iter().map(|entry| entry.name).collect();
+    // This copy is never fsynced, so an invalid one is no sign of damage. Startup ignores it.
+    names.retain(|name| name != crate::files::checkpoint::epochs::EPOCHS_COPY_FILE);
     assert_eq!(names.len(), 9 + 3 + 4, "{names:?}");
     let mut missed = Vec::new();
     for name in &names {

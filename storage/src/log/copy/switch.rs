@@ -12,6 +12,7 @@ use parking_lot::MutexGuard;
 use protocol_codec::Offset;
 
 use super::{CopyError, LogCopy, LogVersion, TAIL_BYTES_MAX};
+use crate::files::checkpoint::epochs::{EPOCHS_COPY_FILE, encode_copy};
 use crate::files::damaged::CUT_INFIX;
 use crate::files::names::base_offset;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
@@ -102,6 +103,11 @@ impl LogCopy {
         let names = entries.into_iter().map(|entry| entry.name).filter(is_needed).collect();
         self.future.mirror(log.fs(), log.path(), names)?;
         let epochs = log.writer.lock().encode_epochs();
+        self.write_epochs(epochs)
+    }
+
+    fn write_epochs(&mut self, epochs: Vec<u8>) -> Result<(), CopyError> {
+        self.future.write_small(EPOCHS_COPY_FILE, encode_copy(&epochs))?;
         self.future.write_small(LEADER_EPOCH_CHECKPOINT, epochs)
     }
 
@@ -155,7 +161,7 @@ impl LogCopy {
         self.peer = Some(self.destination);
         self.start_pass(pass)?;
         self.complete_pass()?;
-        self.future.write_small(LEADER_EPOCH_CHECKPOINT, writer.encode_epochs())?;
+        self.write_epochs(writer.encode_epochs())?;
         let stored = log.start.get().stored();
         if stored != StoredOffsets::NONE {
             for name in START_OFFSETS_FILES {

@@ -6,6 +6,7 @@ use std::path::Path;
 use protocol_codec::Offset;
 
 use super::{LogLoader, OpenLogError};
+use crate::files::checkpoint::epochs;
 use crate::files::partition_metadata;
 use crate::fs::{OpenMode, is_out_of_space, replace_file, replace_file_unsynced, rewrite_at};
 use crate::log::checkpoint::SAVE_BYTES_MIN;
@@ -76,13 +77,8 @@ impl LogLoader<'_> {
             }
             return Ok(!self.epochs_changed);
         }
-        let content = self.epochs.encode();
-        let written = if self.open.sync_later {
-            replace_file_unsynced(self.fs, &path, &content)
-        } else {
-            replace_file(self.fs, &path, &content)
-        };
-        match written {
+        let replace = if self.open.sync_later { replace_file_unsynced } else { replace_file };
+        match epochs::write(self.fs, &path, &self.epochs.encode(), replace) {
             Ok(()) => Ok(true),
             Err(error) if is_out_of_space(&error) => Ok(false),
             Err(source) => Err(OpenLogError::Io { path, source }),

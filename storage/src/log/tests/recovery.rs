@@ -318,7 +318,12 @@ fn leftovers_are_removed_and_an_unfinished_compaction_is_rejected() {
     assert_eq!(disk.open().log_end_offset(), Offset(10));
     assert_eq!(
         disk.names(),
-        ["00000000000000000000.log", "leader-epoch-checkpoint", "partition.metadata"]
+        [
+            "00000000000000000000.log",
+            "barnabas-leader-epochs",
+            "leader-epoch-checkpoint",
+            "partition.metadata"
+        ]
     );
     crate::fs::replace_file(&disk.mem, &TestDisk::path().join("0.log.swap"), b"x").unwrap();
     assert!(matches!(disk.try_open().unwrap_err(), OpenLogError::UnfinishedCompaction { .. }));

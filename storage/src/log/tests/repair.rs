@@ -101,7 +101,8 @@ fn a_wrong_leader_epoch_checkpoint_is_rebuilt_instead_of_the_batches() {
     log.close().unwrap();
     let path = TestDisk::path().join("leader-epoch-checkpoint");
     for (text, is_found_at_startup) in [("0\n1\n0 0\n", true), ("0\n2\n0 0\n3 6\n", false)] {
-        replace_file(&disk.mem, &path, text.as_bytes()).unwrap();
+        crate::files::checkpoint::epochs::write(&disk.mem, &path, text.as_bytes(), replace_file)
+            .unwrap();
         (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
         let log = Log::open(disk.context(), &disk.open_log()).unwrap().0;
         log.set_view(ReplicationView { is_replicated: true, ..log.view() });

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::files::checkpoint::epochs::EPOCHS_COPY_FILE;
 use crate::fs::{Fault, FaultRule, Op, read_file};
 
 /// Kills the process, and fails the writeback of everything that it has not fsynced.
@@ -12,9 +13,11 @@ fn kill_with_write_error(machine: &Machine, manager: Arc<LogManager>) {
     machine.mem.discard_write_errors();
 }
 
+/// Returns the contents of the files in `dir`, except for the copy of the leader epochs, which may be lost.
 fn files(machine: &Machine, dir: &str) -> BTreeMap<String, Vec<u8>> {
     let read = |name: &str| read_file(&machine.mem, &Path::new(dir).join(name), u64::MAX).unwrap();
-    machine.names(dir).into_iter().map(|name| (name.clone(), read(&name))).collect()
+    let names = machine.names(dir).into_iter().filter(|name| name != EPOCHS_COPY_FILE);
+    names.map(|name| (name.clone(), read(&name))).collect()
 }
 
 #[test]

@@ -154,7 +154,9 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
         13 if has_both_meta_files(files, log_dir) => {
             (log_dir.join(pick(&["meta.properties", META_COPY_FILE])), any_fault)
         }
-        _ if one_in(2) => (dir.join("leader-epoch-checkpoint"), no_old_version),
+        _ if one_in(2) => {
+            (dir.join(pick(&["leader-epoch-checkpoint", "barnabas-leader-epochs"])), no_old_version)
+        }
         _ => (dir.join("partition.metadata"), pick(&[Fault::Truncation, Fault::Deletion])),
     };
     files.exists(&path).ok()?.then_some((path, fault))

@@ -253,7 +253,12 @@ fn each_fault(files: &[&'static str]) -> Vec<(&'static str, Fault)> {
 }
 
 fn all_damages() -> Vec<(&'static str, Fault)> {
-    let small = ["leader-epoch-checkpoint", "partition.metadata", "barnabas-sealed"];
+    let small = [
+        "leader-epoch-checkpoint",
+        "barnabas-leader-epochs",
+        "partition.metadata",
+        "barnabas-sealed",
+    ];
     let mut damages = each_fault(&[FIRST, MIDDLE, ACTIVE, INDEX, TIME_INDEX, SNAPSHOT]);
     damages.extend(each_fault(&[SEALED_SNAPSHOT]));
     damages.extend(each_fault(&small));

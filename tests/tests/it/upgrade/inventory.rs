@@ -37,6 +37,7 @@ const FILES: &[(&str, &str, Range<usize>)] = &[
     ("*.txnindex", "", 0..2),
     ("*.snapshot", "", 0..2),
     ("*/leader-epoch-checkpoint", "", 0..2),
+    ("*/barnabas-leader-epochs", "", 0..25),
     ("*/partition.metadata", "", 0..11),
     ("*/barnabas-sealed", "", 0..18),
     ("*/barnabas-active", "", 0..18),

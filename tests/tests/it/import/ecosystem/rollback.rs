@@ -100,8 +100,13 @@ fn migrate_again(kafka: &StoppedKafka, snapshot: &str) {
     std::fs::remove_dir_all(kafka.directory().join("data/__cluster_metadata-1")).unwrap();
     let folders = log_dirs(kafka.directory()).map(|dir| dir.join("plain-0"));
     let folder = folders.iter().find(|folder| folder.exists()).unwrap();
-    let outdated = ["barnabas-sealed", "barnabas-start-offsets", "barnabas-start-offsets-copy"]
-        .map(|name| folder.join(name));
+    let outdated = [
+        "barnabas-sealed",
+        "barnabas-leader-epochs",
+        "barnabas-start-offsets",
+        "barnabas-start-offsets-copy",
+    ]
+    .map(|name| folder.join(name));
     let copy = folder.with_file_name("barnabas-log-start-offset-checkpoint");
     let outdated = [&outdated[..], &[copy]].concat();
     for file in &outdated {
