@@ -266,6 +266,11 @@ struct LogEntry {
 }
 
 impl LogTable {
+    /// Returns the open logs in the log directory at `index`.
+    fn logs_in(&self, index: usize) -> impl Iterator<Item = &Arc<Log>> {
+        self.by_partition.values().filter(move |entry| entry.dir == index).map(|entry| &entry.log)
+    }
+
     fn insert(&mut self, partition: TopicPartition, entry: LogEntry) {
         let dir = entry.dir;
         let replaced = self.by_partition.insert(partition, entry);
@@ -340,8 +345,7 @@ impl LogManager {
 
     /// Returns the IDs of the online log directories.
     pub fn online_directory_ids(&self) -> Vec<Uuid> {
-        let online = self.dirs.iter().filter(|dir| dir.is_online());
-        online.filter_map(|dir| dir.directory_id).collect()
+        self.online_directory_ids_where(|_| true)
     }
 
     /// Returns the IDs of the offline log directories, except for those that startup could not read.
@@ -441,16 +445,5 @@ impl LogManager {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
-    }
-
-    /// Returns the logs of each log directory, in the order of `dirs`.
-    fn logs_by_dir(&self) -> Vec<Vec<Arc<Log>>> {
-        let mut by_dir = vec![Vec::new(); self.dirs.len()];
-        for entry in self.logs.read().by_partition.values() {
-            if let Some(logs) = by_dir.get_mut(entry.dir) {
-                logs.push(Arc::clone(&entry.log));
-            }
-        }
-        by_dir
     }
 }

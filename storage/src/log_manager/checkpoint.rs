@@ -1,15 +1,18 @@
 //! Writes the checkpoint files of each log directory. A file is rewritten only if its contents change.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, Uuid};
+use storage_types::LogConfig;
 
 use super::{LogManager, LogTable, ManagedDir};
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetEntry, Offsets, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
 };
+use crate::journal::PartitionKey;
+use crate::log::recover::OpenLogParams;
 use crate::{Log, TopicPartition};
 
 impl LogManager {
@@ -38,7 +41,8 @@ impl LogManager {
     pub(super) fn remove_redundant_start_offsets(&self) {
         for (index, dir) in self.dirs.iter().enumerate() {
             dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
-                let (mut offsets, logs) = (previous.clone(), self.logs.read());
+                let mut offsets = previous.clone();
+                let logs = self.logs.read();
                 offsets.retain(|partition, _| {
                     let entry = logs.by_partition.get(partition).filter(|it| it.dir == index);
                     entry.is_none_or(|entry| entry.log.needs_start_checkpoint())
@@ -61,12 +65,10 @@ impl LogManager {
     fn write_high_watermarks(&self, index: usize, dir: &ManagedDir) -> bool {
         dir.write_checkpoint(REPLICATION_CHECKPOINT, |previous| {
             // Release the map lock before calling a log, which may be blocked on its disk.
-            let (mut offsets, logs) = {
-                let logs = self.logs.read();
-                let in_dir = logs.by_partition.values().filter(|entry| entry.dir == index);
-                let in_dir: Vec<_> = in_dir.map(|entry| Arc::clone(&entry.log)).collect();
-                (logs.kept_entries(index, previous), in_dir)
-            };
+            let table = self.logs.read();
+            let mut offsets = table.kept_entries(index, previous);
+            let logs: Vec<_> = table.logs_in(index).cloned().collect();
+            drop(table);
             for log in logs {
                 if let Some(entry) = high_watermark_entry(&log, previous) {
                     offsets.insert(log.topic_partition().clone(), entry);
@@ -121,7 +123,10 @@ impl LogManager {
 
     pub(super) fn write_recovery_points(&self, index: usize, dir: &ManagedDir) -> bool {
         dir.write_checkpoint(RECOVERY_POINT_CHECKPOINT, |previous| {
-            self.logs.read().recovery_points(index, previous)
+            // A missing entry means 0.
+            let recovery_point =
+                |log: &Log| Some(log.recovery_point()).filter(|it| *it > Offset::ZERO);
+            self.logs.read().entries(index, previous, recovery_point)
         })
     }
 
@@ -144,15 +149,11 @@ impl LogManager {
         is_written
     }
 
-    /// Writes the first dirty offsets in `dir`, if the cleaner checkpoint was loaded. The log start offsets are written
-    /// first; see `cleaning.rs`.
+    /// Writes the first dirty offsets in `dir`. The log start offsets are written first; see `cleaning.rs`.
     pub(super) fn write_cleaner_offsets(&self, index: usize, dir: &ManagedDir) -> bool {
-        if !dir.is_checkpoint_cached(CLEANER_CHECKPOINT) {
-            return true;
-        }
         self.write_log_start_offsets(index, dir)
             && dir.write_checkpoint(CLEANER_CHECKPOINT, |previous| {
-                self.logs.read().cleaner_offsets(index, previous)
+                self.logs.read().entries(index, previous, Log::first_dirty_offset)
             })
     }
 
@@ -176,24 +177,13 @@ impl ManagedDir {
 
     /// Returns whether any checkpoint file has an entry for `partition`. A new log with that name must not inherit it.
     pub(super) fn checkpoints_contain(&self, partition: &TopicPartition) -> bool {
-        Self::any_contains(&self.log_dir().checkpoints().lock(), partition)
+        self.log_dir().checkpoints().lock().values().any(|it| it.contains_key(partition))
     }
 
     /// Like [`Self::checkpoints_contain`], but returns `true` instead of waiting for a checkpoint write.
     pub(super) fn checkpoints_may_contain(&self, partition: &TopicPartition) -> bool {
         let written = self.log_dir().checkpoints().try_lock();
-        written.is_none_or(|written| Self::any_contains(&written, partition))
-    }
-
-    fn any_contains(written: &HashMap<&'static str, Offsets>, partition: &TopicPartition) -> bool {
-        [
-            RECOVERY_POINT_CHECKPOINT,
-            LOG_START_CHECKPOINT,
-            CLEANER_CHECKPOINT,
-            REPLICATION_CHECKPOINT,
-        ]
-        .iter()
-        .any(|name| written.get(name).is_some_and(|offsets| offsets.contains_key(partition)))
+        written.is_none_or(|written| written.values().any(|it| it.contains_key(partition)))
     }
 
     /// Returns whether a checkpoint file is being written.
@@ -202,14 +192,40 @@ impl ManagedDir {
         self.log_dir().checkpoints().try_lock().is_none()
     }
 
-    /// Returns whether this process has read or written the checkpoint file.
-    fn is_checkpoint_cached(&self, name: &str) -> bool {
-        self.log_dir().checkpoints().lock().contains_key(name)
+    /// Returns the entry of `partition` in the checkpoint `name`. The entries of failed logs are kept.
+    pub(super) fn checkpointed(
+        &self,
+        name: &str,
+        partition: &TopicPartition,
+    ) -> Option<OffsetEntry> {
+        self.log_dir().checkpoints().lock().get(name)?.get(partition).copied()
     }
 
-    /// Caches the contents of a checkpoint file that was just read.
-    pub(super) fn cache_checkpoint(&self, name: &'static str, offsets: &Offsets) {
-        self.log_dir().checkpoints().lock().insert(name, offsets.clone());
+    /// Returns the parameters for recovering a log, with its offsets from the checkpoints and the journal.
+    pub(super) fn recovery_params(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+        config: &Arc<LogConfig>,
+        now_ms: i64,
+    ) -> OpenLogParams {
+        let offset = |name| self.checkpointed(name, partition)?.offset_for(topic_id);
+        let key =
+            topic_id.map(|topic_id| PartitionKey { topic_id, partition: partition.partition });
+        let durable_end = key.and_then(|key| self.durable_ends.get(&key).copied());
+        OpenLogParams {
+            topic_partition: partition.clone(),
+            path: self.log_dir().path().join(partition.dir_name()),
+            config: Arc::clone(config),
+            log_start_offset: offset(LOG_START_CHECKPOINT).unwrap_or_default(),
+            recovery_point: offset(RECOVERY_POINT_CHECKPOINT).unwrap_or_default(),
+            durable_end: durable_end.unwrap_or_default(),
+            first_dirty_offset: offset(CLEANER_CHECKPOINT),
+            high_watermark: offset(REPLICATION_CHECKPOINT).unwrap_or_default(),
+            clean_shutdown: false,
+            sync_later: false,
+            now_ms,
+        }
     }
 }
 
@@ -225,15 +241,17 @@ fn high_watermark_entry(log: &Log, previous: &Offsets) -> Option<OffsetEntry> {
 }
 
 impl LogTable {
-    /// Returns the recovery points in the log directory at `index`. Zeros are omitted, because a missing entry means 0.
-    fn recovery_points(&self, index: usize, previous: &Offsets) -> Offsets {
+    /// Returns the new contents of a checkpoint in the log directory at `index`, with the `offset` of each log.
+    fn entries(
+        &self,
+        index: usize,
+        previous: &Offsets,
+        offset: impl Fn(&Log) -> Option<Offset>,
+    ) -> Offsets {
+        let entry =
+            |log: &Arc<Log>| Some((log.topic_partition().clone(), entry_of(log, offset(log)?)));
         let mut offsets = self.kept_entries(index, previous);
-        for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
-            let recovery_point = entry.log.recovery_point();
-            if recovery_point > Offset::ZERO {
-                offsets.insert(partition.clone(), entry_of(&entry.log, recovery_point));
-            }
-        }
+        offsets.extend(self.logs_in(index).filter_map(entry));
         offsets
     }
 
@@ -242,21 +260,10 @@ impl LogTable {
     /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `log verify`
     /// would conclude from those epochs that the first segment is missing.
     fn log_start_offsets(&self, index: usize, is_closed: bool) -> Vec<(Arc<Log>, Offset)> {
-        let logs = self.by_partition.values().filter(|entry| entry.dir == index).map(|it| &it.log);
-        logs.filter(|log| log.needs_start_checkpoint() || is_closed && log.has_remote_epochs())
+        self.logs_in(index)
+            .filter(|log| log.needs_start_checkpoint() || is_closed && log.has_remote_epochs())
             .map(|log| (Arc::clone(log), log.stored_start_offset()))
             .collect()
-    }
-
-    /// Returns the first dirty offsets in the log directory at `index`.
-    pub(super) fn cleaner_offsets(&self, index: usize, previous: &Offsets) -> Offsets {
-        let mut offsets = self.kept_entries(index, previous);
-        for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
-            if let Some(clean_point) = entry.log.first_dirty_offset() {
-                offsets.insert(partition.clone(), entry_of(&entry.log, clean_point));
-            }
-        }
-        offsets
     }
 
     /// Returns the entries that belong to no open log in the log directory at `index`, but must stay: those of logs that

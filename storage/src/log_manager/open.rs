@@ -12,12 +12,11 @@ use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
 use super::moves::{Mover, complete_committed_moves};
-use super::open_dir::{OpenedLogs, open_logs};
+use super::open_dir::{OpenedLog, open_logs};
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
-use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir};
-use crate::TopicPartition;
+use super::{LogManager, LogManagerConfig, LogTable, ManagedDir};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, JournalError, JournalStartup};
@@ -75,13 +74,12 @@ impl LogManager {
                 loaders.push(loader);
             }
         }
-        let opened = OpenedLogs::default();
-        open_logs(&loaders, &config, now_ms, progress, &opened);
+        let opened = open_logs(&loaders, &config, now_ms, progress);
         report.has_lost_writes =
             loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
         let lost: Vec<_> = loaders.into_iter().flat_map(|loader| loader.lost).collect();
 
-        let mut logs = build_log_table(opened.into_inner(), &dirs);
+        let mut logs = build_log_table(opened, &dirs);
         logs.add_copies(copies, &dirs);
         lost.into_iter().for_each(|(partition, lost)| logs.add_lost(partition, lost));
         report.damaged_journals = dirs.iter().filter(|dir| dir.has_lost_journal).count();
@@ -212,10 +210,7 @@ fn is_clean(dir: &DataDir) -> bool {
 
 /// Builds the table of logs. A partition that is in several log directories is marked as failed, until the metadata
 /// selects one copy.
-fn build_log_table(
-    opened: Vec<(TopicPartition, Result<LogEntry, FailedLog>)>,
-    dirs: &[ManagedDir],
-) -> LogTable {
+fn build_log_table(opened: Vec<OpenedLog>, dirs: &[ManagedDir]) -> LogTable {
     let mut logs = LogTable { counts: vec![0; dirs.len()], ..LogTable::default() };
     for (partition, result) in opened {
         let existing = logs.by_partition.get(&partition).map(|entry| entry.log.path().to_owned());

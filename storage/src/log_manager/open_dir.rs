@@ -1,13 +1,12 @@
 //! Loads one log directory: lists its partitions, reads its checkpoints and opens its logs on several threads.
 
-use std::collections::VecDeque;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::panic::resume_unwind;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use parking_lot::Mutex;
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
@@ -20,16 +19,14 @@ use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::checkpoint::offsets::{
-    self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, Offsets, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_CHECKPOINT,
+    self, OFFSET_CHECKPOINTS, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::clean_shutdown;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::DirEntry;
 use crate::isolate::isolated;
-use crate::journal::PartitionKey;
 use crate::log::Log;
-use crate::log::recover::{LogRecovery, OpenLogError, OpenLogParams};
+use crate::log::recover::OpenLogError;
 use crate::segment::SegmentError;
 
 /// The state of loading one log directory.
@@ -40,20 +37,13 @@ pub(super) struct DirLoader<'a> {
     is_clean: bool,
     /// Recovered logs are synced together once all are open.
     sync_later: bool,
-    recovery_points: Offsets,
-    log_start_offsets: Offsets,
-    cleaner_offsets: Offsets,
-    high_watermarks: Offsets,
-    partition_dirs: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
-    pub(super) total: usize,
+    partitions: Vec<TopicPartition>,
     done: AtomicUsize,
-    /// Set on the first I/O error, so that the remaining logs are skipped.
-    stopped: AtomicBool,
     /// See [`RecoveryReport::has_lost_writes`].
     pub(super) has_lost_writes: AtomicBool,
 }
 
-pub(super) type OpenedLogs = Mutex<Vec<(TopicPartition, Result<LogEntry, FailedLog>)>>;
+pub(super) type OpenedLog = (TopicPartition, Result<LogEntry, FailedLog>);
 
 impl ManagedDir {
     /// Lists this log directory, reads its checkpoints and removes the clean shutdown marker. Returns `None` if the
@@ -70,11 +60,11 @@ impl ManagedDir {
             self.log_dir().take_offline(&format!("{action} {}: {error}", path.display()));
         };
         let entries = self.fs().list(path).inspect_err(|e| fail(e, "cannot list")).ok()?;
-        let mut partition_dirs = VecDeque::new();
+        let mut partitions = Vec::new();
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             let subdir = path.join(&entry.name);
             match classify(&entry.name) {
-                SubdirKind::Partition(partition) => partition_dirs.push_back((partition, subdir)),
+                SubdirKind::Partition(partition) => partitions.push(partition),
                 SubdirKind::Deleted => {
                     let removal = PendingRemoval { path: subdir, delay: Delay::new(now_ms, 0) };
                     self.removals.lock().push(removal);
@@ -86,15 +76,12 @@ impl ManagedDir {
                 }
             }
         }
-        let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
-        let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
-        let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
-        let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
-        let checkpoints = [
-            (RECOVERY_POINT_CHECKPOINT, &recovery_points),
-            (REPLICATION_CHECKPOINT, &high_watermarks),
-        ];
-        let lost = self.lost_logs(dir_index, &entries, &checkpoints);
+        for name in OFFSET_CHECKPOINTS {
+            let offsets = offsets::load(self.fs(), path, name)
+                .inspect_err(|error| fail(error, &format!("cannot load {name} in")))
+                .ok()?;
+            self.log_dir().checkpoints().lock().insert(name, offsets);
+        }
         if is_clean {
             clean_shutdown::remove(self.fs(), path)
                 .inspect_err(|error| fail(error, "cannot remove the clean shutdown marker of"))
@@ -106,30 +93,21 @@ impl ManagedDir {
         Some(DirLoader {
             dir_index,
             dir: self,
-            lost,
+            lost: self.lost_logs(dir_index, &entries),
             is_clean,
-            sync_later: !is_clean && self.should_sync_filesystem(partition_dirs.len()),
-            recovery_points,
-            log_start_offsets: log_starts,
-            cleaner_offsets: clean_points,
-            high_watermarks,
-            total: partition_dirs.len(),
-            partition_dirs: Mutex::new(partition_dirs),
+            sync_later: !is_clean && self.should_sync_filesystem(partitions.len()),
+            partitions,
             done: AtomicUsize::new(0),
-            stopped: AtomicBool::new(false),
             has_lost_writes: AtomicBool::new(false),
         })
     }
 
     /// Returns the missing partition directories, once for each checkpoint, because these may name different topic IDs.
-    fn lost_logs(
-        &self,
-        dir: usize,
-        entries: &[DirEntry],
-        checkpoints: &[(&'static str, &Offsets)],
-    ) -> Vec<(TopicPartition, LostLog)> {
+    fn lost_logs(&self, dir: usize, entries: &[DirEntry]) -> Vec<(TopicPartition, LostLog)> {
+        let checkpoints = self.log_dir().checkpoints().lock();
         let mut lost = Vec::new();
-        for &(name, offsets) in checkpoints {
+        for name in [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT] {
+            let Some(offsets) = checkpoints.get(name) else { continue };
             let ends = offsets::without_ids(offsets);
             for partition in missing_partition_dirs(entries, &[(name, &ends)]).into_keys() {
                 let path = self.log_dir().path().join(partition.dir_name());
@@ -139,17 +117,6 @@ impl ManagedDir {
         }
         lost
     }
-
-    /// Loads and caches a checkpoint. Returns `None` if the directory has failed.
-    fn read_checkpoint(&self, name: &'static str) -> Option<Offsets> {
-        let fail = |error: &io::Error| {
-            self.log_dir().take_offline(&format!("cannot read {name}: {error}"))
-        };
-        let offsets =
-            offsets::load(self.fs(), self.log_dir().path(), name).inspect_err(fail).ok()?;
-        self.cache_checkpoint(name, &offsets);
-        Some(offsets)
-    }
 }
 
 /// Opens the logs of all log directories, each with its own threads.
@@ -158,61 +125,53 @@ pub(super) fn open_logs(
     config: &LogManagerConfig,
     now_ms: i64,
     progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
-    opened: &OpenedLogs,
-) {
-    let log_config = &Arc::new(config.default_log_config.clone());
+) -> Vec<OpenedLog> {
     thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for dir in loaders {
-            let workers = config.recovery_threads_per_data_dir.clamp(1, dir.total.max(1));
-            threads.push(scope.spawn(move || {
-                let run = |()| dir.run(log_config, now_ms, progress, opened);
-                if for_each(vec![(); workers], workers, run).len() < workers {
-                    dir.fail("a thread panicked while opening its logs");
-                }
-                if dir.sync_later && dir.dir.is_online() && !dir.dir.sync_filesystem() {
-                    dir.fail("the recovered logs could not be fsynced");
-                }
-            }));
-        }
-        // Dropping a handle would race with the thread's exit; see `spawn_detached`.
-        for thread in threads {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        }
-    });
+        let threads: Vec<_> = loaders
+            .iter()
+            .map(|it| scope.spawn(move || it.run(config, now_ms, progress)))
+            .collect();
+        let joined: Vec<_> = threads.into_iter().map(thread::ScopedJoinHandle::join).collect();
+        joined
+            .into_iter()
+            .flat_map(|logs| logs.unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
+    })
 }
 
 impl DirLoader<'_> {
+    /// Opens the logs of the directory. If it goes offline, the remaining ones are skipped.
     fn run(
         &self,
-        config: &Arc<LogConfig>,
+        config: &LogManagerConfig,
         now_ms: i64,
         progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
-        opened: &OpenedLogs,
-    ) {
-        while !self.stopped.load(Ordering::Relaxed) {
-            // A separate statement, so that the lock is released before the log is opened.
-            let Some((partition, path)) = self.partition_dirs.lock().pop_front() else {
-                return;
-            };
-            let opening = isolated(|| self.open_log(&partition, &path, config, now_ms));
+    ) -> Vec<OpenedLog> {
+        let log_config = Arc::new(config.default_log_config.clone());
+        let dir = self.dir.log_dir().path();
+        let total = self.partitions.len();
+        let open = |partition: &TopicPartition| {
+            let path = dir.join(partition.dir_name());
+            let opening = isolated(|| self.open_log(partition, &path, &log_config, now_ms));
             let result = opening.unwrap_or_else(|reason| {
                 let reason = format!("a thread panicked while opening it: {reason}");
-                Err(FailedLog { path: path.clone(), reason, topic_id: None, is_damaged: false })
+                Err(FailedLog { path, reason, topic_id: None, is_damaged: false })
             });
-            let result = result.transpose();
-            if let Some(result) = result {
-                opened.lock().push((partition.clone(), result));
-            }
             let done = self.done.fetch_add(1, Ordering::Relaxed) + 1;
-            progress(RecoveryProgress {
-                dir: self.dir.log_dir().path(),
-                partition: &partition,
-                done,
-                total: self.total,
-                recovering: !self.is_clean,
-            });
+            progress(RecoveryProgress { dir, partition, done, total, recovering: !self.is_clean });
+            Some((partition.clone(), result.transpose()?))
+        };
+        let threads = config.recovery_threads_per_data_dir;
+        let opened = for_each(self.partitions.iter().collect(), threads, |partition| {
+            if self.dir.is_online() { open(partition) } else { None }
+        });
+        if opened.len() < total {
+            self.fail("a thread panicked while opening its logs");
         }
+        if self.sync_later && self.dir.is_online() && !self.dir.sync_filesystem() {
+            self.fail("the recovered logs could not be fsynced");
+        }
+        opened.into_iter().flatten().collect()
     }
 
     fn open_log(
@@ -244,96 +203,57 @@ impl DirLoader<'_> {
             }
             StoredTopicId::Missing | StoredTopicId::Corrupt => None,
         };
-        let offset = |offsets| self.checkpointed(offsets, partition, topic_id);
-        let recovery_point = offset(&self.recovery_points).unwrap_or_default();
-        let open = OpenLogParams {
-            topic_partition: partition.clone(),
-            path: path.to_owned(),
-            config: config.clone(),
-            log_start_offset: offset(&self.log_start_offsets).unwrap_or_default(),
-            recovery_point,
-            durable_end: self.durable_end(partition, topic_id).max(recovery_point),
-            first_dirty_offset: offset(&self.cleaner_offsets),
-            high_watermark: offset(&self.high_watermarks).unwrap_or_default(),
-            clean_shutdown: self.is_clean,
-            sync_later: self.sync_later,
-            now_ms,
-        };
-        match Log::open(self.dir.context.clone(), &open) {
-            Ok((log, recovery)) => {
-                if let Some(topic_id) = topic_id {
-                    log.set_topic_id(topic_id);
-                }
-                match open.first_dirty_offset {
-                    Some(clean_point) if clean_point <= log.log_end_offset() => {
-                        log.set_first_dirty_offset(clean_point);
-                    }
-                    // Records appended below the checkpointed offset would be mistaken for compacted ones.
-                    Some(clean_point) => tracing::warn!(
-                        %partition, first_dirty_offset = clean_point.0, log_end_offset = log.log_end_offset().0,
-                        "The log ends before its first dirty offset, so compaction restarts from \
-                         the log start offset"
-                    ),
-                    None => {}
-                }
-                self.note_recovery(&log, &open, recovery);
-                Ok(Some(LogEntry { log, topic_id, dir: self.dir_index, is_claimed: false }))
-            }
-            Err(error) => {
-                if is_io(&error) {
-                    self.fail(&error.to_string());
-                }
-                Err(FailedLog {
-                    is_damaged: error.is_damage(),
-                    ..failed(topic_id, error.to_string())
-                })
-            }
-        }
-    }
-
-    /// Returns the offset of a log in a checkpoint, unless it belongs to another topic. That case is logged, and counts
-    /// as lost writes.
-    fn checkpointed(
-        &self,
-        offsets: &Offsets,
-        partition: &TopicPartition,
-        topic_id: Option<Uuid>,
-    ) -> Option<Offset> {
-        let offset = offsets.get(partition)?.offset_for(topic_id);
-        if offset.is_none() {
+        let mut entries =
+            OFFSET_CHECKPOINTS.iter().filter_map(|name| self.dir.checkpointed(name, partition));
+        if entries.any(|entry| entry.offset_for(topic_id).is_none()) {
             tracing::warn!(%partition, "Ignoring a checkpointed offset of another topic with the same name");
             // The partition directory may be the older of the two.
             self.has_lost_writes.store(true, Ordering::Relaxed);
         }
-        offset
-    }
-
-    /// Returns whether neither a clean shutdown nor a recovery point shows that the log was once fsynced.
-    fn may_be_unsynced(&self, partition: &TopicPartition, topic_id: Option<Uuid>) -> bool {
-        let recovery_point =
-            self.recovery_points.get(partition).and_then(|it| it.offset_for(topic_id));
-        !self.is_clean && recovery_point.unwrap_or_default() == Offset::ZERO
-    }
-
-    fn note_recovery(&self, log: &Log, open: &OpenLogParams, recovery: LogRecovery) {
+        let mut open = self.dir.recovery_params(partition, topic_id, config, now_ms);
+        open.durable_end = open.durable_end.max(open.recovery_point);
+        open.clean_shutdown = self.is_clean;
+        open.sync_later = self.sync_later;
+        let (log, recovery) = Log::open(self.dir.context.clone(), &open).map_err(|error| {
+            if is_io(&error) {
+                self.fail(&error.to_string());
+            }
+            FailedLog { is_damaged: error.is_damage(), ..failed(topic_id, error.to_string()) }
+        })?;
+        if let Some(topic_id) = topic_id {
+            log.set_topic_id(topic_id);
+        }
+        match open.first_dirty_offset {
+            Some(clean_point) if clean_point <= log.log_end_offset() => {
+                log.set_first_dirty_offset(clean_point);
+            }
+            // Records appended below the checkpointed offset would be mistaken for compacted ones.
+            Some(clean_point) => tracing::warn!(
+                %partition, first_dirty_offset = clean_point.0, log_end_offset = log.log_end_offset().0,
+                "The log ends before its first dirty offset, so compaction restarts from \
+                 the log start offset"
+            ),
+            None => {}
+        }
         if recovery.segments_scanned > 0 {
-            tracing::debug!(partition = %open.topic_partition, ?recovery, "Recovered a log");
+            tracing::debug!(%partition, ?recovery, "Recovered a log");
         }
         if recovery.bytes_truncated > 0 || log.log_end_offset() < open.high_watermark {
             self.has_lost_writes.store(true, Ordering::Relaxed);
         }
+        Ok(Some(LogEntry { log, topic_id, dir: self.dir_index, is_claimed: false }))
     }
 
-    /// Returns the partition's durable end offset according to the journal.
-    fn durable_end(&self, partition: &TopicPartition, topic_id: Option<Uuid>) -> Offset {
-        let key =
-            topic_id.map(|topic_id| PartitionKey { topic_id, partition: partition.partition });
-        key.and_then(|key| self.dir.durable_ends.get(&key)).copied().unwrap_or_default()
+    /// Returns whether neither a clean shutdown nor a recovery point shows that the log was once fsynced.
+    fn may_be_unsynced(&self, partition: &TopicPartition, topic_id: Option<Uuid>) -> bool {
+        let recovery_point = self
+            .dir
+            .checkpointed(RECOVERY_POINT_CHECKPOINT, partition)
+            .and_then(|it| it.offset_for(topic_id));
+        !self.is_clean && recovery_point.unwrap_or_default() == Offset::ZERO
     }
 
-    /// Takes the log directory offline and skips its remaining logs.
     fn fail(&self, reason: &str) {
-        self.stopped.store(true, Ordering::Relaxed);
         self.dir.log_dir().take_offline(reason);
     }
 

@@ -15,14 +15,12 @@ use super::{FailedLog, LogEntry, LogManager, ManagedDir};
 use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::LogDir;
-use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
-};
+use crate::files::checkpoint::offsets::REPLICATION_CHECKPOINT;
 use crate::files::damaged::{self, JOURNAL_LOST_FILE};
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{Fs, OpenMode};
-use crate::journal::{JOURNAL_FILE, PartitionKey};
+use crate::journal::JOURNAL_FILE;
 use crate::log::Log;
 use crate::log::read::LogSlices;
 use crate::log::recover::{OpenLogError, OpenLogParams, salvage};
@@ -276,29 +274,9 @@ impl LogManager {
 }
 
 impl ManagedDir {
-    /// Returns an entry of a checkpoint file. The entries of failed logs are kept.
-    fn checkpointed(&self, name: &str, request: &Reopening) -> Option<Offset> {
-        let checkpoints = self.log_dir().checkpoints().lock();
-        checkpoints.get(name)?.get(&request.partition)?.offset_for(Some(request.topic_id))
-    }
-
     fn reopen_params(&self, request: &Reopening) -> OpenLogParams {
-        let partition = &request.partition;
-        let offset = |name| self.checkpointed(name, request).unwrap_or_default();
-        let key = PartitionKey { topic_id: request.topic_id, partition: partition.partition };
-        OpenLogParams {
-            topic_partition: partition.clone(),
-            path: self.log_dir().path().join(partition.dir_name()),
-            config: Arc::clone(&request.config),
-            log_start_offset: offset(LOG_START_CHECKPOINT),
-            recovery_point: offset(RECOVERY_POINT_CHECKPOINT),
-            durable_end: self.durable_ends.get(&key).copied().unwrap_or_default(),
-            first_dirty_offset: self.checkpointed(CLEANER_CHECKPOINT, request),
-            high_watermark: offset(REPLICATION_CHECKPOINT),
-            clean_shutdown: false,
-            sync_later: false,
-            now_ms: request.now_ms,
-        }
+        let Reopening { partition, topic_id, config, now_ms, .. } = request;
+        self.recovery_params(partition, Some(*topic_id), config, *now_ms)
     }
 
     /// A failed fsync must not be retried.

@@ -39,10 +39,11 @@ impl LogManager {
         self.stop_cleaner();
         let workers = self.config.recovery_threads_per_data_dir;
         let closed: Vec<bool> = thread::scope(|scope| {
-            let by_dir = self.dirs.iter().zip(self.logs_by_dir());
-            let threads: Vec<_> = by_dir
-                .map(|(dir, logs)| scope.spawn(move || close_logs(dir, logs, workers)))
-                .collect();
+            let close = |(index, dir)| {
+                let logs = self.logs.read().logs_in(index).cloned().collect();
+                scope.spawn(move || close_logs(dir, logs, workers))
+            };
+            let threads: Vec<_> = self.dirs.iter().enumerate().map(close).collect();
             threads.into_iter().map(|thread| thread.join().unwrap_or(false)).collect()
         });
         // Stop the fsync threads, which have no work left. The map lock is not held, because their callbacks may need
@@ -69,10 +70,7 @@ impl LogManager {
     /// a failed log gets no marker, so that the log is recovered again.
     fn mark_clean(&self, index: usize, dir: &ManagedDir, broker_epoch: i64) -> bool {
         let path = dir.log_dir().path();
-        let any_failed = {
-            let logs = self.logs.read();
-            logs.failed.values().any(|log| log.path.starts_with(path))
-        };
+        let any_failed = self.logs.read().failed.values().any(|log| log.path.starts_with(path));
         if any_failed || !self.write_checkpoints(index, dir) || !dir.close_journal() {
             return false;
         }

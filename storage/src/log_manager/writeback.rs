@@ -96,9 +96,9 @@ impl LogManager {
     /// Returns the logs that have enough new bytes for a checkpoint, with the most bytes first.
     fn logs_to_checkpoint(&self, index: usize) -> Vec<Arc<Log>> {
         let table = self.logs.read();
-        let in_dir = table.by_partition.values().filter(|entry| entry.dir == index);
-        let large = in_dir.filter(|entry| entry.log.bytes_since_checkpoint() >= SAVE_BYTES_MIN);
-        let mut logs: Vec<_> = large.map(|entry| Arc::clone(&entry.log)).collect();
+        let large =
+            table.logs_in(index).filter(|log| log.bytes_since_checkpoint() >= SAVE_BYTES_MIN);
+        let mut logs: Vec<_> = large.cloned().collect();
         drop(table);
         logs.sort_by_cached_key(|log| Reverse(log.bytes_since_checkpoint()));
         logs
