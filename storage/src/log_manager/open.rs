@@ -48,7 +48,6 @@ impl LogManager {
         progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
     ) -> Result<(Arc<Self>, RecoveryReport), OpenError> {
         let mut report = RecoveryReport {
-            clean_broker_epoch: clean_broker_epoch(&data_dirs),
             may_miss_logs: !data_dirs.is_new && data_dirs.log_dirs.iter().any(|dir| dir.is_new),
             ..RecoveryReport::default()
         };
@@ -251,15 +250,4 @@ fn build_log_table(opened: Vec<OpenedLog>, dirs: &[ManagedDir]) -> LogTable {
         logs.failed.insert(partition, result);
     }
     logs
-}
-
-/// Returns the broker epoch of the last clean shutdown, if all log directories agree on it (KIP-966).
-fn clean_broker_epoch(data_dirs: &DataDirs) -> Option<i64> {
-    let mut epochs = data_dirs
-        .log_dirs
-        .iter()
-        .filter(|dir| !dir.is_new)
-        .map(|dir| dir.clean_shutdown.and_then(|marker| marker.broker_epoch));
-    let first = epochs.next()??;
-    epochs.all(|epoch| epoch == Some(first)).then_some(first)
 }

@@ -51,6 +51,4 @@ pub struct RecoveryReport {
     pub damaged_journals: usize,
     /// Subdirectories that are not partition directories. They are not touched.
     pub unknown_dirs: Vec<PathBuf>,
-    /// The broker epoch of the clean shutdown, if all log directories agree on it (KIP-966).
-    pub clean_broker_epoch: Option<i64>,
 }

@@ -7,7 +7,7 @@ use crate::fs::{Fault, FaultRule, Op, OpenMode};
 fn clean_shutdown_keeps_everything_and_skips_recovery() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, report) = machine.start();
-    assert_eq!((report.logs, report.clean_broker_epoch), (0, None));
+    assert_eq!(report.logs, 0);
     for number in 0..5 {
         append(&create(&manager, number), 3);
     }
@@ -22,8 +22,9 @@ fn clean_shutdown_keeps_everything_and_skips_recovery() {
     );
     machine.crash(manager);
 
+    assert_eq!(machine.data_dirs().clean_shutdown_broker_epoch(), Some(EPOCH));
     let (manager, report) = machine.start();
-    assert_eq!((report.logs, report.clean_broker_epoch), (5, Some(EPOCH)));
+    assert_eq!(report.logs, 5);
     assert_eq!(report.recovered_dirs, Vec::<PathBuf>::new());
     for number in 0..5 {
         assert_eq!(manager.get(&partition(number)).unwrap().log_end_offset(), Offset(3));
@@ -32,8 +33,8 @@ fn clean_shutdown_keeps_everything_and_skips_recovery() {
     // The marker is valid for only one startup.
     assert!(!machine.names("/a").contains(&".kafka_cleanshutdown".to_owned()));
     machine.crash(manager);
-    let (_, report) = machine.start();
-    assert_eq!((report.recovered_dirs.len(), report.clean_broker_epoch), (2, None));
+    assert_eq!(machine.data_dirs().clean_shutdown_broker_epoch(), None);
+    assert_eq!(machine.start().1.recovered_dirs.len(), 2);
 }
 
 #[test]
@@ -87,9 +88,8 @@ fn failed_close_writes_no_clean_shutdown_marker() {
     assert!(!manager.close(EPOCH));
     machine.crash(manager);
     assert!(!machine.names("/a").contains(&".kafka_cleanshutdown".to_owned()));
-    let (_, report) = machine.start();
-    assert_eq!(report.recovered_dirs, [Path::new("/a")]);
-    assert_eq!(report.clean_broker_epoch, None);
+    assert_eq!(machine.data_dirs().clean_shutdown_broker_epoch(), None);
+    assert_eq!(machine.start().1.recovered_dirs, [Path::new("/a")]);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn restarts_on_real_file_system() {
     assert!(manager.close(EPOCH));
     drop(manager);
     let (manager, report) = start();
-    assert_eq!((report.logs, report.clean_broker_epoch), (2, Some(EPOCH)));
+    assert_eq!((report.logs, report.recovered_dirs.len()), (2, 0));
     assert_eq!(create(&manager, 1).log_end_offset(), Offset(2));
     drop(manager);
     // No clean shutdown, as after `kill -9`.
