@@ -19,6 +19,7 @@ pub mod log_dir;
 pub(crate) mod meta_copy;
 pub(crate) mod reserve;
 mod reserved_id;
+mod space_budget;
 #[cfg(test)]
 mod tests;
 

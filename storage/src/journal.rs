@@ -71,7 +71,7 @@ use replay::ReplayResult;
 use ring::FrameRing;
 use write::JournalFile;
 
-pub use dirty_table::PartitionKey;
+pub use format::PartitionKey;
 pub(crate) use write::{CommitError, DirtyRange, Frame};
 
 /// The name of the journal in the log directory. Kafka ignores plain files there.

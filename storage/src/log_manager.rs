@@ -22,7 +22,7 @@
 //! | `delete.rs` | deletion and stray logs |
 //! | `moves.rs` | moving logs between log directories |
 //! | `truncate.rs` | truncating many logs at once |
-//! | `tick.rs` | periodic work and its thread |
+//! | `tick.rs`, `timer.rs` | periodic work, its thread and its timers |
 //! | `checkpoint.rs` | checkpoint files |
 //! | `writeback.rs` | writing back dirty pages, and scheduling the checkpoints of logs |
 //! | `cleaning.rs`, `cleaner_threads.rs` | compaction scheduling and the cleaner threads |
@@ -49,6 +49,7 @@ mod shutdown;
 #[cfg(test)]
 mod tests;
 mod tick;
+mod timer;
 mod truncate;
 mod writeback;
 

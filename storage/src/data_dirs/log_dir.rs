@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
-use crate::data_dirs::reserve::SpaceBudget;
+use crate::data_dirs::space_budget::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
 use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::watch::{IoMutex, IoWatch};

@@ -6,7 +6,7 @@
 //! Producers resume only when both fit again.
 
 use std::io::{self, IoSlice};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::{DiskSpace, Fs, OpenMode, is_out_of_space, remove_if_exists};
@@ -45,45 +45,6 @@ pub(crate) enum AppendPriority {
     Coordination,
     /// Other records that a follower copies or that the broker itself writes.
     Ordinary,
-}
-
-/// The byte counts that relate a directory's appends to its free space.
-#[derive(Debug)]
-pub(crate) struct SpaceBudget {
-    /// The bytes that may be appended before the free space is checked again.
-    unchecked: AtomicI64,
-    /// The unused part of the released reserve. The file system does not report it as free while the blocks that it
-    /// keeps for root are in use.
-    released: AtomicU64,
-    /// Whether too little was free for deferrable appends at the last check.
-    is_low: AtomicBool,
-    /// Whether an append has been deferred since the space became low.
-    is_awaited: AtomicBool,
-}
-
-impl SpaceBudget {
-    pub(crate) fn new() -> Self {
-        Self {
-            unchecked: AtomicI64::new(i64::MAX),
-            released: AtomicU64::new(0),
-            is_low: AtomicBool::new(false),
-            is_awaited: AtomicBool::new(false),
-        }
-    }
-
-    fn set_low(&self, is_low: bool) {
-        self.is_low.store(is_low, Ordering::Relaxed);
-        self.is_awaited.fetch_and(is_low, Ordering::Relaxed);
-    }
-
-    pub(crate) fn note_appended(&self, bytes: u64) {
-        self.unchecked.fetch_sub(i64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
-    }
-
-    /// Returns whether appends may have reached the headroom since the last call of [`maintain`].
-    pub(crate) fn is_check_due(&self) -> bool {
-        self.unchecked.load(Ordering::Relaxed) <= 0
-    }
 }
 
 impl LogDir {

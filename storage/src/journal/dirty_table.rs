@@ -8,17 +8,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use protocol_codec::{Offset, Uuid};
+use protocol_codec::Offset;
 
 use super::flush_schedule::FlushSchedule;
+use super::format::PartitionKey;
 use super::ring::{FrameAllocation, FrameRing};
-
-/// Identifies a partition by topic ID, which distinguishes recreated topics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct PartitionKey {
-    pub topic_id: Uuid,
-    pub partition: i32,
-}
 
 #[derive(Debug)]
 struct PartitionEntry {

@@ -7,7 +7,7 @@
 //! the journal grows with the number of busy partitions, and each fsync writes a whole step. Only when a lap no longer
 //! fits into the journal do several partitions share a step.
 
-use super::dirty_table::PartitionKey;
+use super::format::PartitionKey;
 use super::ring::FrameRing;
 
 /// A partition with this many steps of dirty bytes does not wait for its turn.

@@ -30,6 +30,13 @@ const HEADER_MAGIC: &[u8; 16] = b"barnabas-journal";
 const HEADER_BYTES: usize = 44;
 const FRAME_MAGIC: u32 = 0x424a_f001;
 
+/// Identifies a partition by topic ID, which distinguishes recreated topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct PartitionKey {
+    pub topic_id: Uuid,
+    pub partition: i32,
+}
+
 /// The first block of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct JournalHeader {

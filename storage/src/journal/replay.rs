@@ -20,10 +20,10 @@ use protocol_codec::Offset;
 use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
 
 use super::JournalError;
-use super::dirty_table::{DurableEndNote, PartitionKey};
+use super::dirty_table::DurableEndNote;
 use super::format::{
     self, BLOCK_BYTES, Entry, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
-    JournalHeaderError, in_blocks,
+    JournalHeaderError, PartitionKey, in_blocks,
 };
 use super::ring::FrameLocation;
 use crate::data_dirs::log_dir::LogDir;

@@ -8,9 +8,10 @@ use parking_lot::MutexGuard;
 use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
-use super::dirty_table::{DurableEndNote, FrameDraft, PartitionKey};
+use super::dirty_table::{DurableEndNote, FrameDraft};
 use super::format::{
-    BLOCK_BYTES, EntryHead, EntryKind, FRAME_HEAD_BYTES, JournalHeader, finish_frame, in_blocks,
+    BLOCK_BYTES, EntryHead, EntryKind, FRAME_HEAD_BYTES, JournalHeader, PartitionKey, finish_frame,
+    in_blocks,
 };
 use super::ring::{FrameAllocation, FrameRing};
 use super::{Journal, new_generation};

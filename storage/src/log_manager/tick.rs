@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use super::parallel::for_each;
+use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::writeback::Writeback;
 use super::{LogManager, LogManagerConfig};
 use crate::clock_reading::ClockReading;
@@ -17,8 +18,6 @@ use crate::log::producer_state::eviction::CHECKS_PER_MIN_IDLE_TIME;
 use crate::log::retention::RetentionError;
 use crate::threads::ThreadGroup;
 
-/// Interval between ticks of the background thread. This is also the precision of `flush.ms`.
-pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const SPACE_INTERVAL_MS: i64 = 10_000;
 /// Maximum delay of the first retention check after startup, as in Kafka. Otherwise a node that restarts more often
 /// than the check interval would never delete segments.
@@ -43,36 +42,6 @@ pub(super) struct TickSchedule {
     producers: IntervalTimer,
     idle_producers: IntervalTimer,
     space: IntervalTimer,
-}
-
-/// A timer that is due `first_after_ms` after startup, and then every `interval_ms`.
-#[derive(Debug)]
-pub(super) struct IntervalTimer {
-    interval_ms: i64,
-    first_after_ms: i64,
-    last_ms: Option<i64>,
-}
-
-impl IntervalTimer {
-    pub(super) fn new(interval_ms: i64) -> Self {
-        Self { interval_ms, first_after_ms: interval_ms, last_ms: None }
-    }
-
-    /// Limits the initial delay to `max_ms`.
-    fn first_within(self, max_ms: i64) -> Self {
-        Self { first_after_ms: self.interval_ms.min(max_ms), ..self }
-    }
-
-    pub(super) fn is_due(&mut self, now_ms: i64) -> bool {
-        let ahead_ms = self.interval_ms.saturating_sub(self.first_after_ms);
-        let last_ms = *self.last_ms.get_or_insert(now_ms.saturating_sub(ahead_ms));
-        // If the clock went backwards, run now instead of waiting for it to catch up.
-        let due = now_ms < last_ms || now_ms.saturating_sub(last_ms) >= self.interval_ms;
-        if due {
-            self.last_ms = Some(now_ms);
-        }
-        due
-    }
 }
 
 impl TickSchedule {
@@ -100,17 +69,14 @@ impl LogManager {
         if self.is_closed() {
             return TickReport::default();
         }
-        let (recovery_points, log_starts, high_watermarks, retention, producers, space) = {
-            let mut schedule = self.schedule.lock();
-            (
-                schedule.recovery_points.is_due(now.monotonic_ms),
-                schedule.log_start_offsets.is_due(now.monotonic_ms),
-                schedule.high_watermarks.is_due(now.monotonic_ms),
-                schedule.retention.is_due(now.monotonic_ms),
-                schedule.producers.is_due(now.monotonic_ms),
-                schedule.space.is_due(now.monotonic_ms),
-            )
-        };
+        let mut schedule = self.schedule.lock();
+        let recovery_points = schedule.recovery_points.is_due(now.monotonic_ms);
+        let log_starts = schedule.log_start_offsets.is_due(now.monotonic_ms);
+        let high_watermarks = schedule.high_watermarks.is_due(now.monotonic_ms);
+        let retention = schedule.retention.is_due(now.monotonic_ms);
+        let producers = schedule.producers.is_due(now.monotonic_ms);
+        let space = schedule.space.is_due(now.monotonic_ms);
+        drop(schedule);
         let is_full = self.dirs.iter().any(|dir| dir.log_dir().is_full());
         let needs_space = || self.dirs.iter().any(|dir| dir.log_dir().needs_space());
         let changed = self.take_changed_logs();
@@ -312,27 +278,4 @@ fn spawn_periodic(
                 .unwrap_or(TICK_INTERVAL);
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn timer_is_due_once_per_interval_even_if_clock_goes_back() {
-        let mut timer = IntervalTimer::new(10);
-        assert!(!timer.is_due(100) && !timer.is_due(109));
-        assert!(timer.is_due(110) && !timer.is_due(119) && timer.is_due(130));
-        assert!(timer.is_due(50) && !timer.is_due(59) && timer.is_due(60));
-        assert!(timer.is_due(i64::MAX) && !IntervalTimer::new(i64::MAX).is_due(0));
-    }
-
-    #[test]
-    fn long_interval_does_not_delay_first_run() {
-        let mut daily = IntervalTimer::new(86_400_000).first_within(30_000);
-        assert!(!daily.is_due(5) && !daily.is_due(30_004) && daily.is_due(30_005));
-        assert!(!daily.is_due(86_430_004) && daily.is_due(86_430_005));
-        let mut often = IntervalTimer::new(10).first_within(30_000);
-        assert!(!often.is_due(5) && often.is_due(15) && often.is_due(25));
-    }
 }

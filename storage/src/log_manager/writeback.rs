@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::tick::{IntervalTimer, TICK_INTERVAL};
+use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::{LogManager, ManagedDir};
 use crate::isolate::catch_panic;
 use crate::log::Log;
