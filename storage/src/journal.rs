@@ -20,7 +20,7 @@
 //! - Frames are written and fsynced one at a time, so only the newest live frame can be torn. An earlier gap is
 //!   corruption.
 //! - Before a segment is truncated or replaced, its bytes in the journal are durably *invalidated*
-//!   ([`Journal::invalidate`]). Replay skips deleted segments and recreated topics, which have a new ID.
+//!   ([`Journal::invalidate_all`]). Replay skips deleted segments and recreated topics, which have a new ID.
 //! - A replica that returns to a log directory has the same ID as before, so its earlier entries are invalidated
 //!   before its directory is created ([`Journal::invalidate_incoming`]).
 //! - A clean shutdown closes the journal, which invalidates all of it.
@@ -166,9 +166,9 @@ impl Journal {
                 .and_then(|()| file.sync_data())
                 .map_err(failed)?;
         }
-        let durable_ends = replayed.durable_ends();
         let ReplayResult { ends, removed, frames, next_sequence, segments, bytes_written } =
             replayed;
+        let durable_ends = ends.iter().map(|(_, end)| (end.key, end.durable_end)).collect();
         let journal = capacity.map(|capacity| {
             let share = fs.space(dir.path()).map_or(0, |space| space.total / DISK_SHARE);
             let capacity = capacity.min(share.next_multiple_of(1 << 20).max(SMALL_DISK_CAPACITY));

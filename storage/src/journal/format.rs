@@ -188,8 +188,28 @@ pub(super) struct EntryHead<'a> {
     pub(super) end_offset: Offset,
 }
 
-impl EntryHead<'_> {
+impl<'a> EntryHead<'a> {
     const FIXED_BYTES: usize = 64;
+
+    /// Returns the header of an entry that describes no bytes of a segment.
+    pub(super) fn new(
+        kind: EntryKind,
+        key: PartitionKey,
+        topic: &'a str,
+        end_offset: Offset,
+    ) -> Self {
+        Self {
+            kind,
+            topic,
+            partition: key.partition,
+            topic_id: key.topic_id,
+            leader_epoch: None,
+            segment_base: Offset::ZERO,
+            position: 0,
+            base_offset: Offset::ZERO,
+            end_offset,
+        }
+    }
 
     /// Returns the encoded size of the entry with `bytes` of segment data.
     pub(super) fn size(&self, bytes: usize) -> usize {

@@ -56,12 +56,6 @@ pub(super) struct ReplayResult {
     pub(super) bytes_written: u64,
 }
 
-impl ReplayResult {
-    pub(super) fn durable_ends(&self) -> HashMap<PartitionKey, Offset> {
-        self.ends.iter().map(|(_, end)| (end.key, end.durable_end)).collect()
-    }
-}
-
 /// A frame's header and its position in the file.
 pub(super) struct ScannedFrame {
     pub(super) position: u64,
@@ -189,9 +183,22 @@ impl<'a> JournalReader<'a> {
         bytes_from: u64,
     ) -> Result<(Vec<SegmentRanges>, DurableEnds, DurableEnds), JournalError> {
         let (segments, ends) = self.gather(frames, bytes_from)?;
-        let mut ends = ends.into_values().collect();
-        let (segments, removed) = self.retain_existing(segments, &mut ends)?;
-        Ok((segments, ends, removed))
+        let mut dirs = HashMap::new();
+        for (_, note) in ends.values() {
+            let partition = TopicPartition::new(Arc::clone(&note.topic), note.key.partition);
+            let dir = self.dir.join(partition.dir_name());
+            if self.belongs_to(&dir, note.key)? {
+                dirs.insert(note.key, dir);
+            } else {
+                tracing::debug!(%partition, "Skipping journal entries of a deleted partition");
+            }
+        }
+        let (ends, removed) =
+            ends.into_values().partition(|(_, note)| dirs.contains_key(&note.key));
+        let existing = segments.into_iter().filter_map(|((key, base), pieces)| {
+            Some((names::path(dirs.get(&key)?, base, LOG_SUFFIX), pieces))
+        });
+        Ok((existing.collect(), ends, removed))
     }
 
     fn io_error(&self, source: io::Error) -> JournalError {
@@ -325,29 +332,6 @@ impl<'a> JournalReader<'a> {
         Ok((segments, ends))
     }
 
-    /// Drops the ranges and offsets of partitions that no longer exist. Also returns the dropped offsets.
-    fn retain_existing(
-        &self,
-        segments: SegmentRangeMap,
-        ends: &mut Vec<(u64, DurableEndNote)>,
-    ) -> Result<(Vec<SegmentRanges>, DurableEnds), JournalError> {
-        let mut dirs = HashMap::new();
-        for (_, note) in &*ends {
-            let partition = TopicPartition::new(Arc::clone(&note.topic), note.key.partition);
-            let dir = self.dir.join(partition.dir_name());
-            if self.belongs_to(&dir, note.key)? {
-                dirs.insert(note.key, dir);
-            } else {
-                tracing::debug!(%partition, "Skipping journal entries of a deleted partition");
-            }
-        }
-        let removed = ends.extract_if(.., |(_, note)| !dirs.contains_key(&note.key)).collect();
-        let existing = segments.into_iter().filter_map(|((key, base), pieces)| {
-            Some((names::path(dirs.get(&key)?, base, LOG_SUFFIX), pieces))
-        });
-        Ok((existing.collect(), removed))
-    }
-
     /// Returns whether the partition directory `dir` has the topic ID of `key`.
     fn belongs_to(&self, dir: &Path, key: PartitionKey) -> Result<bool, JournalError> {
         match partition_metadata::read(self.fs, dir) {
@@ -410,8 +394,10 @@ impl<'a> JournalReader<'a> {
     ) -> io::Result<u64> {
         let file = match self.fs.open(path, OpenMode::ReadWrite) {
             Ok(file) => file,
+            // The deletion must be durable, so that the segment cannot reappear after its bytes are invalidated.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return self.sync_deletion(path, sync).map(|()| 0);
+                let parent = path.parent().filter(|_| sync);
+                return parent.map_or(Ok(()), |parent| self.fs.sync_dir(parent)).map(|()| 0);
             }
             Err(error) => return Err(error),
         };
@@ -435,11 +421,6 @@ impl<'a> JournalReader<'a> {
             file.sync_data()?;
         }
         Ok(written)
-    }
-
-    /// Makes a segment's deletion durable, so that it cannot reappear after its bytes are invalidated.
-    fn sync_deletion(&self, path: &Path, sync: bool) -> io::Result<()> {
-        path.parent().filter(|_| sync).map_or(Ok(()), |dir| self.fs.sync_dir(dir))
     }
 }
 

@@ -81,13 +81,6 @@ pub(crate) struct Frame<'a> {
 }
 
 #[derive(Clone, Copy)]
-struct InvalidateBelow {
-    segment_base: Offset,
-    /// The new durable end offset, or `None` to keep it.
-    durable_end: Option<Offset>,
-}
-
-#[derive(Clone, Copy)]
 struct Invalidation {
     key: PartitionKey,
     durable_end: Offset,
@@ -119,11 +112,9 @@ impl Journal {
         topic: &Arc<str>,
         durable_end: Offset,
     ) -> Result<(), CommitError> {
-        self.invalidate(
-            key,
-            topic,
-            InvalidateBelow { segment_base: Offset::MAX, durable_end: Some(durable_end) },
-        )
+        let mut frame = self.begin_frame();
+        frame.invalidate(key, topic, Offset::MAX, Some(durable_end));
+        frame.commit_invalidations()
     }
 
     /// Invalidates the journaled bytes of the segments below `segment_base` before they are replaced. They must already
@@ -134,7 +125,9 @@ impl Journal {
         topic: &Arc<str>,
         segment_base: Offset,
     ) -> Result<(), CommitError> {
-        self.invalidate(key, topic, InvalidateBelow { segment_base, durable_end: None })
+        let mut frame = self.begin_frame();
+        frame.invalidate(key, topic, segment_base, None);
+        frame.commit_invalidations()
     }
 
     /// Invalidates all entries of a partition that moves into this log directory or is recreated in it, unless
@@ -153,17 +146,6 @@ impl Journal {
         frame.commit()
     }
 
-    fn invalidate(
-        &self,
-        key: PartitionKey,
-        topic: &Arc<str>,
-        below: InvalidateBelow,
-    ) -> Result<(), CommitError> {
-        let mut frame = self.begin_frame();
-        frame.invalidate(key, topic, below);
-        if frame.invalidated.is_empty() { Ok(()) } else { frame.commit() }
-    }
-
     /// Like [`Journal::invalidate_all`] with a durable end offset of 0, for many partitions. Skips dirty partitions,
     /// which must be flushed first.
     pub(crate) fn invalidate_many(
@@ -174,15 +156,9 @@ impl Journal {
             // No partition can become dirty meanwhile, because that requires a frame.
             let mut frame = self.begin_frame();
             for (key, topic) in partitions.iter().filter(|(key, _)| !self.is_dirty(*key)) {
-                frame.invalidate(
-                    *key,
-                    topic,
-                    InvalidateBelow { segment_base: Offset::MAX, durable_end: Some(Offset::ZERO) },
-                );
+                frame.invalidate(*key, topic, Offset::MAX, Some(Offset::ZERO));
             }
-            if !frame.invalidated.is_empty() {
-                frame.commit()?;
-            }
+            frame.commit_invalidations()?;
         }
         Ok(())
     }
@@ -247,6 +223,13 @@ impl Journal {
         closed.map_err(|source| self.io_error("write the header of", source))
     }
 
+    fn open_file(&self, state: &mut JournalFile) -> io::Result<Arc<dyn File>> {
+        let file = self.fs.open(&self.path, OpenMode::Create)?;
+        let bytes = file.len()?.saturating_sub(BLOCK_BYTES);
+        state.filled = bytes - bytes % BLOCK_BYTES;
+        Ok(file)
+    }
+
     fn io_error(&self, action: &str, source: io::Error) -> CommitError {
         CommitError::Io { action: format!("cannot {action} {}", self.path.display()), source }
     }
@@ -260,15 +243,11 @@ impl Frame<'_> {
         read: impl FnOnce(&mut [u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let head = EntryHead {
-            kind: EntryKind::Bytes,
-            topic: dirty.topic,
-            partition: dirty.key.partition,
-            topic_id: dirty.key.topic_id,
             leader_epoch: dirty.leader_epoch,
             segment_base: dirty.segment_base,
             position: dirty.position,
             base_offset: dirty.base_offset,
-            end_offset: dirty.end_offset,
+            ..EntryHead::new(EntryKind::Bytes, dirty.key, dirty.topic, dirty.end_offset)
         };
         let buffer = &mut self.file.buffer;
         let before = buffer.len();
@@ -296,8 +275,8 @@ impl Frame<'_> {
             return Err(CommitError::Full);
         }
         let draft = self.draft();
-        for note in &draft.notes {
-            self.add_note(note);
+        for DurableEndNote { key, topic, durable_end } in &draft.notes {
+            self.add_head(EntryHead::new(EntryKind::DurableEnd, *key, topic, *durable_end));
         }
         let (entries, generation) = (self.entries, self.file.generation);
         finish_frame(&mut self.file.buffer, entries, generation, draft.sequence, draft.tail);
@@ -341,35 +320,27 @@ impl Frame<'_> {
         find(&table.ring, bytes, if self.uses_reserve { 0 } else { table.ring.reserve() })
     }
 
-    fn invalidate(&mut self, key: PartitionKey, topic: &Arc<str>, below: InvalidateBelow) {
-        let needed = self.journal.dirty_table.lock().needs_invalidation(key, below.durable_end);
+    /// Commits the frame, unless no invalidation was needed.
+    fn commit_invalidations(self) -> Result<(), CommitError> {
+        if self.invalidated.is_empty() { Ok(()) } else { self.commit() }
+    }
+
+    /// Invalidates the segments below the base offset `below` if necessary. An `end` replaces the durable end offset.
+    fn invalidate(&mut self, key: PartitionKey, topic: &str, below: Offset, end: Option<Offset>) {
+        let needed = self.journal.dirty_table.lock().needs_invalidation(key, end);
         if let Some(durable_end) = needed {
-            self.add_invalidation(key, topic, below.segment_base, durable_end);
+            self.add_invalidation(key, topic, below, durable_end);
         }
     }
 
-    fn add_invalidation(
-        &mut self,
-        key: PartitionKey,
-        topic: &Arc<str>,
-        segment_base: Offset,
-        durable_end: Offset,
-    ) {
-        let head = EntryHead {
-            kind: EntryKind::Invalidate,
-            topic,
-            partition: key.partition,
-            topic_id: key.topic_id,
-            leader_epoch: None,
-            segment_base,
-            position: 0,
-            base_offset: Offset::ZERO,
-            end_offset: durable_end,
-        };
-        head.encode(0, &mut self.file.buffer);
-        self.entries += 1;
-        let covers_all = segment_base == Offset::MAX;
-        self.invalidated.push(Invalidation { key, durable_end, covers_all });
+    fn add_invalidation(&mut self, key: PartitionKey, topic: &str, below: Offset, end: Offset) {
+        let head = EntryHead::new(EntryKind::Invalidate, key, topic, end);
+        self.add_head(EntryHead { segment_base: below, ..head });
+        self.invalidated.push(Invalidation {
+            key,
+            durable_end: end,
+            covers_all: below == Offset::MAX,
+        });
     }
 
     /// Returns the dirty table's draft without the partitions that this frame already covers.
@@ -383,18 +354,7 @@ impl Frame<'_> {
         draft
     }
 
-    fn add_note(&mut self, note: &DurableEndNote) {
-        let head = EntryHead {
-            kind: EntryKind::DurableEnd,
-            topic: &note.topic,
-            partition: note.key.partition,
-            topic_id: note.key.topic_id,
-            leader_epoch: None,
-            segment_base: Offset::ZERO,
-            position: 0,
-            base_offset: Offset::ZERO,
-            end_offset: note.durable_end,
-        };
+    fn add_head(&mut self, head: EntryHead<'_>) {
         head.encode(0, &mut self.file.buffer);
         self.entries += 1;
     }
@@ -402,8 +362,8 @@ impl Frame<'_> {
     fn write(&mut self, slot: FrameAllocation) -> Result<(), FrameWriteError> {
         let journal = self.journal;
         let state = &mut *self.file;
-        let (file, is_new) = match &state.file {
-            Some(file) => (Arc::clone(file), false),
+        let file = match &state.file {
+            Some(file) => Arc::clone(file),
             None => journal.open_file(state).map_err(FrameWriteError::Write)?,
         };
         if !state.is_open {
@@ -424,7 +384,8 @@ impl Frame<'_> {
         let position = BLOCK_BYTES + slot.position;
         write_at(&*file, &state.buffer, position).map_err(FrameWriteError::Write)?;
         file.sync_data().map_err(FrameWriteError::Sync)?;
-        if is_new {
+        // An attempt that hit a full disk may have created the file without an fsync of its name.
+        if state.file.is_none() {
             journal.fs.sync_dir(journal.dir.path()).map_err(FrameWriteError::from_dir_sync)?;
         }
         state.is_open = true;
@@ -474,17 +435,6 @@ impl FrameWriteError {
     /// Classifies a failed directory fsync. Without a file descriptor, no fsync was attempted.
     fn from_dir_sync(error: io::Error) -> Self {
         if is_out_of_descriptors(&error) { Self::Write(error) } else { Self::Sync(error) }
-    }
-}
-
-impl Journal {
-    /// Opens or creates the file. Also returns whether its directory needs an fsync, which is always so: an attempt
-    /// that hit a full disk may have created it.
-    fn open_file(&self, state: &mut JournalFile) -> io::Result<(Arc<dyn File>, bool)> {
-        let file = self.fs.open(&self.path, OpenMode::Create)?;
-        let bytes = file.len()?.saturating_sub(BLOCK_BYTES);
-        state.filled = bytes - bytes % BLOCK_BYTES;
-        Ok((file, true))
     }
 }
 
