@@ -285,22 +285,44 @@ impl LockedDirs {
     ) -> Result<DataDirs, DataDirsError> {
         let cluster_id = match cluster_id.or_else(|| self.cluster_id().map(str::to_owned)) {
             Some(id) => id,
-            None => new_id(&self.metadata_dir)?.to_string(),
+            None => random_uuid().map_err(|error| unusable(&self.metadata_dir, error))?.to_string(),
         };
         self.config.cluster_id = Some(cluster_id.clone());
         check::check_identities(&self.opened, &self.config)?;
-        let mut all = DataDirs {
+        let is_new = self.is_new();
+        let mut dirs = Vec::new();
+        let mut locks = Vec::new();
+        let mut metadata_directory_id = Uuid::ZERO;
+        for entry in self.opened {
+            match entry.format(fs, &cluster_id, self.config.node_id) {
+                Ok(directory_id) => {
+                    if entry.dir == self.metadata_dir {
+                        metadata_directory_id = directory_id;
+                    }
+                    locks.push(entry.lock);
+                    dirs.push(DataDir {
+                        log_dir: Arc::new(LogDir::new(entry.dir)),
+                        directory_id: Some(directory_id),
+                        clean_shutdown: entry.clean_shutdown,
+                        is_new: entry.meta.is_none(),
+                    });
+                }
+                Err(error) if entry.dir == self.metadata_dir => {
+                    return Err(unusable(&entry.dir, error));
+                }
+                Err(error) => dirs.push(offline(&entry.dir, &unusable(&entry.dir, error))),
+            }
+        }
+        dirs.extend(self.failed.iter().map(|(dir, error)| offline(dir, error)));
+        Ok(DataDirs {
             cluster_id,
             node_id: self.config.node_id,
-            log_dirs: Vec::new(),
-            is_new: self.is_new(),
+            log_dirs: select_log_dirs(dirs, &self.config.log_dirs)?,
             metadata_dir: self.metadata_dir,
-            metadata_directory_id: Uuid::ZERO,
-            locks: Vec::new(),
-        };
-        all.format(fs, self.opened, self.failed)?;
-        all.keep_log_dirs(&self.config.log_dirs)?;
-        Ok(all)
+            metadata_directory_id,
+            is_new,
+            locks,
+        })
     }
 }
 
@@ -336,94 +358,62 @@ impl DataDirs {
         let first = epochs.next()??;
         epochs.all(|epoch| epoch == Some(first)).then_some(first)
     }
+}
 
-    /// Formats the new directories in `opened` and marks those in `failed` as offline.
-    fn format(
-        &mut self,
-        fs: &dyn Fs,
-        opened: Vec<OpenedDir>,
-        mut failed: Vec<(PathBuf, DataDirsError)>,
-    ) -> Result<(), DataDirsError> {
-        for entry in opened {
-            let dir = entry.dir.clone();
-            match self.format_dir(fs, entry) {
-                Ok(data_dir) => self.log_dirs.push(data_dir),
-                Err(error) if error.is_local() && dir != self.metadata_dir => {
-                    failed.push((dir, error));
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        self.log_dirs.extend(failed.into_iter().map(|(dir, error)| offline(dir, &error)));
-        Ok(())
+/// Removes a dedicated metadata directory from `dirs`, and sorts the rest like `paths`.
+fn select_log_dirs(
+    mut dirs: Vec<DataDir>,
+    paths: &[PathBuf],
+) -> Result<Vec<DataDir>, DataDirsError> {
+    let position = |dir: &DataDir| paths.iter().position(|path| path == dir.log_dir.path());
+    dirs.retain(|dir| position(dir).is_some());
+    dirs.sort_by_key(position);
+    match dirs.iter().map(|dir| dir.log_dir.offline_reason()).collect::<Option<Vec<_>>>() {
+        Some(reasons) => Err(DataDirsError::AllOffline { reasons: reasons.join("; ") }),
+        None => Ok(dirs),
     }
+}
 
-    /// Removes a dedicated metadata directory from the list and sorts the rest in config order.
-    fn keep_log_dirs(&mut self, log_dirs: &[PathBuf]) -> Result<(), DataDirsError> {
-        let position = |dir: &DataDir| log_dirs.iter().position(|path| path == dir.log_dir.path());
-        self.log_dirs.retain(|dir| position(dir).is_some());
-        self.log_dirs.sort_by_key(position);
-        if self.log_dirs.iter().all(|dir| dir.log_dir.is_offline()) {
-            let reasons = self.log_dirs.iter().filter_map(|dir| dir.log_dir.offline_reason());
-            let reasons = reasons.collect::<Vec<_>>().join("; ");
-            return Err(DataDirsError::AllOffline { reasons });
-        }
-        Ok(())
-    }
-
-    /// Creates or completes a directory's format version, `meta.properties` and its copy, and keeps its lock.
-    fn format_dir(&mut self, fs: &dyn Fs, entry: OpenedDir) -> Result<DataDir, DataDirsError> {
-        let is_new = entry.meta.is_none();
-        let mut meta = entry.meta.unwrap_or_else(|| MetaProperties {
-            cluster_id: self.cluster_id.clone(),
-            node_id: self.node_id,
-            directory_id: None,
-        });
-        if !entry.contents.has_format_version {
-            format_version::create(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+impl OpenedDir {
+    /// Creates or completes the format version, `meta.properties` and its copy. Returns the directory ID.
+    fn format(&self, fs: &dyn Fs, cluster_id: &str, node_id: BrokerId) -> io::Result<Uuid> {
+        let dir = &self.dir;
+        let stored_id = self.meta.as_ref().and_then(|meta| meta.directory_id);
+        if !self.contents.has_format_version {
+            format_version::create(fs, dir)?;
             // Otherwise writing `meta.properties` fsyncs the directory.
-            if meta.directory_id.is_some() {
-                fs.sync_dir(&entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+            if stored_id.is_some() {
+                fs.sync_dir(dir)?;
             }
         }
-        let directory_id = match meta.directory_id {
-            Some(id) => id,
-            None => {
-                let reserved =
-                    reserved_id::read(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
-                let id = reserved.map_or_else(|| new_id(&entry.dir), Ok)?;
-                meta.directory_id = Some(id);
-                meta.write(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
-                if let Some(parent) = entry.dir.parent().filter(|p| !p.as_os_str().is_empty()) {
-                    fs.sync_dir(parent).map_err(|e| unusable(&entry.dir, e))?;
-                }
-                if reserved.is_some() {
-                    // The file is ignored from now on, so a failure to delete it is harmless.
-                    let _ignored = reserved_id::remove(fs, &entry.dir);
-                }
-                id
-            }
-        };
-        if entry.meta_copy == MetaCopy::Damaged {
-            tracing::warn!(dir = %entry.dir.display(), "Repairing {META_COPY_FILE} from meta.properties");
+        let id = stored_id.map_or_else(|| write_meta(fs, dir, cluster_id, node_id), Ok)?;
+        if self.meta_copy == MetaCopy::Damaged {
+            tracing::warn!(dir = %dir.display(), "Repairing {META_COPY_FILE} from meta.properties");
         }
-        if !matches!(entry.meta_copy, MetaCopy::Intact(_)) {
-            meta_copy::write(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+        if !matches!(self.meta_copy, MetaCopy::Intact(_)) {
+            meta_copy::write(fs, dir)?;
         }
-        if entry.dir == self.metadata_dir {
-            self.metadata_directory_id = directory_id;
+        if self.meta.is_none() {
+            tracing::info!(dir = %dir.display(), %cluster_id, "Formatted");
         }
-        if is_new {
-            tracing::info!(dir = %entry.dir.display(), cluster_id = %self.cluster_id, "Formatted");
-        }
-        self.locks.push(entry.lock);
-        Ok(DataDir {
-            log_dir: Arc::new(LogDir::new(entry.dir)),
-            directory_id: Some(directory_id),
-            clean_shutdown: entry.clean_shutdown,
-            is_new,
-        })
+        Ok(id)
     }
+}
+
+/// Writes `meta.properties` with the reserved directory ID or a new one, and returns that ID.
+fn write_meta(fs: &dyn Fs, dir: &Path, cluster_id: &str, node_id: BrokerId) -> io::Result<Uuid> {
+    let reserved = reserved_id::read(fs, dir)?;
+    let id = reserved.map_or_else(random_uuid, Ok)?;
+    MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id: Some(id) }
+        .write(fs, dir)?;
+    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        fs.sync_dir(parent)?;
+    }
+    if reserved.is_some() {
+        // The file is ignored from now on, so a failure to delete it is harmless.
+        let _ignored = fs.remove_file(&dir.join(reserved_id::RESERVED_ID_FILE));
+    }
+    Ok(id)
 }
 
 fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
@@ -473,14 +463,10 @@ fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
     })
 }
 
-fn offline(dir: PathBuf, error: &DataDirsError) -> DataDir {
+fn offline(dir: &Path, error: &DataDirsError) -> DataDir {
     let log_dir = Arc::new(LogDir::new(dir));
     log_dir.take_offline(&error.to_string());
     DataDir { log_dir, directory_id: None, clean_shutdown: None, is_new: false }
-}
-
-fn new_id(dir: &Path) -> Result<Uuid, DataDirsError> {
-    random_uuid().map_err(|error| unusable(dir, error))
 }
 
 fn unusable(dir: &Path, source: io::Error) -> DataDirsError {

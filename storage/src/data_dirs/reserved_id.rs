@@ -10,7 +10,7 @@ use std::path::Path;
 use protocol_codec::Uuid;
 
 use crate::files::envelope::{Envelope, FileError};
-use crate::fs::{Fs, remove_if_exists, replace_file};
+use crate::fs::{Fs, replace_file};
 use crate::random_id::random_uuid;
 
 pub(super) const RESERVED_ID_FILE: &str = "barnabas-directory-id";
@@ -42,9 +42,4 @@ pub(super) fn get_or_reserve(fs: &dyn Fs, dir: &Path) -> io::Result<Uuid> {
     let id = random_uuid()?;
     replace_file(fs, &dir.join(RESERVED_ID_FILE), &FORMAT.wrap(format!("{id}\n")))?;
     Ok(id)
-}
-
-/// Deletes the file after the ID has been written to `meta.properties`.
-pub(super) fn remove(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    remove_if_exists(fs, &dir.join(RESERVED_ID_FILE))
 }
