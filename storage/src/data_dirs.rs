@@ -14,49 +14,33 @@
 //! separate steps.
 
 mod check;
+mod config;
+mod error;
 pub mod format_version;
 pub mod log_dir;
 pub(crate) mod meta_copy;
+mod opened;
 pub(crate) mod reserve;
 mod reserved_id;
 mod space_budget;
 #[cfg(test)]
 mod tests;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, Uuid};
-use thiserror::Error;
 
-use crate::files::clean_shutdown::{self, CleanShutdown};
-use crate::files::dir_lock::{DirLock, LockError};
-use crate::files::meta_properties::{MetaProperties, MetaPropertiesError};
+use crate::files::clean_shutdown::CleanShutdown;
+use crate::files::dir_lock::DirLock;
 use crate::fs::Fs;
 use crate::random_id::random_uuid;
-use check::Contents;
-use format_version::FormatVersionError;
+pub use config::{DataDirsConfig, KAFKA_METADATA_FOLDER, METADATA_FOLDER, MetadataLocation};
+pub use error::DataDirsError;
+use error::unusable;
 use log_dir::LogDir;
 pub use meta_copy::META_COPY_FILE;
-use meta_copy::MetaCopy;
-
-/// The subdirectory of the metadata directory that holds Barnabas's metadata.
-pub const METADATA_FOLDER: &str = "__cluster_metadata-1";
-/// The subdirectory that holds Kafka's KRaft metadata log. Barnabas only reads it.
-pub const KAFKA_METADATA_FOLDER: &str = "__cluster_metadata-0";
-
-/// The configured locations of a node's data.
-#[derive(Clone, Debug)]
-pub struct DataDirsConfig {
-    /// `log.dirs`, at least one.
-    pub log_dirs: Vec<PathBuf>,
-    /// `metadata.log.dir`; the first log directory if not set.
-    pub metadata_dir: Option<PathBuf>,
-    pub node_id: BrokerId,
-    /// The required cluster ID. If `None`, the stored ID is used, or a new one is generated.
-    pub cluster_id: Option<String>,
-}
+use opened::{OpenedDir, open_dir};
 
 /// The state of one log directory at startup.
 #[derive(Debug)]
@@ -83,94 +67,6 @@ pub struct DataDirs {
     /// This node has never run.
     pub is_new: bool,
     pub(crate) locks: Vec<DirLock>,
-}
-
-/// An error opening a node's directories. Each message is written for the operator.
-#[derive(Debug, Error)]
-pub enum DataDirsError {
-    #[error("No log directory is configured")]
-    NoneConfigured,
-    #[error("Duplicate log directory found: {}", .0.display())]
-    Duplicate(PathBuf),
-    #[error(transparent)]
-    Locked(LockError),
-    #[error(transparent)]
-    Format(#[from] FormatVersionError),
-    #[error("{} is not a directory", .0.display())]
-    NotADirectory(PathBuf),
-    #[error("Cannot use the directory {}: {source}", dir.display())]
-    Unusable { dir: PathBuf, source: io::Error },
-    #[error("Cannot read {}: {source}{}", file.display(), source.remedy())]
-    CorruptMetaProperties { file: PathBuf, source: MetaPropertiesError },
-    #[error(
-        "Invalid cluster.id in: {}. Expected {expected}, but read {found}: the directory belongs to another cluster",
-        file.display()
-    )]
-    ForeignCluster { file: PathBuf, expected: String, found: String },
-    #[error(
-        "Stored node id {found} doesn't match node.id {expected} in {}: the directory belongs to another node. \
-         Set node.id={found}, or use another directory",
-        file.display()
-    )]
-    ForeignNode { file: PathBuf, expected: BrokerId, found: BrokerId },
-    #[error("The directories {} and {} have the same directory.id: one is a copy of the other", .0.display(), .1.display())]
-    SameDirectoryId(PathBuf, PathBuf),
-    #[error(
-        "{} is not empty (it holds {found}) and has no meta.properties: it will not be formatted; \
-         choose an empty directory",
-        dir.display()
-    )]
-    NotEmpty { dir: PathBuf, found: String },
-    #[error(
-        "The log directories are empty, but {} holds the metadata of a cluster: a disk is missing, or log.dirs has changed",
-        dir.display()
-    )]
-    MetadataWithoutLogDirs { dir: PathBuf },
-    #[error(
-        "{} holds topics ({found}) that are not in the metadata in {}: this looks like an Apache \
-         Kafka data directory; run `barnabas storage import --dry-run` with the same \
-         server.properties to check whether it can be imported",
-        dir.display(),
-        metadata_dir.display()
-    )]
-    TopicsWithoutMetadata { dir: PathBuf, found: String, metadata_dir: PathBuf },
-    #[error(
-        "{} holds topics ({found}), but the cluster metadata is missing from {}. Mount the disk that holds the folder {METADATA_FOLDER}, or restore that folder from a backup. If this node is part of a cluster, list all controllers in controller.quorum.voters",
-        dir.display(),
-        metadata_dir.display()
-    )]
-    MetadataMissing { dir: PathBuf, found: String, metadata_dir: PathBuf },
-    #[error("All log directories are offline: {reasons}")]
-    AllOffline { reasons: String },
-}
-
-impl DataDirsError {
-    /// Returns whether the error affects only one directory, so that the others remain usable.
-    fn is_local(&self) -> bool {
-        matches!(self, Self::NotADirectory(_) | Self::Unusable { .. })
-    }
-}
-
-/// A directory that was opened and locked.
-#[derive(Debug)]
-struct OpenedDir {
-    dir: PathBuf,
-    contents: Contents,
-    meta: Option<MetaProperties>,
-    meta_copy: MetaCopy,
-    /// `meta.properties` or its copy was damaged.
-    is_repaired: bool,
-    clean_shutdown: Option<CleanShutdown>,
-    lock: DirLock,
-}
-
-/// Where the cluster metadata is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MetadataLocation {
-    /// In this node's directories.
-    Local,
-    /// On other nodes: this node is a broker only, or one of several controllers.
-    Remote,
 }
 
 /// A node's directories after locking and validation, before formatting.
@@ -374,105 +270,8 @@ fn select_log_dirs(
     }
 }
 
-impl OpenedDir {
-    /// Creates or completes the format version, `meta.properties` and its copy. Returns the directory ID.
-    fn format(&self, fs: &dyn Fs, cluster_id: &str, node_id: BrokerId) -> io::Result<Uuid> {
-        let dir = &self.dir;
-        let stored_id = self.meta.as_ref().and_then(|meta| meta.directory_id);
-        if !self.contents.has_format_version {
-            format_version::create(fs, dir)?;
-            // Otherwise writing `meta.properties` fsyncs the directory.
-            if stored_id.is_some() {
-                fs.sync_dir(dir)?;
-            }
-        }
-        let id = stored_id.map_or_else(|| write_meta(fs, dir, cluster_id, node_id), Ok)?;
-        if self.meta_copy == MetaCopy::Damaged {
-            tracing::warn!(dir = %dir.display(), "Repairing {META_COPY_FILE} from meta.properties");
-        }
-        if !matches!(self.meta_copy, MetaCopy::Intact(_)) {
-            meta_copy::write(fs, dir)?;
-        }
-        if self.meta.is_none() {
-            tracing::info!(dir = %dir.display(), %cluster_id, "Formatted");
-        }
-        Ok(id)
-    }
-}
-
-/// Writes `meta.properties` with the reserved directory ID or a new one, and returns that ID.
-fn write_meta(fs: &dyn Fs, dir: &Path, cluster_id: &str, node_id: BrokerId) -> io::Result<Uuid> {
-    let reserved = reserved_id::read(fs, dir)?;
-    let id = reserved.map_or_else(random_uuid, Ok)?;
-    MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id: Some(id) }
-        .write(fs, dir)?;
-    if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        fs.sync_dir(parent)?;
-    }
-    if reserved.is_some() {
-        // The file is ignored from now on, so a failure to delete it is harmless.
-        let _ignored = fs.remove_file(&dir.join(reserved_id::RESERVED_ID_FILE));
-    }
-    Ok(id)
-}
-
-fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
-    let failed = |error: io::Error| match error.kind() {
-        io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
-            DataDirsError::NotADirectory(dir.to_owned())
-        }
-        _ => unusable(dir, error),
-    };
-    fs.create_dir_all(dir).map_err(failed)?;
-    let lock = DirLock::acquire(fs, dir).map_err(|error| match error {
-        LockError::Io(error) => failed(error),
-        held @ LockError::Held { .. } => DataDirsError::Locked(held),
-    })?;
-    let entries = fs.list(dir).map_err(failed)?;
-    // The check before the locks accepts a directory that it cannot list.
-    format_version::check_listing(dir, &entries)?;
-    let contents = Contents::of(&entries);
-    let meta_copy = MetaCopy::read(fs, dir).map_err(failed)?;
-    let (meta, is_repaired) = match &meta_copy {
-        MetaCopy::Intact(bytes) => (
-            MetaProperties::decode(bytes).map(Some),
-            meta_copy::restore(fs, dir, bytes).map_err(failed)?,
-        ),
-        MetaCopy::Missing => (MetaProperties::read(fs, dir), false),
-        MetaCopy::Damaged => (MetaProperties::read(fs, dir), true),
-    };
-    let meta = match meta {
-        Ok(meta) => meta,
-        Err(MetaPropertiesError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {
-            return Err(failed(error));
-        }
-        Err(source) => {
-            let file = meta_file(dir);
-            return Err(DataDirsError::CorruptMetaProperties { file, source });
-        }
-    };
-    let clean_shutdown = clean_shutdown::read(fs, dir).map_err(failed)?;
-    Ok(OpenedDir {
-        dir: dir.to_owned(),
-        contents,
-        meta,
-        meta_copy,
-        is_repaired,
-        clean_shutdown,
-        lock,
-    })
-}
-
 fn offline(dir: &Path, error: &DataDirsError) -> DataDir {
     let log_dir = Arc::new(LogDir::new(dir));
     log_dir.take_offline(&error.to_string());
     DataDir { log_dir, directory_id: None, clean_shutdown: None, is_new: false }
-}
-
-fn unusable(dir: &Path, source: io::Error) -> DataDirsError {
-    DataDirsError::Unusable { dir: dir.to_owned(), source }
-}
-
-fn meta_file(dir: &Path) -> PathBuf {
-    dir.join(crate::files::meta_properties::META_PROPERTIES_FILE)
 }

@@ -3,61 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use super::format_version::FORMAT_FILE;
-use super::reserved_id::{RESERVED_ID_FILE, RESERVED_ID_TEMPORARY};
-use super::{
-    DataDirsConfig, DataDirsError, KAFKA_METADATA_FOLDER, METADATA_FOLDER, MetadataLocation,
-    OpenedDir, meta_file,
-};
-use crate::TopicPartition;
-use crate::files::dir_lock::LOCK_FILE;
+use super::config::{DataDirsConfig, KAFKA_METADATA_FOLDER, MetadataLocation};
+use super::error::DataDirsError;
+use super::opened::OpenedDir;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
-use crate::fs::DirEntry;
-
-/// A summary of a directory listing.
-#[derive(Debug, Default)]
-pub(super) struct Contents {
-    pub(super) has_format_version: bool,
-    /// The directory contains Barnabas's metadata.
-    pub(super) has_metadata: bool,
-    /// The directory contains Kafka's metadata log.
-    pub(super) has_kafka_metadata: bool,
-    /// The name of one partition directory, if there is any.
-    pub(super) sample_partition: Option<String>,
-    /// The name of one entry that a new directory would not contain.
-    pub(super) unexpected_entry: Option<String>,
-}
-
-impl Contents {
-    pub(super) fn of(entries: &[DirEntry]) -> Self {
-        let mut contents = Self::default();
-        for entry in entries {
-            match entry.name.as_str() {
-                // The root of a file system has `lost+found`. Interrupted formatting leaves temporary files.
-                LOCK_FILE
-                | META_PROPERTIES_FILE
-                | "meta.properties.tmp"
-                | RESERVED_ID_FILE
-                | RESERVED_ID_TEMPORARY
-                | "lost+found" => continue,
-                FORMAT_FILE => {
-                    contents.has_format_version = true;
-                    continue;
-                }
-                METADATA_FOLDER => contents.has_metadata = true,
-                KAFKA_METADATA_FOLDER => contents.has_kafka_metadata = true,
-                name if entry.is_dir && TopicPartition::from_dir_name(name).is_some() => {
-                    contents.sample_partition = Some(entry.name.clone());
-                }
-                // Version control, file managers and file servers add entries such as `.gitkeep` and `.snapshot`.
-                name if name.starts_with('.') => continue,
-                _ => {}
-            }
-            contents.unexpected_entry = Some(entry.name.clone());
-        }
-        contents
-    }
-}
 
 /// Returns a directory that is listed twice, if any.
 pub(super) fn duplicate(dirs: &[PathBuf]) -> Option<PathBuf> {
@@ -79,14 +28,14 @@ pub(super) fn check_identities(
         let expected = *cluster_id.get_or_insert(&meta.cluster_id);
         if meta.cluster_id != *expected {
             return Err(DataDirsError::ForeignCluster {
-                file: meta_file(&entry.dir),
+                file: entry.dir.join(META_PROPERTIES_FILE),
                 expected: expected.clone(),
                 found: meta.cluster_id.clone(),
             });
         }
         if meta.node_id != config.node_id {
             return Err(DataDirsError::ForeignNode {
-                file: meta_file(&entry.dir),
+                file: entry.dir.join(META_PROPERTIES_FILE),
                 expected: config.node_id,
                 found: meta.node_id,
             });

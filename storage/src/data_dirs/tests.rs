@@ -1,6 +1,8 @@
 //! Tests of formatting, validation and offline directories.
 
 use super::*;
+use crate::files::clean_shutdown;
+use crate::files::meta_properties::MetaProperties;
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, RealFs, read_file, replace_file};
 
 const A: &str = "/a";
