@@ -34,8 +34,10 @@ pub mod files;
 pub mod inspect;
 pub mod journal;
 mod lazy_box;
+pub mod leader_epoch_cache;
 pub mod log;
 pub mod log_manager;
+pub mod producer_state;
 #[cfg(test)]
 mod property_tests;
 pub mod random_id;
@@ -62,12 +64,6 @@ pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};
 pub use log::job::LogJob;
 pub use log::lost_markers::UploadedTransaction;
-pub use log::producer_state::admission::{Admission, Occupancy, ProducerCharge};
-pub use log::producer_state::eviction::ProducerCount;
-pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
-pub use log::producer_state::{
-    MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
-};
 pub use log::read::{LogSlices, ReadError};
 pub use log::repair::unopened::Hole;
 pub use log::repair::{RepairLogError, Repaired};
@@ -81,6 +77,12 @@ pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{
     AllowedLoss, CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement,
     RecoveryReport, Reopening, TickReport, Truncation,
+};
+pub use producer_state::admission::{Admission, Occupancy, ProducerCharge};
+pub use producer_state::eviction::ProducerCount;
+pub use producer_state::verification::{Verification, VerificationGuard, Verifications};
+pub use producer_state::{
+    MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
 pub use protocol_codec::TopicPartition;
 pub use rate_limiter::RateLimiter;

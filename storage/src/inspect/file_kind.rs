@@ -17,7 +17,7 @@ use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{DirEntry, Fs};
 use crate::journal::JOURNAL_FILE;
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 
 const SNAPSHOT_SUFFIX: &str = ".snapshot";

@@ -25,7 +25,7 @@ use crate::inspect::batch_file::end_offset;
 use crate::inspect::list_log_dir;
 use crate::journal::JOURNAL_FILE;
 use crate::journal::pending::ReplayView;
-use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::recover::EPOCHS_BYTES_MAX;
 use crate::segment::index::Index;
 use crate::segment::index::offset::OffsetEntry;

@@ -9,8 +9,8 @@ use crate::TopicPartition;
 use crate::files::names::base_offset;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{Fs, read_file};
-use crate::log::producer_state::snapshot;
 use crate::log_manager::dir_names::{SubdirKind, classify};
+use crate::producer_state::snapshot;
 
 const PRODUCER_SNAPSHOT_SUFFIX: &str = ".snapshot";
 

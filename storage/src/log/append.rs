@@ -23,10 +23,10 @@ use crate::data_dirs::reserve::{self, AppendPriority};
 use crate::files::names::LOG_SUFFIX;
 use crate::files::partition_metadata;
 use crate::fs::is_out_of_space;
-use crate::log::producer_state::admission::{Admission, AdmissionError, ProducerCharge, admit};
-use crate::log::producer_state::verification::{Verification, VerificationGuard};
-use crate::log::producer_state::{AppendDecision, ProducerStateError};
-use crate::log::producer_state::{AppendOrigin, BatchMetadata, ProducerBatch};
+use crate::producer_state::admission::{Admission, AdmissionError, ProducerCharge, admit};
+use crate::producer_state::verification::{Verification, VerificationGuard};
+use crate::producer_state::{AppendDecision, ProducerStateError};
+use crate::producer_state::{AppendOrigin, BatchMetadata, ProducerBatch};
 use crate::segment::{BatchInfo, SegmentError, WriteError};
 
 /// The `acks` of a produce request, which decides whether consumers see a batch before it is fsynced.

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use protocol_codec::{Offset, ProducerId};
 
-use super::producer_state::ProducerStateEntry;
 use super::read::with_next_base;
 use super::replace::ReplaceError;
 use super::{Log, producers};
 use crate::fs::Fs;
+use crate::producer_state::ProducerStateEntry;
 use crate::segment::{Segment, SegmentError};
 
 /// The cleaner's view of one segment.

@@ -11,7 +11,7 @@ use super::writer::durability::DirState;
 use super::{FlushPlan, Log, Writer};
 use crate::files::checkpoint::epochs;
 use crate::fs::replace_file_unsynced;
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 
 /// An error closing a log. The next startup recovers the log.
 #[derive(Debug, Error)]

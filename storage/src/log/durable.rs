@@ -24,7 +24,7 @@ use crate::data_dirs::log_dir::is_out_of_descriptors;
 use crate::files::checkpoint::epochs;
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
 impl Log {

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage_types::AbortedTxn;
 
-use super::leader_epoch_cache::EpochEntry;
-use super::producer_state::{ProducerStateManager, snapshot};
 use super::read::{ReadError, with_next_base};
 use super::{Log, producers};
 use crate::fs::FileRegion;
 use crate::fs::read_exact_at;
+use crate::leader_epoch_cache::EpochEntry;
+use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::segment::{Segment, SegmentError};
 
 /// The maximum number of segments in one export. Each holds a file descriptor.

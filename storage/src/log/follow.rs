@@ -22,7 +22,7 @@ use super::roll::{Origin, RollPolicy};
 use super::truncate::TruncateError;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, Writer};
-use crate::log::producer_state::ProducerBatch;
+use crate::producer_state::ProducerBatch;
 use crate::segment::{BatchInfo, relative};
 
 /// The result of appending a fetch response.

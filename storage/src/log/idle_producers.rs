@@ -1,12 +1,12 @@
-//! Applies the [eviction of idle producers](super::producer_state::eviction) to logs. A hung log is skipped.
+//! Applies the [eviction of idle producers](crate::producer_state::eviction) to logs. A hung log is skipped.
 
 use std::slice;
 use std::sync::Arc;
 
-use super::producer_state::PRODUCERS_TARGET;
-use super::producer_state::eviction::IdleHistogram;
 use super::{Log, ReplicaRole};
 use crate::clock_reading::ClockReading;
+use crate::producer_state::PRODUCERS_TARGET;
+use crate::producer_state::eviction::IdleHistogram;
 
 impl Log {
     /// Counts one idle check for all producers.

@@ -18,7 +18,7 @@ use super::transactions::producer_marker;
 use super::{Log, Writer};
 use crate::files::names;
 use crate::fs::{Fs, OpenMode, read_file, rewrite_at, write_whole};
-use crate::log::producer_state::{
+use crate::producer_state::{
     CompletedTxn, ProducerBatch, ProducerStateEntry, ProducerStateManager, snapshot,
 };
 use crate::segment::scan::BatchAt;

@@ -46,7 +46,7 @@ use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, OpenMode, read_file};
-use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};

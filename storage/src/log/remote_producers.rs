@@ -10,10 +10,10 @@ use std::sync::atomic::Ordering;
 use protocol_codec::Offset;
 use thiserror::Error;
 
-use super::producer_state::ProducerStateManager;
-use super::producer_state::snapshot::{self, SnapshotError};
 use super::tiering::RemoteAgreement;
 use super::{Log, ReplicaRole, Unwritable, producers};
+use crate::producer_state::ProducerStateManager;
+use crate::producer_state::snapshot::{self, SnapshotError};
 use crate::segment::SegmentError;
 
 /// An error applying a producer snapshot from the bucket. The log is unchanged.

@@ -23,7 +23,7 @@ use crate::clock_reading::ClockReading;
 use crate::delay::Delay;
 use crate::files::checkpoint::epochs;
 use crate::fs::{is_out_of_space, remove_if_exists, replace_file};
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
 
 /// A timestamp is reported only if it is this far ahead, because records arrive after a retention check has read the clock.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use protocol_codec::LeaderEpoch;
 
-use super::producer_state::verification::Verifications;
 use super::writer::WriterGuard;
 use super::{Log, ReplicaRole, Unwritable};
+use crate::producer_state::verification::Verifications;
 
 impl Log {
     /// Returns the epoch in which this replica is the leader, even if it has resigned, or `None` on a follower.

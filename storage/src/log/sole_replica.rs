@@ -6,9 +6,9 @@ use bytes::Bytes;
 use protocol_codec::records::split_batches;
 use protocol_codec::{LeaderEpoch, Offset};
 
-use super::leader_epoch_cache::EpochEntry;
 use super::truncate::TruncateError;
 use super::{CommitLimit, Log, ReplicaRole};
+use crate::leader_epoch_cache::EpochEntry;
 
 impl Log {
     pub(crate) fn role(&self) -> ReplicaRole {

@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
-use super::leader_epoch_cache::EpochEntry;
 use super::writer::Writer;
 use super::{Log, ReplicaRole};
+use crate::leader_epoch_cache::EpochEntry;
 use crate::segment::SegmentError;
 
 /// The committed offsets of a partition in the bucket.

@@ -1,6 +1,6 @@
 //! Transactions in a log: the last stable offset, aborted transactions and markers.
 //!
-//! The producer state tracks open transactions (see [`crate::log::producer_state`]). Each segment's transaction index
+//! The producer state tracks open transactions (see [`crate::producer_state`]). Each segment's transaction index
 //! lists those aborted by a marker in it. An entry is added before the last stable offset passes its marker, so a read
 //! up to that offset finds all relevant entries.
 //!
@@ -19,8 +19,8 @@ use super::append::{AppendError, AppendInfo, AppendSource, AppendTime, RequiredA
 use super::read::{LogSlices, ReadEnd, ReadError};
 use super::{Log, Writer, producers};
 use crate::fs::Fs;
-use crate::log::producer_state::admission::{Occupancy, ProducerCharge};
-use crate::log::producer_state::{
+use crate::producer_state::admission::{Occupancy, ProducerCharge};
+use crate::producer_state::{
     AppendOrigin, EndTxnMarker, MarkerFence, ProducerBatch, ProducerStateError,
     ProducerStateManager, TransactionVersion,
 };

@@ -24,9 +24,9 @@ use crate::files::checkpoint::epochs;
 use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
 use crate::files::partition_metadata;
 use crate::fs::{is_out_of_space, replace_file};
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
-use crate::log::producer_state::ProducerStateManager;
-use crate::log::producer_state::snapshot::SnapshotError;
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::producer_state::ProducerStateManager;
+use crate::producer_state::snapshot::SnapshotError;
 use crate::segment::{Segment, SegmentError};
 
 /// An error truncating a log.

@@ -22,8 +22,8 @@ use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, JournalError, JournalStartup};
 use crate::log::LogContext;
 use crate::log::flush_timer::FlushTimer;
-use crate::log::producer_state::eviction::ProducerCount;
 use crate::log::sync_queue::{SyncQueue, SyncThreads};
+use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
 
 /// The reason why the log manager cannot start.

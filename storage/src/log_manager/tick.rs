@@ -14,8 +14,8 @@ use crate::clock_reading::ClockReading;
 use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::log::idle_producers::evict_longest_idle;
-use crate::log::producer_state::eviction::CHECKS_PER_MIN_IDLE_TIME;
 use crate::log::retention::RetentionError;
+use crate::producer_state::eviction::CHECKS_PER_MIN_IDLE_TIME;
 use crate::threads::ThreadGroup;
 
 const SPACE_INTERVAL_MS: i64 = 10_000;

@@ -5,7 +5,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::envelope::{self, FormatError, decode_list, ensure};
 use super::segment::RemoteSegment;
-use crate::log::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
+use crate::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
 use crate::segment::NO_TIMESTAMP;
 
 /// The remote data of one partition.

@@ -6,7 +6,7 @@ use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 
 use super::*;
 use crate::AbortedTxn;
-use crate::log::leader_epoch_cache::EpochEntry;
+use crate::leader_epoch_cache::EpochEntry;
 
 const ID: ObjectId = ObjectId { version: 7, leader_epoch: LeaderEpoch(3), random: 0xab };
 

@@ -40,7 +40,7 @@ const PURE: [&str; 17] = [
     "broker/core/coordinator/src/group/task_assignor",
     "broker/core/coordinator/src/share/partition",
     "broker/core/coordinator/src/transaction/machine",
-    "storage/src/log/producer_state",
+    "storage/src/producer_state",
     "storage/src/log/writer",
 ];
 

@@ -9,9 +9,11 @@ use super::lexer::{Token, product_code, starts_with};
 use super::{assert_no_offenders, crates, read};
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
-const STORAGE_LAYERS: [&str; 9] = [
+const STORAGE_LAYERS: [&str; 11] = [
     "files",
     "data_dirs",
+    "leader_epoch_cache",
+    "producer_state",
     "segment",
     "journal",
     "log",

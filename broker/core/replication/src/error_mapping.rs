@@ -4,8 +4,8 @@ use broker_config::alter::AlterConfigError;
 use controller::ControllerError;
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::log::Unwritable;
-use storage::log::producer_state::ProducerStateError;
 use storage::log::retention::DeleteRecordsError;
+use storage::producer_state::ProducerStateError;
 use storage::{AppendError, MoveLogError, NotDurable, ReadError, SegmentError};
 
 /// An error that maps to a Kafka error code.

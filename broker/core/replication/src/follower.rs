@@ -6,7 +6,7 @@
 //! this terminates.
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use storage::log::leader_epoch_cache::EpochEndOffset;
+use storage::leader_epoch_cache::EpochEndOffset;
 
 /// One partition of a Fetch response, without the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,7 +24,7 @@ use broker_replication::remote_log::{Bootstrap, BootstrapRole, BootstrapStep, Re
 use bytes::Bytes;
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::log::leader_epoch_cache::EpochEntry;
+use storage::leader_epoch_cache::EpochEntry;
 use storage::{Log, LogJob, UploadedTransaction};
 use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};

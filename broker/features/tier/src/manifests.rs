@@ -10,7 +10,7 @@ use broker_bucket::{Bucket, BucketError};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
-use storage::log::leader_epoch_cache::EpochEntry;
+use storage::leader_epoch_cache::EpochEntry;
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, RemoteSegment, partition_prefix};
 use tokio::sync::{Semaphore, oneshot};
 

@@ -15,7 +15,7 @@ use protocol_codec::messages::describe_producers::{
     PartitionResponse, ProducerState, Request, Response, TopicRequest, TopicResponse,
 };
 use protocol_codec::{ErrorCode, Offset};
-use storage::log::producer_state::ProducerStateEntry;
+use storage::producer_state::ProducerStateEntry;
 
 use crate::handlers::submit::{code_and_message, denied};
 use broker_data_plane::broker::Broker;

@@ -11,7 +11,7 @@ use super::report::{Corruption, Remedy, VerifyReport};
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums, checksum_file};
 use crate::fs::{Crc, Fs};
-use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::segment::health::DamageKind;
 use crate::segment::reader::BatchReader;
 use crate::segment::verify::indexes::{IndexState, IndexVerifier, OpenTransactions};

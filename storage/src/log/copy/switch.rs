@@ -16,7 +16,7 @@ use crate::files::checkpoint::epochs::{EPOCHS_COPY_FILE, encode_copy};
 use crate::files::damaged::CUT_INFIX;
 use crate::files::names::base_offset;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::location::Locations;
 use crate::log::producers::SNAPSHOT_SUFFIX;
 use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};

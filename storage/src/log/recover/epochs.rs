@@ -8,7 +8,7 @@ use protocol_codec::records::BatchHeader;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::LogLoader;
-use crate::log::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
+use crate::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
 
 /// The lowest bit whose flip raises an epoch so far that the controller does not skip past it.
 const HIGH_BIT_MIN: u32 = 1 << 24;

@@ -9,8 +9,8 @@ use super::{LogLoader, OpenLogError};
 use crate::files::checkpoint::epochs;
 use crate::files::partition_metadata;
 use crate::fs::{OpenMode, is_out_of_space, replace_file, replace_file_unsynced, rewrite_at};
+use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::checkpoint::SAVE_BYTES_MIN;
-use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
 impl LogLoader<'_> {

@@ -8,6 +8,7 @@ use protocol_codec::Offset;
 use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::checksum_file;
 use crate::fs::watch::{Latency, run_blocking};
+use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log::Log;
 use crate::log::read::{LogSlices, ReadError};
 use crate::segment::health::{Damage, DamageKind};

@@ -6,8 +6,8 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::RepairLogError;
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
+use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log::Log;
-use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::segment::Segment;
 
 impl Log {

@@ -12,7 +12,7 @@ use super::patch::{PatchTarget, overwrite_file};
 use crate::files::damaged::{JOURNAL_LOST_FILE, is_damaged, remove_bad_blocks};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::fs::{FileRegion, Fs, OpenMode, read_file};
-use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::recover::{EPOCHS_BYTES_MAX, OpenLogParams};
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::intact::IntactBatches;

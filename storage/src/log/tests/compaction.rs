@@ -19,8 +19,8 @@ use crate::TransactionVersion;
 use crate::cleaner::choose::cleanable;
 use crate::cleaner::clean::{CleanError, CleanedStats, CleanerLimits, CompactionRun};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
-use crate::log::producer_state::ProducerStateEntry;
 use crate::log::transactions::EndTransaction;
+use crate::producer_state::ProducerStateEntry;
 
 const RETENTION_MS: i64 = 500;
 

@@ -3,7 +3,7 @@
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
-use crate::log::producer_state::TransactionVersion;
+use crate::producer_state::TransactionVersion;
 use crate::{EndTransaction, RemoteRange, UploadedTransaction};
 
 /// The epoch of the unclean leader.

@@ -2,7 +2,7 @@
 
 use super::lost_markers::{END, EPOCH, OUTCOMES, end, uploaded, with_open_transactions, write};
 use super::*;
-use crate::log::producer_state::{ProducerStateManager, snapshot};
+use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::{Export, RemoteRange};
 
 fn tiered() -> TestDisk {

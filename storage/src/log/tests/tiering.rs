@@ -8,10 +8,10 @@ use super::*;
 use crate::RemoteRange;
 use crate::files::names;
 use crate::fs::PowerFailure;
-use crate::log::leader_epoch_cache::EpochEntry;
-use crate::log::producer_state::TransactionVersion;
+use crate::leader_epoch_cache::EpochEntry;
 use crate::log::retention::DeleteRecordsError;
 use crate::log::truncate::TruncateError;
+use crate::producer_state::TransactionVersion;
 use crate::{EndTransaction, Export, ReadError, RemoteAgreement};
 
 fn tiered(change: impl FnOnce(&mut LogConfig)) -> TestDisk {

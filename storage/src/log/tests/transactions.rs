@@ -9,9 +9,9 @@ use storage_types::AbortedTxn;
 use super::*;
 use crate::files::names::{self, OFFSET_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::read_file;
-use crate::log::producer_state::ProducerStateError;
-use crate::log::producer_state::verification::Verification;
 use crate::log::transactions::EndTransaction;
+use crate::producer_state::ProducerStateError;
+use crate::producer_state::verification::Verification;
 use crate::{MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion};
 
 fn data(producer_id: i64, sequence: i32, records: usize) -> ValidatedBatch {

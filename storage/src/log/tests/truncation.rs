@@ -6,7 +6,7 @@ use super::*;
 use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{FileChecksum, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, PowerFailure, read_file};
-use crate::log::leader_epoch_cache::EpochEntry;
+use crate::leader_epoch_cache::EpochEntry;
 use crate::segment::health::Damage;
 
 /// Returns a committed log with the offsets 0 to 5 in segments at 0, 2 and 4.

@@ -11,12 +11,12 @@ use protocol_codec::{LeaderEpoch, Offset};
 use super::TruncateError;
 use super::committed::CommittedLoss;
 use crate::data_dirs::reserve::retry_with_reserve;
+use crate::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
 use crate::log::job::LogJob;
-use crate::log::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
-use crate::log::producer_state::{ProducerStateManager, snapshot};
 use crate::log::writer::Writer;
 use crate::log::writer::durability::DirState;
 use crate::log::{Log, producers};
+use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::segment::Segment;
 
 /// The state that a log inherits from the records before its start.

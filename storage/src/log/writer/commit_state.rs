@@ -10,7 +10,7 @@
 
 use protocol_codec::{LeaderEpoch, Offset};
 
-use crate::log::producer_state::AppendOrigin;
+use crate::producer_state::AppendOrigin;
 
 /// The limit for the high watermark, as reported by the replication layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

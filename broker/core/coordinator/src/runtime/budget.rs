@@ -367,7 +367,7 @@ impl Drop for Charge {
 
 #[cfg(test)]
 mod tests {
-    use storage::log::producer_state::PRODUCERS_MAX;
+    use storage::producer_state::PRODUCERS_MAX;
 
     use super::*;
 

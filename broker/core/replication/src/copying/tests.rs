@@ -7,8 +7,8 @@ use controller::features::mirror::image::{
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ProducerId, Uuid};
-use storage::log::leader_epoch_cache::EpochEntry;
-use storage::log::producer_state::{ProducerStateManager, snapshot};
+use storage::leader_epoch_cache::EpochEntry;
+use storage::producer_state::{ProducerStateManager, snapshot};
 use storage::{CommitLimit, LogConfig, LogManager, RemoteRange};
 
 use super::*;

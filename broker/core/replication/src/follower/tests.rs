@@ -1,7 +1,7 @@
 //! Tests of the follower's decisions, including Kafka's known replication bugs by KIP.
 
 use protocol_codec::ErrorCode;
-use storage::log::leader_epoch_cache::{EpochEndOffset, LeaderEpochCache};
+use storage::leader_epoch_cache::{EpochEndOffset, LeaderEpochCache};
 
 use super::*;
 

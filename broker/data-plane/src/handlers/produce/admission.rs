@@ -8,7 +8,7 @@ use broker_replication::Partition;
 use parking_lot::Mutex;
 use protocol_codec::records::BatchHeader;
 use protocol_codec::{ErrorCode, ProducerId, Uuid};
-use storage::log::producer_state::verification::is_later;
+use storage::producer_state::verification::is_later;
 use storage::{Log, Occupancy, ProducerBatch, ProducerCharge};
 
 use super::ProduceContext;

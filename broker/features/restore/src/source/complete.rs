@@ -14,7 +14,7 @@ use broker_bucket::Bucket;
 use controller::features::tier::image::{ManifestPointer, PartitionId, is_same_generation};
 use futures_util::future::try_join;
 use protocol_codec::LeaderEpoch;
-use storage::log::leader_epoch_cache::EpochEntry;
+use storage::leader_epoch_cache::EpochEntry;
 use storage::remote::{Manifest, ObjectId, RemoteSegment, partition_prefix};
 
 use super::listing::{Listing, Origin};

@@ -10,7 +10,7 @@ use controller::image::configs::ConfigResource;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
-use storage::log::leader_epoch_cache::EpochEntry;
+use storage::leader_epoch_cache::EpochEntry;
 use storage::remote::RemoteSegment;
 use tokio::time::Instant;
 

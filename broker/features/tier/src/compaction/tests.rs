@@ -188,7 +188,7 @@ async fn the_last_segment_keeps_the_producer_snapshot() {
         (last.id, last.decode_snapshot(section).unwrap().to_vec())
     };
     let before = snapshot(&replicas);
-    assert_eq!(storage::log::producer_state::snapshot::decode(&before.1).unwrap().len(), 1);
+    assert_eq!(storage::producer_state::snapshot::decode(&before.1).unwrap().len(), 1);
     replicas.broker.configure(&[EAGER]);
     replicas.compact().await;
     let after = snapshot(&replicas);

@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use node_common::blocking;
 use protocol_codec::Uuid;
 use storage::UploadedTransaction;
-use storage::log::producer_state::snapshot;
+use storage::producer_state::snapshot;
 use storage::remote::{Block, Footer, RemoteSegment, part_ranges};
 
 use super::error::RemoteReadError;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use controller::command::{PartitionRef, SkipLeaderEpochs};
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::log::producer_state::{ProducerStateManager, snapshot};
+use storage::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Manifest, ObjectKey, ObjectKind, partition_prefix};
 use storage::{Export, Log};
 

@@ -12,8 +12,8 @@ use storage::files::partition_metadata;
 use storage::files::sealed_checksums::SealedChecksums;
 use storage::fs::{Fs, read_file};
 use storage::inspect::{IndexEntry, IndexFile, OffsetEntry, TimeEntry};
-use storage::log::leader_epoch_cache::LeaderEpochCache;
-use storage::log::producer_state::snapshot;
+use storage::leader_epoch_cache::LeaderEpochCache;
+use storage::producer_state::snapshot;
 
 use super::{DumpError, DumpWriter};
 use crate::cli::output::Value;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use storage::log::leader_epoch_cache::EpochEndOffset;
+use storage::leader_epoch_cache::EpochEndOffset;
 use storage::log::truncate::TruncateError;
 use storage::{CommitLimit, Log, LogJob};
 

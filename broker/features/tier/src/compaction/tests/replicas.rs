@@ -10,7 +10,7 @@ use controller::image::topics::PartitionRegistration;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{Batch, BatchBuilder, Compression, ValidatedBatch, split_batches};
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
-use storage::log::producer_state::{ProducerStateManager, snapshot};
+use storage::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Footer, RemoteSegment};
 use storage::{
     AbortedTxn, CleanerClock, CommitLimit, EndTransaction, Log, RequiredAcks, TransactionVersion,

@@ -186,8 +186,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::log::producer_state::ProducerBatch;
-    use crate::log::producer_state::admission::ProducerCharge;
+    use crate::producer_state::ProducerBatch;
+    use crate::producer_state::admission::ProducerCharge;
 
     #[test]
     fn the_broker_is_full_only_above_its_limit() {
