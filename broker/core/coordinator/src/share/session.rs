@@ -11,7 +11,7 @@ use node_common::fair_cache::{CacheLimits, CacheUsage, FairCache};
 use node_common::principal::Principal;
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{ErrorCode, StrBytes};
 
 use super::key::TopicIdPartition;
 use super::pace::Pace;
@@ -294,6 +294,8 @@ fn advance(session: Option<&mut Session>, epoch: i32) -> Result<&mut Session, Er
 
 #[cfg(test)]
 mod tests {
+    use protocol_codec::Uuid;
+
     use std::sync::LazyLock;
 
     use super::*;
