@@ -12,9 +12,10 @@ use std::time::Instant;
 
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset};
+use storage::commit::SyncThreads;
 use storage::fs::{Fs, OpenMode, RealFs, write_all_at};
-use storage::log::sync_queue::SyncThreads;
 use storage::{LogConfig, RequiredAcks};
+
 use support::log;
 
 fn main() {
@@ -110,7 +111,7 @@ fn durable(dir: &std::path::Path) {
     const ROUNDS: usize = 200;
     const IN_FLIGHT: usize = 50;
     let log = log(dir, "durable", LogConfig::default());
-    let context_queue = log.sync_queue().clone();
+    let context_queue = log.context().sync_queue.clone();
     let threads = SyncThreads::start(&context_queue, 2).expect("failed to start the fsync threads");
     let (sender, receiver) = mpsc::channel();
     let start = Instant::now();

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::fs::{Fs, RealFs};
-use storage::{Log, LogConfig, RequiredAcks};
+use storage::{Log, LogConfig, RequiredAcks, retention};
+
 use support::log;
 
 /// Number of segments that are deleted one at a time.
@@ -68,7 +69,7 @@ fn one_by_one(dir: &Path, name: &str, producer: Option<i64>) -> Duration {
         log.delete_records_before(Offset(sequence as i64)).expect("delete_records_before failed");
         log.update_config(LogConfig { retention_ms: -1, ..LogConfig::default() });
         let start = Instant::now();
-        assert_eq!(log.delete_old_segments(NOW_MS).expect("deletion failed"), 1);
+        assert_eq!(retention::delete_old_segments(&log, NOW_MS).expect("deletion failed"), 1);
         spent += start.elapsed();
     }
     spent / SEGMENTS as u32
@@ -95,7 +96,11 @@ fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
         let mut deleted = 0;
         while deleted < ROUNDS {
             match delete {
-                true => deleted += log.delete_old_segments(NOW_MS).expect("deletion failed").min(1),
+                true => {
+                    deleted += retention::delete_old_segments(&log, NOW_MS)
+                        .expect("deletion failed")
+                        .min(1)
+                }
                 false => {
                     thread::sleep(Duration::from_millis(2));
                     deleted += 1;

@@ -36,6 +36,7 @@ pub(crate) mod filter;
 pub(crate) mod group;
 pub(crate) mod key_hash;
 pub(crate) mod latest_bitmap;
+pub(crate) mod log_summary;
 mod mapping;
 mod obsolete;
 pub(crate) mod offset_map;

@@ -1,8 +1,17 @@
 //! The log of one partition (Kafka's `UnifiedLog`): a sequence of segments, of which the last is active.
 //!
-//! All methods take `&self`. Appends are serialized by one short lock, under which offsets are assigned, the producer
-//! state is checked, the batch is written with one `pwritev`, and the new end is published. Readers of records never
-//! take that lock. "The state of a log" in docs/internals/storage.md lists the owner of each fact and the lock order.
+//! Only this module can reach the fields and the locks of a [`Log`]. Retention, compaction, truncation, repair, recovery,
+//! moves and tiering are its siblings. They read [`LogSegments`], and request a [`SegmentChange`](crate::segment_change).
+//!
+//! | file | contents |
+//! |---|---|
+//! | this one | the fields, the offsets, and reading |
+//! | `append.rs`, `writer.rs` | appending and rolling, and the writer lock |
+//! | `replica.rs` | the role, the high watermark and the log start offset, which replication changes |
+//! | `flush.rs` | fsyncs, and closing the log |
+//! | `maintenance.rs` | applying a change |
+//!
+//! A thread takes the locks in the order of their fields. Readers of records take none.
 //!
 //! Invariants:
 //!
@@ -11,221 +20,101 @@
 //! - If this is the only in-sync replica, the high watermark passes an `acks=all` batch only once it is durable.
 //! - There is at least one segment, base offsets increase, and only the active segment may be empty.
 //! - Nothing is written after a failed fsync, or a failed write that could not be undone (see [`LogDir`]).
-//!
-//! These files define the state:
-//!
-//! | file | contents |
-//! |---|---|
-//! | `writer.rs` | the state under the writer lock: the role, the high watermark and durability |
-//! | `producer_state.rs`, `idle_producers.rs` | idempotent and transactional producer state, and its eviction |
-//! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
-//! | `offsets.rs`, `log_end.rs`, `atomic_offset.rs` | the offsets that are readable without a lock |
-//! | `start.rs` | the offsets that determine where the log starts |
-//! | `lifecycle.rs` | whether the log is open, closed, failed or deleted |
-//! | `replication_view.rs` | the state of the other replicas |
-//! | `waiters.rs` | the callbacks that wait for a commit |
-//!
-//! These files define the operations:
-//!
-//! | file | contents |
-//! |---|---|
-//! | `append.rs`, `follow.rs` | appending as leader and as follower |
-//! | `copying_leader.rs` | a leader that appends the batches of another cluster |
-//! | `read.rs` | reading by offset |
-//! | `transactions.rs` | aborted transactions and markers |
-//! | `lag.rs` | the lag of a reader |
-//! | `timestamps.rs` | offset lookup by timestamp |
-//! | `roll.rs` | rolling a new segment |
-//! | `role.rs` | changing the role |
-//! | `high_watermark.rs` | committing records, and waiting for that |
-//! | `durable.rs` | durability by fsyncing the log's own files |
-//! | `finish_queue.rs` | writing indexes and leader epochs without delaying commits |
-//! | `commit.rs` | durability of many logs at once, through the journal or their segments |
-//! | `group_commit.rs` | sharing one fsync between the appends of a request |
-//! | `deferred_wakes.rs` | waking each waiting task after the whole commit |
-//! | `flush.rs` | flushing data that is durable only in the journal |
-//! | `flush_timer.rs` | `flush.ms` |
-//! | `tick.rs` | periodic work, and tracking whether a log needs it |
-//! | `sync_queue.rs` | the queue of logs that need an fsync, and its threads |
-//! | `recover.rs`, `leftovers.rs`, `producers.rs` | loading and recovery |
-//! | `job.rs` | the changes that run on the job queue of the log directory |
-//! | `truncate.rs` | truncation |
-//! | `retention.rs`, `deleted_files.rs` | retention; removing the files of segments |
-//! | `split.rs` | deleting the committed part of a segment on a full disk |
-//! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
-//! | `compacted_offset.rs` | the offset up to which segments may have gaps between them |
-//! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
-//! | `lost_markers.rs` | writing the markers of uploaded transactions again |
-//! | `remote_producers.rs` | restoring the producer state of remote records |
-//! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
-//! | `sealed.rs` | sealed segments, for checksumming |
-//! | `repair.rs` | finding damaged batches, and replacing them with those of another replica |
-//! | `checkpoint.rs` | advancing the recovery point of a running log |
-//! | `close.rs` | clean shutdown and deletion |
-//! | `copy.rs`, `location.rs` | moving to another log directory |
-//! | `invariants.rs` | the checks of the offsets in release builds |
 
-pub mod append;
-mod atomic_offset;
-pub(crate) mod checkpoint;
-pub(crate) mod cleaning;
-pub(crate) mod close;
-mod commit;
-mod compacted_offset;
-pub(crate) mod copy;
-mod copying_leader;
-pub(crate) mod deferred_wakes;
-mod deleted_files;
-mod durable;
-pub mod export;
-mod finish_queue;
+mod append;
 mod flush;
-pub mod flush_timer;
-pub mod follow;
-pub mod group_commit;
-mod high_watermark;
-pub(crate) mod idle_producers;
-mod invariants;
-pub mod job;
-pub mod lag;
-mod leftovers;
-mod lifecycle;
-mod location;
+mod maintenance;
+mod replica;
 #[cfg(test)]
-pub(crate) mod locks;
-mod log_end;
-pub(crate) mod lost_markers;
-mod offsets;
-mod producers;
-pub mod read;
-pub mod recover;
-pub mod remote_producers;
-mod removal_offset;
-pub mod repair;
-pub(crate) mod replace;
-pub mod replication_view;
-pub mod retention;
-mod role;
-mod roll;
-mod sealed;
-#[cfg(test)]
-mod sole_replica;
-mod split;
-pub(crate) mod start;
-pub mod sync_queue;
-mod tick;
-pub mod tiering;
-pub mod timestamps;
-pub mod transactions;
-pub mod truncate;
-pub mod waiters;
-mod writer;
-
+pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod writer;
+
+pub use flush::CloseError;
+pub(crate) use maintenance::{FrozenLog, LoadedLog, Maintenance};
+pub use replica::DeleteRecordsError;
 
 use std::fmt;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Deref, Range};
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use protocol_codec::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
-use smallvec::SmallVec;
-use storage_types::LogConfig;
+use protocol_codec::{Offset, TopicPartition, Uuid};
+use storage_types::{AbortedTxn, LogConfig};
 
-use crate::clock_reading::ClockReading;
+use crate::commit::target::{QueueState, SyncTarget};
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
-use crate::leader_epoch_cache::EpochEndOffset;
-use crate::producer_state::ProducerStateEntry;
-use crate::producer_state::eviction::ProducerCount;
-use crate::segment::lazy_files::SegmentDir;
+use crate::log_segments::transactions::CommittedRead;
+use crate::log_segments::{LogSegments, LogSlices, ReadError};
+use crate::log_state::checkpoint::CheckpointState;
+use crate::log_state::durability::DirState;
+use crate::log_state::first_dirty::FirstDirtyOffset;
+use crate::log_state::lifecycle::{Lifecycle, Stage, Unwritable};
+use crate::log_state::published::PublishedOffsets;
+use crate::log_state::start::LogStart;
+use crate::log_state::start_offsets::{RemoteRange, StartOffsets};
+use crate::log_state::views::{AtomicView, ReplicationView, RetentionView};
+use crate::log_state::waiters::CommitWaiters;
+use crate::log_state::{CountedProducers, LogState};
+use crate::partition_dir::PartitionDir;
+use crate::partition_dir::location::{Location, LogContext, LogLocation};
+use crate::partition_dir::removal::DeletedFiles;
 use crate::segment::{Segment, SegmentError};
-use checkpoint::CheckpointState;
-use cleaning::FirstDirtyOffset;
-use deleted_files::DeletedFiles;
-use lifecycle::Lifecycle;
-use location::{Location, Locations};
-use offsets::PublishedOffsets;
-use replication_view::{AtomicView, ReplicationView};
-use start::LogStart;
-use sync_queue::{QueueState, SyncQueue};
-use tick::ChangeFlag;
-use waiters::CommitWaiters;
-use writer::durability::DirState;
-use writer::{CountedProducers, Writer};
-
-pub use crate::segment::open_files::OpenFiles;
-pub use lifecycle::Unwritable;
-pub use writer::commit_state::CommitLimit;
-pub(crate) use writer::commit_state::ReplicaRole;
-pub(crate) use writer::durability::FlushPlan;
-
-/// State shared by the logs of one log directory.
-#[derive(Debug, Clone)]
-pub struct LogContext {
-    pub fs: Arc<dyn Fs>,
-    pub dir: Arc<LogDir>,
-    /// The file descriptor budget for segments, shared with the other directories.
-    pub open_files: OpenFiles,
-    pub sync_queue: SyncQueue,
-    /// The number of producer state entries in all logs, including those of other directories.
-    pub producer_count: Arc<ProducerCount>,
-    /// Whether tiered logs may delete their local copies of uploaded records.
-    pub is_bucket_verified: Arc<AtomicBool>,
-}
-
-impl LogContext {
-    /// Returns the segment directory for the log at `path`.
-    fn segment_dir(&self, path: &Arc<Path>) -> Arc<SegmentDir> {
-        SegmentDir::new(&self.fs, &self.dir, &self.open_files, path)
-    }
-}
 
 /// The log of one partition.
 pub struct Log {
+    this: Weak<Self>,
     topic_partition: TopicPartition,
-    /// The location in which the log was opened or created. Use [`Log::context`] and [`Log::path`] instead.
-    first_location: Location,
-    /// Set by the first move to another log directory.
-    locations: OnceLock<Box<Locations>>,
     /// Used for `partition.metadata` and the journal. Some old Kafka logs have none.
     topic_id: OnceLock<Uuid>,
+    location: LogLocation,
     config: ArcSwap<LogConfig>,
+    view: AtomicView,
+    retention_view: Mutex<RetentionView>,
+
     segments: ArcSwap<Vec<Arc<Segment>>>,
     offsets: PublishedOffsets,
     start: LogStart,
     first_dirty_offset: FirstDirtyOffset,
-    view: AtomicView,
-    is_changed: ChangeFlag,
-    /// Whether this broker's bucket lacks the last upload of this partition.
-    is_upload_missing: AtomicBool,
-    /// Whether [`Log::set_remote`] has been called.
-    is_remote_known: AtomicBool,
-    /// The jumps of the clock that do not postpone `retention.ms` and `local.retention.ms`, or `i64::MIN`.
-    retention_jump_ms: AtomicI64,
-    local_retention_jump_ms: AtomicI64,
-    /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
-    /// Taken before `sync_lock`.
-    maintenance_lock: IoMutex<()>,
-    /// Held during an fsync and by operations that must not overlap one. Taken before `writer`.
-    sync_lock: IoMutex<()>,
-    /// Held while segment files are fsynced, because the kernel reports an error to only one caller. Taken after
-    /// `sync_lock` and before `writer`.
-    file_lock: IoMutex<()>,
-    writer: IoMutex<Writer>,
-    waiters: Mutex<CommitWaiters>,
-    queue_state: QueueState,
     lifecycle: Lifecycle,
+    /// Whether the log is in its directory's list of changed logs. It is after any change of its state or config, and
+    /// while it has a deadline.
+    is_changed: AtomicBool,
+    queue_state: QueueState,
     deleted_files: DeletedFiles,
-    checkpointed: Mutex<LazyBox<CheckpointState>>,
+    checkpoint: Mutex<LazyBox<CheckpointState>>,
+
+    /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
+    maintenance_lock: IoMutex<()>,
+    /// Held from the start of an fsync until its result is published, which a truncation would make wrong.
+    sync_lock: IoMutex<()>,
+    /// Held while a segment is fsynced or written back, because the kernel reports an error to only one caller.
+    file_lock: IoMutex<()>,
+    /// The writer lock, which is held for an append and for each change of the state, but not during a commit's fsync.
+    state: IoMutex<LogState>,
+    /// Never held during I/O, so that requests can fail while the disk hangs.
+    waiters: Mutex<CommitWaiters>,
+}
+
+/// A log during one job of its log directory. The functions that truncate or repair a log take this type, so they cannot
+/// block their caller on a hung disk, or be overtaken by a later change. See docs/internals/hung-disks.md.
+#[derive(Clone, Copy, Debug)]
+pub struct LogJob<'a>(pub(crate) &'a Arc<Log>);
+
+impl Deref for LogJob<'_> {
+    type Target = Arc<Log>;
+
+    fn deref(&self) -> &Arc<Log> {
+        self.0
+    }
 }
 
 impl Log {
@@ -237,17 +126,59 @@ impl Log {
         path: &Path,
         config: impl Into<Arc<LogConfig>>,
     ) -> Arc<Self> {
-        let (context, config): (Arc<LogContext>, Arc<LogConfig>) = (context.into(), config.into());
-        let path: Arc<Path> = Arc::from(path);
-        let segment_dir = context.segment_dir(&path);
+        let context: Arc<LogContext> = context.into();
+        let segment_dir = context.segment_dir(&Arc::from(path));
         let active = Arc::new(Segment::new(Arc::clone(&segment_dir), Offset::ZERO));
-        let writer =
-            Writer::new(Arc::clone(&active), Offset::ZERO, Offset::ZERO, DirState::Missing);
-        let log =
-            Self::assemble(context, topic_partition, segment_dir, config, vec![active], writer);
-        let log = Arc::new(log);
+        let state =
+            LogState::new(Arc::clone(&active), Offset::ZERO, Offset::ZERO, DirState::Missing);
+        let location = Location { context, segment_dir };
+        let log = Self::assemble(location, topic_partition, config.into(), vec![active], state);
         log.set_topic_id(topic_id);
         log
+    }
+
+    /// Builds a log from its parts.
+    fn assemble(
+        location: Location,
+        topic_partition: TopicPartition,
+        config: Arc<LogConfig>,
+        segments: Vec<Arc<Segment>>,
+        mut state: LogState,
+    ) -> Arc<Self> {
+        let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
+        if let Some(producers) = state.producers.allocated_mut() {
+            producers.on_high_watermark(state.commit.high_watermark());
+        }
+        state.counted_producers =
+            CountedProducers::new(&location.context.producer_count, state.producers.len());
+        Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            topic_partition,
+            topic_id: OnceLock::new(),
+            location: LogLocation::new(location),
+            config: ArcSwap::new(config),
+            view: AtomicView::new(ReplicationView::default()),
+            retention_view: Mutex::default(),
+            segments: ArcSwap::from_pointee(segments),
+            offsets: PublishedOffsets::new(&state),
+            start: LogStart::new(start),
+            first_dirty_offset: FirstDirtyOffset::default(),
+            lifecycle: Lifecycle::default(),
+            is_changed: AtomicBool::new(false),
+            queue_state: QueueState::default(),
+            deleted_files: DeletedFiles::default(),
+            checkpoint: Mutex::default(),
+            maintenance_lock: IoMutex::new(()),
+            sync_lock: IoMutex::new(()),
+            file_lock: IoMutex::new(()),
+            state: IoMutex::new(state),
+            waiters: Mutex::default(),
+        })
+    }
+
+    /// Returns the topic and partition.
+    pub fn topic_partition(&self) -> &TopicPartition {
+        &self.topic_partition
     }
 
     /// Returns the topic ID, if the log has one.
@@ -256,77 +187,49 @@ impl Log {
     }
 
     /// Sets the topic ID, unless the log has one. A loaded log gets it from its `partition.metadata`.
-    pub(crate) fn set_topic_id(self: &Arc<Self>, topic_id: Uuid) {
-        if self.topic_id.set(topic_id).is_ok() && !topic_id.is_zero() {
-            let key = PartitionKey { topic_id, partition: self.topic_partition.partition };
-            self.context().sync_queue.register(key, self);
+    pub(crate) fn set_topic_id(&self, topic_id: Uuid) {
+        if self.topic_id.set(topic_id).is_ok()
+            && let Some((_, key)) = self.journal()
+        {
+            self.context().sync_queue.register(key, self.this.clone());
         }
     }
 
     /// Returns the directory's journal and this log's key in it.
-    fn journal(&self) -> Option<(&Arc<Journal>, PartitionKey)> {
+    pub(crate) fn journal(&self) -> Option<(&Arc<Journal>, PartitionKey)> {
         let journal = self.context().sync_queue.journal()?;
         let topic_id = self.topic_id.get().copied().filter(|id| !id.is_zero())?;
         Some((journal, PartitionKey { topic_id, partition: self.topic_partition.partition }))
     }
 
-    /// Returns this log's journal key and topic name.
-    pub(crate) fn journal_key(&self) -> Option<(PartitionKey, Arc<str>)> {
-        let (_, key) = self.journal()?;
-        Some((key, Arc::clone(&self.topic_partition.topic)))
+    /// Returns the state that the logs of this log's directory share.
+    #[inline]
+    pub fn context(&self) -> &Arc<LogContext> {
+        &self.location.get().context
     }
 
-    /// Builds a log from its parts. All its records are considered durable.
-    fn assemble(
-        context: Arc<LogContext>,
-        topic_partition: TopicPartition,
-        segment_dir: Arc<SegmentDir>,
-        config: Arc<LogConfig>,
-        segments: Vec<Arc<Segment>>,
-        mut writer: Writer,
-    ) -> Self {
-        let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-        if let Some(producers) = writer.producers.allocated_mut() {
-            producers.on_high_watermark(writer.commit.high_watermark());
+    /// Returns the partition directory.
+    pub fn path(&self) -> &Path {
+        self.files().path()
+    }
+
+    /// Returns the log directory that contains this log.
+    pub fn dir(&self) -> &Arc<LogDir> {
+        &self.context().dir
+    }
+
+    pub(crate) fn fs(&self) -> &dyn Fs {
+        &*self.context().fs
+    }
+
+    #[inline]
+    fn files(&self) -> PartitionDir<'_> {
+        PartitionDir {
+            location: self.location.get(),
+            partition: &self.topic_partition,
+            topic_id: &self.topic_id,
+            start: &self.start,
         }
-        writer.counted_producers =
-            CountedProducers::new(&context.producer_count, writer.producers.len());
-        Self {
-            topic_partition,
-            first_location: Location { context, segment_dir },
-            locations: OnceLock::new(),
-            topic_id: OnceLock::new(),
-            config: ArcSwap::new(config),
-            segments: ArcSwap::from_pointee(segments),
-            offsets: PublishedOffsets::new(&writer),
-            start: LogStart::new(start),
-            first_dirty_offset: FirstDirtyOffset::default(),
-            view: AtomicView::new(ReplicationView::default()),
-            is_changed: ChangeFlag::default(),
-            is_upload_missing: AtomicBool::new(false),
-            is_remote_known: AtomicBool::new(false),
-            retention_jump_ms: AtomicI64::new(i64::MIN),
-            local_retention_jump_ms: AtomicI64::new(i64::MIN),
-            maintenance_lock: IoMutex::new(()),
-            sync_lock: IoMutex::new(()),
-            file_lock: IoMutex::new(()),
-            writer: IoMutex::new(writer),
-            waiters: Mutex::default(),
-            queue_state: QueueState::default(),
-            lifecycle: Lifecycle::default(),
-            deleted_files: DeletedFiles::default(),
-            checkpointed: Mutex::default(),
-        }
-    }
-
-    /// Returns the topic and partition.
-    pub fn topic_partition(&self) -> &TopicPartition {
-        &self.topic_partition
-    }
-
-    /// Returns the queue that schedules this log's fsyncs.
-    pub fn sync_queue(&self) -> &SyncQueue {
-        &self.context().sync_queue
     }
 
     /// Returns the current config. The guard avoids writing to the reference count, which all logs of a topic share.
@@ -337,36 +240,135 @@ impl Log {
     /// Replaces the config. It takes effect with the next append or tick.
     pub fn update_config(&self, config: impl Into<Arc<LogConfig>>) {
         self.config.store(config.into());
-        self.mark_changed();
+        self.set_changed(true);
     }
 
-    /// Runs `operation` on the segment list. Retries if it fails and the list has changed, because the files of removed
-    /// or moved segments can no longer be opened.
-    fn with_segments<T, E>(
-        &self,
-        operation: impl Fn(&[Arc<Segment>]) -> Result<T, E>,
-    ) -> Result<T, E> {
-        loop {
-            let segments = self.segments.load();
-            let found = operation(&segments);
-            if found.is_ok() {
-                return found;
-            }
-            self.await_switch();
-            if Arc::ptr_eq(&segments, &self.segments.load()) {
-                return found;
-            }
-        }
+    /// Returns the view of the last [`Log::set_view`], or the default.
+    #[inline]
+    pub fn view(&self) -> ReplicationView {
+        self.view.load()
     }
 
-    /// Returns the segments whose base offsets are in `bases`.
-    fn segments_in(&self, bases: impl RangeBounds<Offset>) -> SmallVec<[Arc<Segment>; 1]> {
-        let segments = self.segments.load();
-        let from = (bases.start_bound().cloned(), Bound::Unbounded);
-        let to = (Bound::Unbounded, bases.end_bound().cloned());
-        let first = segments.partition_point(|segment| !from.contains(&segment.base_offset()));
-        let end = segments.partition_point(|segment| to.contains(&segment.base_offset()));
-        segments.iter().take(end).skip(first).cloned().collect()
+    /// Replaces the view. It takes no lock, so it does not wait for a hung directory. A caller that derives `view` from
+    /// [`Log::view`] must exclude the other callers.
+    pub fn set_view(&self, view: ReplicationView) {
+        self.view.store(view);
+    }
+
+    /// Applies `change` to the exceptions to the log's retention, and returns the result.
+    pub fn update_retention_view(&self, change: impl FnOnce(&mut RetentionView)) -> RetentionView {
+        let mut view = self.retention_view.lock();
+        change(&mut view);
+        *view
+    }
+
+    /// Returns the offset of the next record to be appended.
+    pub fn log_end_offset(&self) -> Offset {
+        self.offsets.log_end_offset()
+    }
+
+    /// Returns the high watermark: the offset below which records are committed and visible to consumers.
+    pub fn high_watermark(&self) -> Offset {
+        self.offsets.high_watermark()
+    }
+
+    /// Returns the last stable offset (LSO), the limit for `read_committed` consumers. It never exceeds the
+    /// [`Log::high_watermark`] read at the start of the call.
+    pub fn last_stable_offset(&self) -> Offset {
+        let high_watermark = self.high_watermark();
+        let first_unstable = self.offsets.first_unstable();
+        high_watermark.min(first_unstable.max(self.log_start_offset()))
+    }
+
+    /// Returns the offset below which all records are on stable storage, in a segment or in the journal.
+    pub fn durable_end(&self) -> Offset {
+        self.offsets.durable_end()
+    }
+
+    /// Returns the offset up to which a follower may acknowledge its records. It is the log end offset, unless
+    /// `barnabas.durability=fsync` or `flush.messages` requires an fsync that has not completed.
+    pub fn acknowledgeable_end(&self) -> Offset {
+        self.offsets.acknowledgeable_end()
+    }
+
+    /// Returns the offset below which records, indexes and leader epochs are durable in the log's own files and need no
+    /// recovery. It is stored in `recovery-point-offset-checkpoint`.
+    pub(crate) fn recovery_point(&self) -> Offset {
+        self.offsets.recovery_point()
+    }
+
+    /// Returns the first readable offset, which may be in the bucket.
+    #[inline]
+    pub fn log_start_offset(&self) -> Offset {
+        // Read the end first: a truncation lowers the start offsets before the log grows again.
+        self.log_end_offset().min(self.start.log_start())
+    }
+
+    /// Returns the first offset that [`Log::read`] serves. It is at least the log start offset.
+    #[inline]
+    pub fn local_log_start_offset(&self) -> Offset {
+        self.log_end_offset().min(self.start.local_log_start())
+    }
+
+    /// Returns the offset below which no record reappears after a crash. It is at most the log start offset, and reaches
+    /// it with the next [`crate::LogManager::checkpoint_log_start_offsets`].
+    #[inline]
+    pub fn durable_start_offset(&self) -> Offset {
+        self.log_start_offset().min(self.start.durable_start())
+    }
+
+    /// Returns the offset below which tombstones and transaction markers may be missing, or zero.
+    #[inline]
+    pub fn removal_offset(&self) -> Offset {
+        self.start.removal()
+    }
+
+    /// Returns the range that [`Log::set_remote`] has set.
+    #[inline]
+    pub fn remote(&self) -> Option<RemoteRange> {
+        self.start.remote()
+    }
+
+    /// Returns the start offset of the local data regardless of the remote range. Checkpoints store this offset.
+    pub(crate) fn stored_start_offset(&self) -> Offset {
+        self.log_end_offset().min(self.start.get().local())
+    }
+
+    /// Returns a consistent copy of the offsets that determine where the log starts.
+    pub(crate) fn start_offsets(&self) -> StartOffsets {
+        self.start.get()
+    }
+
+    /// Returns whether `remote.storage.enable` is set or the bucket has records of this log.
+    pub fn is_tiered(&self) -> bool {
+        self.config().remote_storage_enable || self.remote().is_some_and(|r| r.has_records())
+    }
+
+    /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned and has never
+    /// fetched compacted records.
+    pub fn first_dirty_offset(&self) -> Option<Offset> {
+        self.first_dirty_offset.get()
+    }
+
+    /// Sets the first offset that has not been compacted.
+    pub fn set_first_dirty_offset(&self, offset: Offset) {
+        self.first_dirty_offset.set(offset);
+    }
+
+    /// Records that another replica may have been compacted, without declaring any record clean. The first upload to
+    /// tiered storage depends on this, even after `cleanup.policy` has changed.
+    pub fn mark_compacted(&self) {
+        self.first_dirty_offset.raise(self.stored_start_offset());
+    }
+
+    /// Returns the progress of the log's checkpoints.
+    pub(crate) fn checkpoint_state(&self) -> &Mutex<LazyBox<CheckpointState>> {
+        &self.checkpoint
+    }
+
+    /// Returns a snapshot of the segment list.
+    pub(crate) fn segment_list(&self) -> Arc<Vec<Arc<Segment>>> {
+        self.segments.load_full()
     }
 
     /// Returns the total size of all segments in bytes.
@@ -374,86 +376,185 @@ impl Log {
         self.segments.load().iter().map(|segment| segment.size()).sum()
     }
 
-    /// Returns the number of segments.
-    pub fn segment_count(&self) -> usize {
-        self.segments.load().len()
-    }
-
     /// Returns the base offsets of all segments.
     pub fn segment_offsets(&self) -> Vec<Offset> {
         self.segments.load().iter().map(|segment| segment.base_offset()).collect()
     }
 
-    /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
-    /// producers or leader epochs would block. Reading records does not take the lock.
-    pub fn is_blocked(&self) -> bool {
-        self.is_hung() && self.writer.try_lock().is_none()
-    }
-
-    /// Returns a copy of the state of all producers, or `None` if a hung disk blocks the log.
-    pub fn active_producers(&self) -> Option<Vec<ProducerStateEntry>> {
-        let writer = self.writer.try_lock().or_else(|| self.writer_unless_hung())?;
-        Some(writer.producers.active_producers().cloned().collect())
-    }
-
-    /// Returns a copy of one producer's state, if there is any.
-    pub fn producer(&self, producer_id: ProducerId) -> Option<ProducerStateEntry> {
-        self.writer.lock().producers.entry(producer_id).cloned()
-    }
-
-    /// Returns the leader epoch of the batch at `offset`, if known.
-    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.writer.lock().epochs.epoch_for_offset(offset)
-    }
-
-    /// Returns the epoch of the last deleted record. Returns `None` if `start` is not the log start offset, or if the
-    /// record was deleted before the log was opened.
-    pub fn epoch_before_start(&self, start: Offset) -> Option<LeaderEpoch> {
-        if start != self.log_start_offset() {
-            return None;
+    /// Runs `operation` on the current segments. Retries if it fails and the list has changed, because the files of removed
+    /// or moved segments can no longer be opened.
+    #[inline]
+    pub(crate) fn with_segments<T, E>(
+        &self,
+        operation: impl Fn(LogSegments<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        loop {
+            let list = self.segments.load();
+            let end = self.offsets.end();
+            let is_outdated = || !Arc::ptr_eq(&list, &self.segments.load());
+            if list.last().is_some_and(|last| last.base_offset() != end.segment_base)
+                && is_outdated()
+            {
+                continue;
+            }
+            let found =
+                operation(LogSegments::new(self.files(), &list, end, self.view().is_replicated));
+            if found.is_ok() {
+                return found;
+            }
+            self.await_switch();
+            if !is_outdated() {
+                return found;
+            }
         }
-        self.writer
-            .lock()
-            .last_dropped
-            .filter(|(last, _)| *last == start - 1)
-            .map(|(_, epoch)| epoch)
     }
 
-    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown. On a
-    /// copying leader, every epoch after that of the last batch ends at the log end offset.
+    /// Waits for a running switch to another log directory, and returns a counter that changes with every switch. The
+    /// old files cannot be opened during a switch, so a failed file access must call this before it counts as an error.
+    pub(crate) fn await_switch(&self) -> u64 {
+        let switches = self.location.switches();
+        if switches.is_multiple_of(2) {
+            switches
+        } else {
+            self.with_state(|_| self.location.switches())
+        }
+    }
+
+    /// Reads up to `max_bytes`, from the batch that contains `offset` up to `upper_bound`. If the first batch exceeds
+    /// `max_bytes`, it is returned only with `min_one_batch`. A read of many small segments can end earlier.
     ///
-    /// The result is only an upper bound if [`Log::is_epoch_end_unknown`], so a leader must check that first.
-    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
-        let writer = self.writer.lock();
-        let end_offset = writer.next_offset;
-        writer.epochs.end_offset_for_epoch(epoch, end_offset).or_else(|| {
-            let epoch = writer.epochs.latest().map_or(epoch, |latest| latest.epoch);
-            let is_copying =
-                matches!(writer.commit.role(), ReplicaRole::Leader { is_copying: true, .. });
-            is_copying.then_some(EpochEndOffset { epoch, end_offset })
+    /// The result is empty if `offset` is at or after `upper_bound`.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange` if `offset` is outside the log; `Remote` if it is below the local log start offset;
+    /// `Segment` on an I/O error or corruption.
+    pub fn read(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        upper_bound: Offset,
+        min_one_batch: bool,
+    ) -> Result<LogSlices, ReadError> {
+        let read = self
+            .with_segments(|segments| segments.read(offset, max_bytes, upper_bound, min_one_batch));
+        read.map(|(slices, _)| slices)
+    }
+
+    /// Like [`Log::read`] up to the log end offset, but omits a partial last batch, which the reader would fetch again.
+    /// This costs an index lookup if the read reaches `max_bytes`.
+    ///
+    /// # Errors
+    /// As for [`Log::read`].
+    pub fn read_whole_batches(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<LogSlices, ReadError> {
+        self.with_segments(|segments| segments.read_whole_batches(offset, max_bytes, min_one_batch))
+    }
+
+    /// Like [`Log::read`], for `read_committed` consumers.
+    ///
+    /// # Errors
+    /// The errors of [`Log::read`].
+    pub fn read_committed(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<CommittedRead, ReadError> {
+        let bound = self.last_stable_offset();
+        self.with_segments(|segments| {
+            segments.read_committed(offset, max_bytes, bound, min_one_batch)
         })
     }
 
-    /// Returns whether the log has files. The first append creates them.
-    fn is_on_disk(&self, writer: &Writer) -> bool {
-        writer.active.has_file() || self.segment_count() > 1
+    /// Returns the aborted transactions that overlap `from..to`, sorted by first offset. The result is complete below
+    /// the last stable offset, from the local log start offset on.
+    ///
+    /// # Errors
+    /// Fails if an index can be neither read nor rebuilt.
+    pub fn aborted_transactions(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<AbortedTxn>, SegmentError> {
+        self.with_segments(|segments| segments.aborted_transactions(from, to))
     }
 
-    /// Removes idle producers whose last record is `expiration_ms` old, by its timestamp. A producer is idle if all
-    /// its records were committed at the previous call.
-    pub fn remove_expired_producers(&self, now: ClockReading, expiration_ms: i64) {
-        if let Some(producers) = self.lock_writer().producers.allocated_mut() {
-            producers.remove_expired(now, expiration_ms, self.high_watermark());
+    /// Returns the reason why the log or its directory rejects writes and fsyncs, if it does.
+    pub fn failure(&self) -> Option<Unwritable> {
+        self.check_writable().err()
+    }
+
+    /// Fails if the log has failed, was deleted, or is in an offline directory.
+    #[inline]
+    fn check_writable(&self) -> Result<(), Unwritable> {
+        self.lifecycle.check(&self.topic_partition, self.dir())
+    }
+
+    /// Returns whether this log has failed or was deleted, regardless of the state of its directory.
+    #[inline]
+    pub fn has_failed(&self) -> bool {
+        self.lifecycle.stage() >= Stage::Failed
+    }
+
+    /// Returns whether the log has been closed or deleted.
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(self.lifecycle.stage(), Stage::Closed | Stage::Deleted)
+    }
+
+    /// Returns whether a disk that does not respond may block this log. It then rejects appends, and queues other changes.
+    pub fn is_hung(&self) -> bool {
+        self.location.hung_dir().is_some()
+    }
+
+    /// Runs `job` on another thread, after the earlier jobs of the log directory, and returns its result.
+    ///
+    /// Returns `None` if `job` panics, or as soon as the directory is hung. In the second case `job` still runs, before
+    /// the directory accepts appends again, so it must check its preconditions itself. A job must not start another one.
+    pub fn run_job<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(LogJob<'_>) -> T + Send + 'static,
+    ) -> Option<T> {
+        let log = Arc::clone(self);
+        self.job_dir().io().run_job(move || job(LogJob(&log)))
+    }
+
+    /// Returns the directory that runs the jobs of this log. During a move, a hang of either directory holds them back.
+    pub(crate) fn job_dir(&self) -> &Arc<LogDir> {
+        self.location.hung_dir().unwrap_or(self.dir())
+    }
+
+    /// Runs periodic work: applies a newly set `flush.ms`, and deletes files whose delay has elapsed (immediately on a
+    /// full disk).
+    pub fn tick(&self, now_ms: i64) {
+        let next_flush_ms = self.flush_if_due(now_ms);
+        self.deleted_files.remove_due(self.fs(), now_ms, self.dir().needs_space());
+        if next_flush_ms.is_some() || !self.deleted_files.is_empty() {
+            self.set_changed(true);
         }
     }
 
-    /// Logs `error` if it indicates corruption, and returns it.
-    fn log_if_corrupt(&self, error: SegmentError) -> SegmentError {
-        if let SegmentError::Corrupt { .. } = &error {
-            tracing::error!(log = %self.topic_partition, %error, "Log is corrupt");
+    /// With `true`, makes the log manager's next tick visit this log. The manager passes `false` before it reads the log, so
+    /// it either sees a change or finds the log in its list again.
+    #[inline]
+    pub(crate) fn set_changed(&self, is_changed: bool) {
+        let flag = &self.is_changed;
+        if flag.load(Ordering::SeqCst) != is_changed
+            && !flag.swap(is_changed, Ordering::SeqCst)
+            && is_changed
+        {
+            self.dir().changed_logs().lock().push(self.topic_partition.clone());
         }
-        error
     }
+}
+
+/// Returns the `segments` whose base offsets are in `bases`.
+fn segments_in(segments: &[Arc<Segment>], bases: Range<Offset>) -> &[Arc<Segment>] {
+    let before = |offset| segments.partition_point(|segment| segment.base_offset() < offset);
+    segments.get(before(bases.start)..before(bases.end)).unwrap_or_default()
 }
 
 impl fmt::Debug for Log {

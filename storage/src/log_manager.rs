@@ -63,17 +63,19 @@ use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
 use crate::TopicPartition;
+use crate::commit::flush_timer::{FlushTimer, FlushTimerThread};
+use crate::commit::{CommitTotals, SyncThreads};
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::dir_lock::DirLock;
 use crate::fs::{DiskSpace, Fs};
 use crate::journal::PartitionKey;
-use crate::log::flush_timer::{FlushTimer, FlushTimerThread};
-use crate::log::sync_queue::{CommitTotals, SyncThreads};
-use crate::log::{Log, LogContext};
+use crate::log::Log;
+use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
 use crate::threads::ThreadGroup;
 use cleaning::Cleaners;
+
 pub use create::{CreateLogError, Placement};
 use delete::PendingRemoval;
 pub use delete::{DeleteLogError, StrayLog};
@@ -100,7 +102,7 @@ pub struct LogManagerConfig {
     /// `num.recovery.threads.per.data.dir`. Also used to close logs.
     pub recovery_threads_per_data_dir: usize,
     /// Maximum number of fsync threads per log directory, and of threads that delete segments. With 0, the caller must run
-    /// [`crate::log::sync_queue::SyncQueue::run_pending`].
+    /// [`crate::commit::SyncQueue::run_pending`].
     pub sync_threads_per_data_dir: usize,
     /// Maximum number of open segment files across all log directories.
     pub open_files_max: usize,
@@ -285,7 +287,7 @@ impl LogTable {
         self.moves.remove(partition);
         let entry = self.by_partition.remove(partition)?;
         // The next checkpoint of the high watermarks must drop its entry.
-        entry.log.mark_changed();
+        entry.log.set_changed(true);
         if let Some(count) = self.counts.get_mut(entry.dir) {
             *count -= 1;
         }

@@ -33,8 +33,10 @@ use thiserror::Error;
 
 use crate::clock_reading::ClockReading;
 use admission::ProducerCharge;
+
 pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_sequence};
 pub use fence::{MarkerAttempt, MarkerFence, MarkerTarget};
+use protocol_codec::records::control::EndTransactionMarker;
 pub use version::TransactionVersion;
 
 /// The maximum number of producers per partition, whose snapshot fits into 512 MiB. Unit tests scale it down.
@@ -107,6 +109,18 @@ pub struct EndTxnMarker {
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
     pub timestamp: i64,
+}
+
+impl EndTxnMarker {
+    /// Describes the `marker` in the control batch with this `header`.
+    pub(crate) fn of(header: &BatchHeader, marker: EndTransactionMarker) -> Self {
+        Self {
+            producer_id: ProducerId(header.producer_id),
+            producer_epoch: header.producer_epoch,
+            coordinator_epoch: marker.coordinator_epoch,
+            timestamp: header.max_timestamp,
+        }
+    }
 }
 
 /// A transaction that a marker has just ended.

@@ -10,13 +10,11 @@ use broker_coordinator::runtime::log::{
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::{Partition, ReplicaManager};
 use bytes::Bytes;
-use node_common::blocking;
 use node_common::clock::Clock;
-use node_common::watchdog;
+use node_common::{blocking, watchdog};
 use protocol_codec::records::{ValidatedBatch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::log::Unwritable;
-use storage::{LogConfig, NotDurable, RequiredAcks};
+use storage::{LogConfig, NotDurable, RequiredAcks, Unwritable, repair};
 use tokio::runtime::Handle;
 
 /// How often an append that waits for a hung directory checks whether it can proceed.
@@ -229,7 +227,7 @@ impl CoordinatorLog for ReplicaLog {
         let end = log.log_end_offset();
         let mut offset = log.log_start_offset();
         while offset < end {
-            let slices = log.read_checked(offset, read_bytes, end, true).map_err(|error| {
+            let slices = repair::read_checked(log, offset, read_bytes, end, true).map_err(|error| {
                 tracing::error!(partition, code = %error.error_code().name(), "Replay failed: {error}");
                 storage(&error)
             })?;

@@ -24,9 +24,8 @@ use protocol_codec::messages::describe_lag::{
     ClientState, LagClient, LagQuery, LagResult, LogState, OffsetLag, Request, Response,
 };
 use protocol_codec::{BrokerId, Offset, StrBytes, Uuid};
-use storage::Log;
-use storage::log::lag::NextRecord;
-use storage::log::read::ReadError;
+use storage::lag::NextRecord;
+use storage::{Log, ReadError, lag};
 use tokio::time::{Instant, timeout_at};
 
 use crate::transaction::blocked_readers::readers::{self, BlockedPartition, TransactionHealth};
@@ -285,11 +284,11 @@ impl LagMeter {
             && Instant::now() < deadline
         {
             if next < led.stable_end {
-                found = led.log.next_record(next, led.stable_end)?;
+                found = lag::next_record(&led.log, next, led.stable_end)?;
                 self.cache.lock().insert(key, found);
             } else {
                 // An open transaction may still abort, so this result is not cached.
-                found = led.log.next_record(next, led.end)?;
+                found = lag::next_record(&led.log, next, led.end)?;
             }
         }
         Ok(found)

@@ -4,10 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Uuid};
+use storage::commit::SyncQueue;
 use storage::fs::RealFs;
-use storage::log::sync_queue::SyncQueue;
-use storage::log::{LogContext, OpenFiles};
-use storage::{CommitLimit, Log, LogConfig, LogDir, TopicPartition};
+use storage::{CommitLimit, Log, LogConfig, LogContext, LogDir, OpenFiles, TopicPartition};
 
 /// Creates a log for a new topic `name` in `dir`.
 pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {

@@ -6,8 +6,8 @@
 
 use protocol_codec::Offset;
 
+use crate::cleaner::log_summary::{LogSummary, SegmentSummary};
 use crate::clock_reading::ClockReading;
-use crate::log::cleaning::{LogSummary, SegmentSummary};
 
 /// The reason why a log's checkpointed first dirty offset is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,16 +21,17 @@ use super::mapping::PlainSegment;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::Violation;
+use crate::cleaner::log_summary;
+use crate::cleaner::log_summary::LastRecord;
 use crate::clock_reading::ClockReading;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
-use crate::log::cleaning::LastRecord;
-use crate::log::replace::ReplaceError;
 use crate::segment::index::IndexEntry;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
 use crate::segment::scan::SegmentScan;
 use crate::segment::{Segment, SegmentError};
+use crate::segment_change::ChangeError;
 
 /// Minimum size of the cleaner's buffers, regardless of the config.
 const BUFFER_BYTES_MIN: usize = 4096;
@@ -60,13 +61,17 @@ pub(crate) enum CleanError {
     Io(#[from] io::Error),
 }
 
-impl From<ReplaceError> for CleanError {
-    fn from(error: ReplaceError) -> Self {
+impl From<ChangeError> for CleanError {
+    fn from(error: ChangeError) -> Self {
         match error {
-            ReplaceError::Unwritable(_) => Self::Offline,
-            ReplaceError::Io { source, .. } => Self::Io(source),
-            ReplaceError::Segment(error) => error.into(),
-            ReplaceError::Invariant(violation) => Self::Invariant(violation),
+            ChangeError::Unwritable(_)
+            | ChangeError::NotDurable(_)
+            | ChangeError::DiskUnavailable => Self::Offline,
+            ChangeError::Io { source, .. } => Self::Io(source),
+            ChangeError::NoSpace { .. } => Self::Io(io::ErrorKind::StorageFull.into()),
+            ChangeError::Snapshot(error) => Self::Io(io::Error::other(error)),
+            ChangeError::Segment(error) => error.into(),
+            ChangeError::Invariant(violation) => Self::Invariant(violation),
         }
     }
 }
@@ -119,7 +124,7 @@ pub(super) struct CompactionState {
     pub(super) config: Arc<LogConfig>,
     /// The segments to clean, followed by the next one.
     pub(super) segments: Vec<Arc<Segment>>,
-    /// [`Log::truncations`] at the start of the run.
+    /// The number of truncations of the log at the start of the run.
     pub(super) truncations: u64,
     pub(super) map: OffsetMap,
     pub(super) last_records: HashMap<ProducerId, LastRecord>,
@@ -156,7 +161,7 @@ impl CompactionRun<'_> {
     }
 
     fn clean(&self) -> Result<CleanedStats, CleanError> {
-        let truncations = self.log.truncations();
+        let truncations = self.log.with_state(|state| state.durability.truncations());
         let segments = self.log.segment_list();
         let dirty = self.range.first_dirty_offset..self.range.first_uncleanable_offset;
         let aborted = self.log.aborted_transactions(dirty.start, dirty.end)?;
@@ -166,7 +171,7 @@ impl CompactionRun<'_> {
             segments: Vec::new(),
             truncations,
             map: OffsetMap::for_range(limits.map_bytes, limits.load_factor, &dirty),
-            last_records: self.log.last_records(),
+            last_records: log_summary::last_records(self.log),
             transactions: CleanedTransactions::default(),
             plain: HashMap::new(),
             filter: BatchFilter::new(&self.log.config().compaction).ok_or(CleanError::NoFilter)?,

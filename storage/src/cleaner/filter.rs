@@ -35,8 +35,8 @@ use thiserror::Error;
 use super::obsolete::FilterState;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
+use crate::cleaner::log_summary::LastRecord;
 use crate::clock_reading::ClockReading;
-use crate::log::cleaning::LastRecord;
 
 /// Control records are tiny, and never compressed by Kafka.
 const CONTROL_BYTES_MAX: usize = 1 << 20;

@@ -6,11 +6,14 @@ use protocol_codec::Offset;
 
 use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{BatchFilter, FilterRules, Retained};
+use crate::cleaner::log_summary;
+use crate::delay::Delay;
 use crate::files::names::CLEANED_SUFFIX;
 use crate::fs::read_exact_at;
-use crate::log::replace::ReplaceOutcome;
+use crate::log::Maintenance;
 use crate::segment::Segment;
 use crate::segment::cleaned::CleanedSegment;
+use crate::segment_change::{ChangeError, Replacement, SegmentChange};
 
 /// Disk space that must remain free in addition to the new segment.
 const SPACE_RESERVE_BYTES: u64 = 16 << 20;
@@ -56,9 +59,14 @@ impl CompactionRun<'_> {
             log = %self.log.topic_partition(), segments = group.len(), %first,
             bytes = cleaned.size(), "Swapping in a cleaned segment"
         );
-        match self.log.replace_segments(group, &cleaned, work.truncations, self.now.wall_ms)? {
-            ReplaceOutcome::Done => Ok(()),
-            ReplaceOutcome::SegmentsChanged => Err(CleanError::Aborted),
+        let delay = Delay::new(self.now.wall_ms, work.config.file_delete_delay_ms);
+        let replacement =
+            Replacement { old: group, cleaned: &cleaned, truncations: work.truncations, delay };
+        let maintenance = Maintenance::begin(self.log).map_err(ChangeError::from)?;
+        if maintenance.apply(SegmentChange::Replace(replacement))? {
+            Ok(())
+        } else {
+            Err(CleanError::Aborted)
         }
     }
 
@@ -89,7 +97,7 @@ impl CompactionRun<'_> {
     fn prepare_replace(&self, work: &mut CompactionState) -> Result<(), CleanError> {
         if !work.may_replace {
             if let Some((next, before)) = work.segments.split_last() {
-                self.log.persist_producer_snapshot(before, next)?;
+                log_summary::persist_producer_snapshot(self.log, before, next)?;
             }
             work.may_replace = (self.before_replacing)(self.range.first_uncleanable_offset);
         }

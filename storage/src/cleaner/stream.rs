@@ -24,9 +24,10 @@ use super::mapping::map_batch;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use super::{CleanerConfig, thread_limits};
+use crate::cleaner::log_summary;
+use crate::cleaner::log_summary::{LastRecord, LogSummary, SegmentSummary};
 use crate::clock_reading::ClockReading;
 use crate::log::Log;
-use crate::log::cleaning::{LastRecord, LogSummary, SegmentSummary};
 use crate::remote::RemoteSegment;
 
 /// A batch that the cleaner cannot read or rewrite.
@@ -162,7 +163,7 @@ impl KeyMapper {
         self.map.flush();
         StreamFilter {
             map: self.map,
-            last_records: log.last_records(),
+            last_records: log_summary::last_records(log),
             remote_end_offset,
             delete_retention_ms: config.delete_retention_ms,
             transactions: CleanedTransactions::default(),

@@ -16,17 +16,16 @@ use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::clean_shutdown::{self, CleanShutdown};
-use crate::files::dir_lock;
 use crate::files::meta_properties::MetaProperties;
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, base_offset, path};
-use crate::files::partition_metadata;
+use crate::files::{dir_lock, partition_metadata};
 use crate::fs::{DiskSpace, Fs, OpenMode, read_at_most, read_file};
 use crate::inspect::batch_file::end_offset;
 use crate::inspect::list_log_dir;
 use crate::journal::JOURNAL_FILE;
 use crate::journal::pending::ReplayView;
 use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
-use crate::log::recover::EPOCHS_BYTES_MAX;
+use crate::recovery::EPOCHS_BYTES_MAX;
 use crate::segment::index::Index;
 use crate::segment::index::offset::OffsetEntry;
 

@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use protocol_codec::Offset;
 
-use crate::TopicPartition;
 use crate::files::names::{SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{
     FileChecksum, SealedChecksums, checksum_file, checksum_segment, checksum_segment_with,
@@ -33,6 +32,7 @@ use crate::log::Log;
 use crate::log_manager::LogManager;
 use crate::segment::Segment;
 use crate::threads::{StopSignal, ThreadGroup};
+use crate::{TopicPartition, repair};
 
 const TICK: Duration = Duration::from_secs(1);
 /// The verification of batches sleeps after this many bytes.
@@ -144,7 +144,7 @@ impl ScrubWorker {
             let Some(log) = self.manager().and_then(|manager| manager.get(&partition)) else {
                 continue;
             };
-            for (segment, next_base) in log.sealed_segments() {
+            for (segment, next_base) in repair::sealed_segments(&log) {
                 if self.stop.is_set() || log.dir().is_offline() {
                     break;
                 }
@@ -162,7 +162,7 @@ impl ScrubWorker {
     /// Checksums newly sealed segments. One whose appends have not computed a checksum is verified first, because its
     /// checksum would hide earlier damage from all later passes.
     fn checksum_sealed(&self, log: &Arc<Log>, bases: &[Offset]) {
-        let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
+        let sealed = repair::sealed_segments(log).into_iter().map(|(segment, _)| segment);
         let computed: Vec<SegmentChecksums> = sealed
             .filter(|segment| bases.contains(&segment.base_offset()))
             .filter_map(|segment| {
@@ -179,7 +179,7 @@ impl ScrubWorker {
 
     /// Reads a sealed segment at the rate of a pass. A segment with an invalid batch becomes suspect.
     fn has_valid_batches(&self, log: &Log, segment: &Segment) -> bool {
-        self.paced(|pace| log.scrub_batches(segment, pace)).unwrap_or(false)
+        self.paced(|pace| repair::scrub_batches(log, segment, pace)).unwrap_or(false)
     }
 
     /// Runs `scrub` with a function that receives the size of each read, sleeps, and returns whether to continue.
@@ -195,7 +195,7 @@ impl ScrubWorker {
 
     fn throttled(&self, log: &Log) -> ThrottledFs {
         let (stop, config) = (Arc::clone(&self.stop), self.config);
-        ThrottledFs::new(log.shared_fs(), move |bytes| {
+        ThrottledFs::new(Arc::clone(&log.context().fs), move |bytes| {
             if !stop.wait(config.delay_after(bytes)) {
                 return Err(io::Error::other("the scrubber was stopped"));
             }
@@ -204,7 +204,7 @@ impl ScrubWorker {
     }
 
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
-        log.scrub_snapshot(next_base);
+        repair::scrub_snapshot(log, next_base);
         let truncations = segment.truncations();
         let found = self.find_corruptions(log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
@@ -250,7 +250,7 @@ impl ScrubWorker {
     }
 
     fn scrub_unsealed(&self, log: &Log) {
-        if let Err(error) = self.paced(|pace| log.scrub_unsealed(pace)) {
+        if let Err(error) = self.paced(|pace| repair::scrub_unsealed(log, pace)) {
             tracing::debug!(partition = %log.topic_partition(), %error, "Failed to scrub the active segment");
         }
     }
@@ -270,7 +270,7 @@ fn report_corruption(log: &Log, corruption: &Corruption) {
 /// Returns whether `segment` is sealed and still has this truncation count. A throttled read can outlast a truncation
 /// and the next roll.
 fn is_unchanged(log: &Log, segment: &Arc<Segment>, truncations: u32) -> bool {
-    log.is_sealed(segment) && segment.truncations() == truncations
+    repair::is_sealed(log, segment) && segment.truncations() == truncations
 }
 
 /// A segment, its truncation count before it was read, and the checksums of its files.
@@ -278,10 +278,10 @@ type SegmentChecksums = (Arc<Segment>, u32, io::Result<Vec<(String, FileChecksum
 
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
-    let (fs, dir) = (log.shared_fs(), log.path());
+    let (fs, dir) = (Arc::clone(&log.context().fs), log.path());
     let _guard = log.dir().sealed().lock();
     // If the log has moved to another log directory, the lock may be the wrong one.
-    if !computed.iter().any(|(segment, ..)| log.is_sealed(segment)) {
+    if !computed.iter().any(|(segment, ..)| repair::is_sealed(log, segment)) {
         return;
     }
     let bases: Vec<Offset> = log.segment_offsets();

@@ -1,152 +1,414 @@
-//! Flushes data that is durable only in the journal to the log's own files.
+//! Makes a log durable, and closes it.
 //!
-//! This happens as the journal fills (`journal/flush_schedule.rs`), once per checkpoint interval, and
-//! before a truncation. The fsync holds only `file_lock`, so it does not block the log's journal commits.
+//! Small appends join a [group commit](crate::commit). Otherwise a *flush* fsyncs the log's own files. It covers everything
+//! that was appended before it began, so all waiters share it:
+//!
+//! 1. Under the writer lock, record the log end offset and the segments with unsynced bytes.
+//! 2. Fsync those segments, oldest first, and then any new directory entries.
+//! 3. Publish the durable end offset and the high watermark, and notify the waiters.
+//! 4. Write and fsync the indexes of rolled segments and the leader epochs, and advance the recovery point. With a full disk
+//!    or no file descriptor, the next flush repeats this step.
+//!
+//! A failed fsync takes the log directory offline and is never retried: the kernel may have dropped the dirty pages, so
+//! a retry would falsely succeed.
 
+use std::fmt::Debug;
+use std::io;
 use std::sync::Arc;
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, TopicPartition};
+use thiserror::Error;
 
-use super::durable::sync_segments;
-use super::sync_queue::SyncQueue;
-use super::waiters::NotDurable;
-use super::writer::durability::SyncPoint;
-use super::{Log, Unwritable};
-use crate::journal::{CommitError, Journal, PartitionKey};
+use super::writer::Writer;
+use super::{Log, segments_in};
+use crate::commit::SyncQueue;
+use crate::commit::target::{CommitOutcome, CommitPlan, DirtySync, QueueState, SyncTarget};
+use crate::data_dirs::log_dir::is_out_of_descriptors;
+use crate::isolate::isolated;
+use crate::journal::{CommitError, Journal};
+use crate::log_state::durability::{FlushPlan, SyncPoint};
+use crate::log_state::lifecycle::{Stage, Unwritable};
+use crate::log_state::unflushed::FlushDue;
+use crate::log_state::waiters::{Durable, NotDurable, Notifications};
+use crate::partition_dir::{SyncError, sync_segments};
+use crate::segment::Segment;
 
 /// Maximum number of attempts to write an invalidation to a full journal.
 const JOURNAL_WRITE_ATTEMPTS_MAX: usize = 3;
 
+/// An error closing a log. The next startup recovers the log.
+#[derive(Debug, Error)]
+pub enum CloseError {
+    #[error(transparent)]
+    NotDurable(#[from] NotDurable),
+    #[error("cannot close {log}: {source}")]
+    Io { log: String, source: io::Error },
+}
+
 impl Log {
-    /// Fsyncs the active segment if the log is dirty in the journal, and advances the recovery point.
-    pub(super) fn flush_dirty(self: &Arc<Self>) -> Result<(), NotDurable> {
-        let Some((journal, key)) = self.journal() else { return Ok(()) };
-        if !journal.is_dirty(key) {
+    /// Requests that everything appended so far becomes durable, and returns at once.
+    pub fn request_sync(&self) {
+        if let Some(log) = self.this.upgrade() {
+            self.queue().push(log);
+        }
+    }
+
+    /// Fsyncs the log's own files on the calling thread, making all earlier appends durable.
+    ///
+    /// # Errors
+    /// Fails if the log is not writable or an fsync fails.
+    pub fn flush(&self) -> Result<Durable, NotDurable> {
+        self.finish_flush(self.flush_records()?, true);
+        Ok(self.offsets.durable())
+    }
+
+    /// Writes one step of the active segment's dirty pages to the disk. Returns `false` if there are too few.
+    pub(crate) fn write_back_step(&self) -> bool {
+        // A running fsync writes them anyway.
+        let Some(_file_guard) = self.file_lock.try_lock() else { return false };
+        let Some(active) = self.segments.load().last().cloned() else { return false };
+        active.write_back_step().unwrap_or_else(|error| {
+            on_sync_error(self, &(error, format!("cannot write back {active}")));
+            false
+        })
+    }
+
+    /// Rejects further appends, flushes the log, and writes its indexes and producer snapshot. The recovery point is
+    /// then the log end offset, unless the disk has no space for indexes or leader epochs.
+    ///
+    /// # Errors
+    /// Fails if a write or fsync fails.
+    pub fn close(&self) -> Result<(), CloseError> {
+        let writer = Writer::lock(self);
+        if matches!(self.lifecycle.advance(Stage::Closed), Stage::Closed | Stage::Deleted) {
             return Ok(());
         }
-        if self.has_failed() {
-            self.release_journal_space(journal, key);
-        }
-        match self.sync_dirty_segment(journal, key)? {
-            Some(flushed) => self.finish_flush(flushed),
-            // A segment was rolled, which needs a full flush.
-            None => {
-                self.flush()?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Fsyncs the segments of a failed log, and publishes nothing. Its entries would otherwise fill the journal, which
-    /// the other logs of the directory need for commits and truncations.
-    fn release_journal_space(&self, journal: &Journal, key: PartitionKey) {
-        let _file_guard = self.file_lock.lock();
-        if self.dir().is_offline() {
-            return;
-        }
-        let sequence = journal.last_sequence();
-        match sync_segments(&self.segment_list()) {
-            Ok(()) => journal.mark_flushed(key, sequence),
-            Err((error, operation)) => self.handle_sync_error(&error, &operation),
-        }
-    }
-
-    /// Fsyncs the active segment and returns the point that this covers, or `None` if rolled segments need a full flush.
-    fn sync_dirty_segment(
-        &self,
-        journal: &Journal,
-        key: PartitionKey,
-    ) -> Result<Option<SyncPoint>, NotDurable> {
-        let _file_guard = self.file_lock.lock();
-        self.check_writable()?;
-        // Read this before the log's state: the fsync does not cover later frames.
-        let sequence = journal.last_sequence();
-        let writer = self.lock_writer();
-        let Some(end) = writer.durability.point_in_durable_segment(writer.end()) else {
-            return Ok(None);
-        };
-        let active = Arc::clone(&writer.active);
         drop(writer);
-        if let Err((error, operation)) = sync_segments(&[active]) {
-            self.context().dir.take_offline(&format!("{operation}: {error}"));
-            self.check_writable()?;
+        self.flush()?;
+        let writer = Writer::lock(self);
+        if writer.is_on_disk(&self.segments.load()) {
+            self.files().write_last_snapshot(&writer, self.size());
+            let failed = |source| CloseError::Io { log: self.topic_partition.to_string(), source };
+            for file in writer.active.write_last_indexes(self.fs()).map_err(failed)? {
+                file.sync_data().map_err(failed)?;
+            }
+            self.fs().sync_dir(self.path()).map_err(failed)?;
         }
-        journal.mark_flushed(key, sequence);
-        Ok(Some(end))
-    }
-
-    /// Fsyncs the segments and invalidates the log's journal entries before a truncation, so that replay cannot restore
-    /// truncated data. The caller holds `sync_lock`.
-    pub(super) fn invalidate_journal(&self) -> Result<(), NotDurable> {
-        let Some((journal, key)) = self.journal() else { return Ok(()) };
-        if journal.is_dirty(key) {
-            self.sync_all_segments(journal, key)?;
-        }
-        let topic = &self.topic_partition.topic;
-        Ok(self.retry_when_full(journal, || journal.invalidate_all(key, topic, Offset::ZERO))?)
-    }
-
-    /// Invalidates the journal entries of the fsynced segments below `segment_base` before they are replaced. The
-    /// caller may hold `sync_lock`.
-    pub(super) fn invalidate_replaced(&self, segment_base: Offset) -> Result<(), Unwritable> {
-        let Some((journal, key)) = self.journal() else { return Ok(()) };
-        self.check_writable()?;
-        let topic = &self.topic_partition.topic;
-        self.retry_when_full(journal, || journal.invalidate_segments(key, topic, segment_base))
-    }
-
-    /// Publishes nothing, because waiters must not see records as durable that are about to be truncated.
-    fn sync_all_segments(&self, journal: &Journal, key: PartitionKey) -> Result<(), NotDurable> {
-        let _file_guard = self.file_lock.lock();
-        self.check_writable()?;
-        let sequence = journal.last_sequence();
-        let first_segment = self.lock_writer().durability.durable().segment;
-        let synced = sync_segments(&self.segments_in(first_segment..));
-        if let Err((error, operation)) = synced.and_then(|()| self.sync_dir(self.path())) {
-            self.handle_sync_error(&error, &operation);
-            self.check_writable()?;
-        }
-        journal.mark_flushed(key, sequence);
         Ok(())
     }
 
-    /// Runs `write`. If the journal is full, flushes the dirty logs and retries.
-    fn retry_when_full(
-        &self,
-        journal: &Journal,
-        write: impl Fn() -> Result<(), CommitError>,
-    ) -> Result<(), Unwritable> {
-        for _ in 0..JOURNAL_WRITE_ATTEMPTS_MAX {
-            match write() {
-                Ok(()) => return Ok(()),
-                Err(CommitError::Full) => self.context().sync_queue.reclaim_journal_space(journal),
-                Err(error) => {
-                    self.context().dir.take_offline(&error.to_string());
-                    break;
-                }
+    /// The first phase of closing many logs together: rejects further appends and writes all files without an fsync.
+    /// Returns `None` if already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
+    pub(crate) fn begin_close(&self) -> Result<Option<FlushPlan>, CloseError> {
+        let _maintenance = self.maintenance_lock.lock();
+        let _no_sync = self.sync_lock.lock();
+        self.check_writable().map_err(NotDurable::from)?;
+        let mut writer = Writer::lock(self);
+        if self.lifecycle.advance(Stage::Closed) == Stage::Closed {
+            return Ok(None);
+        }
+        let plan = writer.begin_flush();
+        if writer.is_on_disk(&self.segments.load()) {
+            let segments = self.segments.load();
+            let unsealed = writer.durability.unsealed().start..writer.active.base_offset();
+            let written = self.files().write_last_state(
+                &mut writer,
+                segments_in(&segments, unsealed),
+                self.size(),
+            );
+            let failed = |source| CloseError::Io { log: self.topic_partition.to_string(), source };
+            written.map_err(failed)?;
+        }
+        Ok(Some(plan))
+    }
+
+    /// The second phase, after the written files have become durable.
+    pub(crate) fn end_close(&self, plan: FlushPlan) {
+        self.end_sync(plan.end).call(&self.topic_partition);
+        Writer::lock(self).update_durability(|it| it.end_flush(plan.end, plan.end.segment));
+    }
+
+    /// Closes the log for deletion: rejects appends, detaches it from its files and fails all waiters.
+    pub(crate) fn mark_deleted(&self) {
+        {
+            let _maintenance = self.maintenance_lock.lock();
+            let _no_sync = self.sync_lock.lock();
+            let writer = Writer::lock(self);
+            self.lifecycle.advance(Stage::Deleted);
+            drop(writer);
+            // A recreated topic may soon reuse the directory.
+            for segment in self.segments.load().iter() {
+                segment.retire();
             }
         }
-        self.check_writable()?;
-        let log = self.topic_partition.clone();
-        let reason = "the journal is full".to_owned();
-        Err(Unwritable::LogFailed { log, reason })
+        if let Some((journal, key)) = self.journal() {
+            journal.remove(key);
+            self.context().sync_queue.unregister(key, self);
+        }
+        self.fail(None);
     }
 }
 
-impl SyncQueue {
-    /// Flushes all dirty logs on the calling thread. It advances no recovery point, because the caller may hold a log's
-    /// `sync_lock`.
-    fn reclaim_journal_space(&self, journal: &Journal) {
-        for log in self.dirty_logs(journal) {
-            if let Some((journal, key)) = log.journal()
-                && let Ok(None) = log.sync_dirty_segment(journal, key)
-            {
-                // The log needs a full flush on a sync thread.
-                self.push(&log);
+impl SyncTarget for Log {
+    fn partition(&self) -> &TopicPartition {
+        &self.topic_partition
+    }
+
+    fn queue(&self) -> &SyncQueue {
+        &self.context().sync_queue
+    }
+
+    fn queue_state(&self) -> &QueueState {
+        &self.queue_state
+    }
+
+    fn begin_commit(
+        &self,
+        journal: &Journal,
+        wait: bool,
+        admit: &mut dyn FnMut(u64) -> Result<(), CommitOutcome>,
+    ) -> Result<CommitPlan<'_>, CommitOutcome> {
+        let guard = if wait { Some(self.sync_lock.lock()) } else { self.sync_lock.try_lock() };
+        let _exclusion = guard.ok_or(CommitOutcome::Postponed)?;
+        // The log may have moved to another log directory since it was queued.
+        let own = self.journal().filter(|(own, _)| std::ptr::eq(Arc::as_ptr(own), journal));
+        let (_, key) = own.ok_or(CommitOutcome::ByFiles)?;
+        if self.check_writable().is_err() {
+            return Err(CommitOutcome::ByFiles);
+        }
+        let mut writer = Writer::lock(self);
+        let end = writer.end();
+        let range = writer.durability.plan_commit(end).ok_or(CommitOutcome::ByFiles)?;
+        if range.start.offset == range.end.offset {
+            return Err(CommitOutcome::Done);
+        }
+        admit(range.end.bytes.saturating_sub(range.start.bytes))?;
+        writer.durability.begin_commit();
+        writer.unflushed.clear();
+        Ok(CommitPlan {
+            fs: self.fs(),
+            key,
+            active: Arc::clone(&writer.active),
+            leader_epoch: writer.epochs.latest().map(|latest| latest.epoch),
+            range,
+            _exclusion,
+        })
+    }
+
+    fn sync_segment(&self, segment: &Segment, sync: &dyn Fn() -> io::Result<()>) -> bool {
+        let _file_guard = self.file_lock.lock();
+        // A concurrent background flush may have failed.
+        if self.check_writable().is_err() {
+            return false;
+        }
+        match isolated(sync) {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => on_sync_error(self, &(error, format!("cannot sync {segment}"))),
+            Err(panic) => {
+                let reason = format!("a panic while it was synced: {panic}");
+                self.lifecycle.fail(&self.topic_partition, &reason);
             }
         }
-        if let Err(error @ CommitError::Io { .. }) = journal.reclaim_space() {
-            journal.dir().take_offline(&error.to_string());
+        false
+    }
+
+    fn end_sync(&self, end: SyncPoint) -> Notifications {
+        let mut writer = Writer::lock(self);
+        if let Err(violation) =
+            self.offsets.check_durable_end(&writer, &self.topic_partition, end.offset)
+        {
+            let error = self.lifecycle.violate(&self.topic_partition, &violation).into();
+            return self.waiters.lock().reject_all(error);
+        }
+        let before = self.high_watermark();
+        writer.update_durability(|it| it.end_sync(end));
+        writer.publish_high_watermark();
+        let mut notifications = writer.complete_waiters(before);
+        self.waiters.lock().add_after_sync(&mut notifications);
+        notifications
+    }
+
+    /// Runs steps 1 to 3.
+    fn flush_records(&self) -> Result<SyncPoint, NotDurable> {
+        let sync_guard = self.sync_lock.lock();
+        let file_guard = self.file_lock.lock();
+        self.check_writable()?;
+        // Read this before the log's state: the fsync does not cover later frames.
+        let sequence = self.queue().journal().map_or(0, |journal| journal.last_sequence());
+        let plan = Writer::lock(self).begin_flush();
+        let segments = self.segment_list();
+        let unsynced = segments_in(
+            &segments,
+            plan.first_segment..Offset(plan.end.segment.0.saturating_add(1)),
+        );
+        if let Err(error) = self.files().sync(unsynced, &plan, &|error| on_sync_error(self, error))
+        {
+            on_sync_error(self, &error);
+            return Err(self.fail(None));
+        }
+        let notifications = self.end_sync(plan.end);
+        if let Some((journal, key)) = self.journal() {
+            journal.mark_flushed(key, sequence);
+            journal.note_durable_end(key, &self.topic_partition.topic, self.durable_end());
+        }
+        drop((file_guard, sync_guard));
+        notifications.call(&self.topic_partition);
+        Ok(plan.end)
+    }
+
+    fn sync_dirty(&self) -> Result<DirtySync, NotDurable> {
+        let Some((journal, key)) = self.journal().filter(|(it, key)| it.is_dirty(*key)) else {
+            return Ok(DirtySync::Clean);
+        };
+        let _file_guard = self.file_lock.lock();
+        // Read this before the log's state: the fsync does not cover later frames.
+        let sequence = journal.last_sequence();
+        if self.has_failed() && !self.dir().is_offline() {
+            // The entries of a failed log would otherwise fill the journal, which the other logs need.
+            match sync_segments(&self.segment_list()) {
+                Ok(()) => journal.mark_flushed(key, sequence),
+                Err(error) => on_sync_error(self, &error),
+            }
+        }
+        self.check_writable()?;
+        let writer = Writer::lock(self);
+        let Some(end) = writer.durability.point_in_durable_segment(writer.end()) else {
+            return Ok(DirtySync::NeedsFlush);
+        };
+        let active = Arc::clone(&writer.active);
+        drop(writer);
+        check_sync(self, sync_segments(&[active]))?;
+        journal.mark_flushed(key, sequence);
+        Ok(DirtySync::Synced(end))
+    }
+
+    /// Runs step 4, unless the log has been truncated since the flush.
+    fn finish_flush(&self, flushed: SyncPoint, may_block: bool) -> bool {
+        let lock = &self.maintenance_lock;
+        let Some(_maintenance) = (if may_block { Some(lock.lock()) } else { lock.try_lock() })
+        else {
+            return false;
+        };
+        let mut writer = Writer::lock(self);
+        if self.check_writable().is_err() || !writer.durability.is_current(flushed) {
+            return true;
+        }
+        let unsealed = writer.durability.unsealed();
+        if writer.durability.has_unwritten_files() {
+            if !may_block {
+                return false;
+            }
+            // A leader that has never appended has no directory yet.
+            let segments = self.segment_list();
+            let are_epochs_due =
+                writer.is_on_disk(&segments) && writer.durability.take_unwritten_epochs();
+            let epochs = are_epochs_due.then(|| writer.encode_epochs());
+            drop(writer);
+            let is_written = self
+                .files()
+                .write_after_flush(epochs.as_deref(), segments_in(&segments, unsealed.clone()));
+            writer = Writer::lock(self);
+            if !is_written {
+                if are_epochs_due {
+                    writer.durability.mark_epochs_changed();
+                }
+                return true;
+            }
+        }
+        writer.update_durability(|it| it.end_flush(flushed, unsealed.end));
+        drop(writer);
+        self.files().queue_checksums(segments_in(&self.segments.load(), unsealed));
+        true
+    }
+
+    fn flush_if_due(&self, now_ms: i64) -> Option<i64> {
+        let flush_ms = self.config.load().flush_ms;
+        // A `Writer` would mark the log as changed in every tick.
+        let due = self.state.lock().unflushed.poll(flush_ms, now_ms);
+        match due {
+            FlushDue::At(due_ms) => return Some(due_ms),
+            FlushDue::Now => self.request_sync(),
+            FlushDue::Never => {}
+        }
+        None
+    }
+
+    fn fail(&self, reason: Option<&str>) -> NotDurable {
+        if let Some(reason) = reason {
+            self.lifecycle.fail(&self.topic_partition, reason);
+        }
+        let closed = || Unwritable::Closed(self.topic_partition.clone());
+        let error = NotDurable::from(self.check_writable().err().unwrap_or_else(closed));
+        let notifications = self.waiters.lock().reject_all(error.clone());
+        notifications.call(&self.topic_partition);
+        error
+    }
+}
+
+/// Takes the directory offline after a failed fsync. If only a file descriptor was missing, the disk is healthy and only
+/// this log fails.
+pub(super) fn on_sync_error(log: &Log, (error, operation): &SyncError) {
+    let reason = format!("{operation}: {error}");
+    if is_out_of_descriptors(error) {
+        log.lifecycle.fail(&log.topic_partition, &reason);
+    } else {
+        log.dir().take_offline(&reason);
+    }
+}
+
+/// Passes the failure of an fsync to [`on_sync_error`], and returns the reason why the log is then not writable.
+pub(super) fn check_sync(log: &Log, synced: Result<(), SyncError>) -> Result<(), Unwritable> {
+    synced.or_else(|error| {
+        on_sync_error(log, &error);
+        log.check_writable()
+    })
+}
+
+/// Fsyncs the segments and invalidates the log's journal entries before a truncation, so that replay cannot restore
+/// truncated data. It publishes nothing, because these records must not count as durable. The caller holds `sync_lock`.
+pub(super) fn invalidate_journal(log: &Log) -> Result<(), Unwritable> {
+    let Some((journal, key)) = log.journal() else { return Ok(()) };
+    if journal.is_dirty(key) {
+        let _file_guard = log.file_lock.lock();
+        log.check_writable()?;
+        let sequence = journal.last_sequence();
+        let first = log.with_state(|state| state.durability.durable().segment);
+        let synced = sync_segments(segments_in(&log.segment_list(), first..Offset::MAX));
+        check_sync(log, synced.and_then(|()| log.files().sync_dir(log.path())))?;
+        journal.mark_flushed(key, sequence);
+    }
+    retry_when_full(log, journal, || {
+        journal.invalidate_all(key, &log.topic_partition.topic, Offset::ZERO)
+    })
+}
+
+/// Invalidates the journal entries of the fsynced segments below `segment_base` before they are replaced. The
+/// caller may hold `sync_lock`.
+pub(super) fn invalidate_replaced(log: &Log, segment_base: Offset) -> Result<(), Unwritable> {
+    let Some((journal, key)) = log.journal() else { return Ok(()) };
+    log.check_writable()?;
+    let topic = &log.topic_partition.topic;
+    retry_when_full(log, journal, || journal.invalidate_segments(key, topic, segment_base))
+}
+
+/// Runs `write`. If the journal is full, flushes the dirty logs and retries.
+fn retry_when_full(
+    log: &Log,
+    journal: &Journal,
+    write: impl Fn() -> Result<(), CommitError>,
+) -> Result<(), Unwritable> {
+    for _ in 0..JOURNAL_WRITE_ATTEMPTS_MAX {
+        match write() {
+            Ok(()) => return Ok(()),
+            Err(CommitError::Full) => log.context().sync_queue.reclaim_journal_space(journal),
+            Err(error) => {
+                log.context().dir.take_offline(&error.to_string());
+                break;
+            }
         }
     }
+    log.check_writable()?;
+
+    let reason = "the journal is full".to_owned();
+    Err(Unwritable::LogFailed { log: log.topic_partition.clone(), reason })
 }

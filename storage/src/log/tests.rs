@@ -29,10 +29,20 @@ use bytes::Bytes;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
+use super::writer::Writer;
 use super::*;
+use crate::append_rules::error::AppendError;
+use crate::append_rules::{AppendInfo, RequiredAcks};
+use crate::commit::SyncQueue;
 use crate::fs::{FaultyFs, Fs, MemFs, OpenMode};
-use crate::log::append::{AppendError, AppendInfo, RequiredAcks};
-use crate::log::recover::{LogRecovery, OpenLogError, OpenLogParams};
+use crate::log_state::commit_state::{CommitLimit, ReplicaRole};
+use crate::recovery::{LogRecovery, OpenLogError, OpenLogParams};
+use crate::segment::open_files::OpenFiles;
+use crate::segment_change::{ChangeError, SegmentChange};
+
+fn apply(log: &Log, change: SegmentChange<'_>) -> Result<bool, ChangeError> {
+    Maintenance::begin(log)?.apply(change)
+}
 
 /// A log directory with its disk and the checkpointed state that survives a restart.
 struct TestDisk {
@@ -110,7 +120,8 @@ impl TestDisk {
     }
 
     fn try_open(&self) -> Result<(Arc<Log>, LogRecovery), OpenLogError> {
-        Log::open(self.context(), &self.open_log()).map(|(log, done)| (log.lead_alone(0), done))
+        crate::recovery::open(self.context(), &self.open_log())
+            .map(|(log, done)| (log.lead_alone(0), done))
     }
 
     fn open(&self) -> Arc<Log> {

@@ -1,249 +1,334 @@
-//! The state behind the writer lock, and the ways to take that lock.
-//!
-//! | file | contents |
-//! |---|---|
-//! | `commit_state.rs` | the role and the high watermark |
-//! | `durability.rs` | the durable end offset, the recovery point, and the work of the next fsync |
-//! | `unflushed.rs` | `flush.messages` and `flush.ms` |
+//! The writer lock, and the steps that need it: writing batches, rolling, and publishing the offsets.
 
-pub(super) mod commit_state;
-pub(super) mod durability;
-pub(super) mod unflushed;
-
+use std::io::IoSlice;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
-use protocol_codec::{LeaderEpoch, Offset};
+use parking_lot::{Mutex, MutexGuard};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
+use storage_types::{Durability, LogConfig};
 
-use super::lifecycle::Stage;
-use super::log_end::LogEnd;
-use super::{Log, Unwritable};
-use crate::lazy_box::{LazyBox, shared_default};
-use crate::leader_epoch_cache::LeaderEpochCache;
-use crate::producer_state::ProducerStateManager;
-use crate::producer_state::eviction::ProducerCount;
-use crate::producer_state::verification::Verifications;
-use crate::segment::Segment;
-use commit_state::CommitState;
-use durability::{DirState, Durability, FlushPlan};
-use unflushed::Unflushed;
+use super::Log;
+use crate::append_rules::error::AppendError;
+use crate::append_rules::fetched::{FetchedBatch, size_of};
+use crate::append_rules::roll::{Origin, RollPolicy};
+use crate::leader_epoch_cache::EpochEndOffset;
+use crate::log_state::commit_state::ReplicaRole;
+use crate::log_state::lifecycle::{Stage, Unwritable};
+use crate::log_state::waiters::{AdvancedOffset, CommitWaiters, Notifications};
+use crate::log_state::{LogState, durability};
+use crate::partition_dir::removal::remove_segment;
+use crate::producer_state::{ProducerStateEntry, ProducerStateManager};
+use crate::producers;
+use crate::segment::{BatchInfo, Segment, SegmentError};
 
-/// The mutable state of a log, protected by the writer lock. Readers see the copies in `offsets.rs`.
-#[derive(Debug)]
-pub(super) struct Writer {
-    pub(super) active: Arc<Segment>,
-    pub(super) next_offset: Offset,
-    pub(super) commit: CommitState,
-    pub(super) durability: Durability,
-    pub(super) unflushed: Unflushed,
-    pub(super) epochs: LeaderEpochCache,
-    /// The last offset that was dropped from `epochs`, and its epoch. It is not stored.
-    pub(super) last_dropped: Option<(Offset, LeaderEpoch)>,
-    /// The start of `epochs` after they were last restored. The bucket has no earlier ones.
-    pub(super) restored_epochs_start: Offset,
-    pub(super) producers: LazyBox<ProducerStateManager>,
-    /// A truncation is in progress, and `producers` still describes the untruncated log. Another lock holder sees this
-    /// only after a failed truncation, which takes the log directory offline.
-    pub(super) has_stale_producers: bool,
-    pub(super) counted_producers: CountedProducers,
-    pub(super) verifications: Verifications,
-    /// Number of times that compaction has replaced segments.
-    pub(super) replacements: u64,
-}
-
-shared_default!(ProducerStateManager);
-
-/// One log's part of [`LogContext::producer_count`](super::LogContext::producer_count). It is updated whenever a
-/// [`WriterGuard`] is released, so it follows every change of the producer state.
-#[derive(Debug, Default)]
-pub(super) struct CountedProducers {
-    total: Arc<ProducerCount>,
-    own: usize,
-}
-
-impl CountedProducers {
-    pub(super) fn new(total: &Arc<ProducerCount>, own: usize) -> Self {
-        total.replace(0, own);
-        Self { total: Arc::clone(total), own }
-    }
-
-    fn set(&mut self, own: usize) {
-        if own != self.own {
-            self.total.replace(self.own, own);
-            self.own = own;
-        }
-    }
-}
-
-impl Drop for CountedProducers {
-    fn drop(&mut self) {
-        self.set(0);
-    }
-}
-
-/// Guard of the writer lock. Releasing it marks the log as changed. A panic while it is held fails the log, because the
+/// The guard of the writer lock. Releasing it marks the log as changed. A panic while it is held fails the log, because the
 /// state may be inconsistent.
-pub(super) struct WriterGuard<'a> {
+pub(super) struct Writer<'a> {
     log: &'a Log,
-    writer: MutexGuard<'a, Writer>,
+    state: MutexGuard<'a, LogState>,
 }
 
-impl std::ops::Deref for WriterGuard<'_> {
-    type Target = Writer;
-    fn deref(&self) -> &Writer {
-        &self.writer
+impl Deref for Writer<'_> {
+    type Target = LogState;
+
+    fn deref(&self) -> &LogState {
+        &self.state
     }
 }
 
-impl std::ops::DerefMut for WriterGuard<'_> {
-    fn deref_mut(&mut self) -> &mut Writer {
-        &mut self.writer
+impl DerefMut for Writer<'_> {
+    fn deref_mut(&mut self) -> &mut LogState {
+        &mut self.state
     }
 }
 
-impl Drop for WriterGuard<'_> {
+impl Drop for Writer<'_> {
     fn drop(&mut self) {
-        let producers = self.writer.producers.len();
-        self.writer.counted_producers.set(producers);
-        self.log.mark_changed();
+        let producers = self.state.producers.len();
+        self.state.counted_producers.set(producers);
+        self.log.set_changed(true);
         if std::thread::panicking() {
-            self.log.fail("a thread panicked while writing to it");
+            self.log
+                .lifecycle
+                .fail(&self.log.topic_partition, "a thread panicked while writing to it");
         }
     }
 }
 
 impl Log {
-    pub(super) fn lock_writer(&self) -> WriterGuard<'_> {
-        WriterGuard { log: self, writer: self.writer.lock() }
+    /// Runs `read` on the state of the log. Appends wait meanwhile.
+    pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
+        read(&self.state.lock())
     }
 
-    /// Acquires the lock without marking the log as changed. Returns `None` if the log is hung, or hangs during the wait.
-    pub(super) fn writer_unless_hung(&self) -> Option<MutexGuard<'_, Writer>> {
-        self.writer.lock_unless(|| self.is_hung())
+    /// Like [`Log::with_state`], but returns `None` if the log is hung, or hangs during the wait.
+    pub(crate) fn with_state_unless_hung<T>(&self, read: impl FnOnce(&LogState) -> T) -> Option<T> {
+        self.state.lock_unless(|| self.is_hung()).map(|state| read(&state))
     }
 
-    pub(super) fn lock_unless_hung(&self) -> Option<WriterGuard<'_>> {
-        Some(WriterGuard { log: self, writer: self.writer_unless_hung()? })
-    }
-
-    /// Runs `change` with the lock held, and returns whether it has finished. If the log is hung, `change` becomes a
-    /// job, and so runs before the log accepts its next append.
-    pub(super) fn change_or_defer(
-        self: &Arc<Self>,
-        change: impl Fn(&Arc<Self>, WriterGuard<'_>) + Copy + Send + 'static,
-    ) -> bool {
-        // The caller may hold a lock that an earlier job needs, so it must not wait if the directory has just resumed.
-        loop {
-            if let Some(writer) = self.lock_unless_hung() {
-                change(self, writer);
-                return true;
-            }
-            let log = Arc::clone(self);
-            if self.job_dir().io().defer_if_hung(move || change(&log, log.lock_writer())) {
-                return false;
-            }
+    /// Runs `change` on the producer state, unless the log has never had a producer, or is hung and `may_block` is not set.
+    /// It must only charge, age or remove producers.
+    pub(crate) fn update_producers(
+        &self,
+        may_block: bool,
+        change: impl FnOnce(&mut ProducerStateManager),
+    ) {
+        let writer = if may_block { Some(Writer::lock(self)) } else { Writer::unless_hung(self) };
+        if let Some(mut writer) = writer
+            && let Some(producers) = writer.producers.allocated_mut()
+        {
+            change(producers);
         }
     }
 
-    /// Like [`Log::lock_to_write`], but fails instead of waiting for a hung directory.
-    pub(super) fn lock_to_append(&self) -> Result<WriterGuard<'_>, Unwritable> {
-        self.check_writable()?;
-        let hung = || Unwritable::DirHung { dir: self.dir().path().display().to_string() };
-        self.check_open(self.lock_unless_hung().ok_or_else(hung)?)
+    /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
+    /// producers or leader epochs would block. Reading records does not take the lock.
+    pub fn is_blocked(&self) -> bool {
+        self.is_hung() && self.state.try_lock().is_none()
     }
 
-    /// Acquires the lock, or fails if the log is not writable.
-    pub(super) fn lock_to_write(&self) -> Result<WriterGuard<'_>, Unwritable> {
-        self.check_writable()?;
-        self.check_open(self.lock_writer())
+    /// Returns a copy of the state of all producers, or `None` if a hung disk blocks the log.
+    pub fn active_producers(&self) -> Option<Vec<ProducerStateEntry>> {
+        let state = self.state.try_lock().or_else(|| self.state.lock_unless(|| self.is_hung()))?;
+        Some(state.producers.active_producers().cloned().collect())
     }
 
-    fn check_open<'a>(&self, writer: WriterGuard<'a>) -> Result<WriterGuard<'a>, Unwritable> {
-        if self.lifecycle.stage() != Stage::Open {
-            self.check_writable()?;
-            return Err(Unwritable::Closed(self.topic_partition.clone()));
-        }
-        Ok(writer)
+    /// Returns a copy of one producer's state, if there is any.
+    pub fn producer(&self, producer_id: ProducerId) -> Option<ProducerStateEntry> {
+        self.state.lock().producers.entry(producer_id).cloned()
+    }
+
+    /// Returns the leader epoch of the batch at `offset`, if known.
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.state.lock().epochs.epoch_for_offset(offset)
+    }
+
+    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown. On a
+    /// copying leader, every epoch after that of the last batch ends at the log end offset.
+    ///
+    /// The result is only an upper bound if [`crate::tiering::is_epoch_end_unknown`], so a leader must check that first.
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
+        self.state.lock().end_offset_for_epoch(epoch)
+    }
+
+    /// Returns the epoch in which this replica is the leader, even if it has resigned, or `None` on a follower.
+    pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.state.lock().leader_epoch()
     }
 }
 
-impl Writer {
-    /// Returns the state of a log whose records are all durable.
-    pub(super) fn new(
-        active: Arc<Segment>,
-        next_offset: Offset,
-        high_watermark: Offset,
-        dir: DirState,
-    ) -> Self {
-        let end = LogEnd::of_segment(next_offset, active.base_offset(), active.size());
-        Self {
-            active,
-            next_offset,
-            commit: CommitState::new(high_watermark),
-            durability: Durability::new(end, dir),
-            unflushed: Unflushed::default(),
-            epochs: LeaderEpochCache::new(),
-            last_dropped: None,
-            restored_epochs_start: Offset::ZERO,
-            producers: LazyBox::default(),
-            has_stale_producers: false,
-            counted_producers: CountedProducers::default(),
-            verifications: Verifications::default(),
-            replacements: 0,
-        }
+impl<'a> Writer<'a> {
+    /// Takes the lock, whatever the stage of the log.
+    pub(super) fn lock(log: &'a Log) -> Self {
+        Self { log, state: log.state.lock() }
+    }
+
+    /// Takes the lock. Returns `None` if the log is hung, or hangs during the wait.
+    #[inline]
+    pub(super) fn unless_hung(log: &'a Log) -> Option<Self> {
+        Some(Self { log, state: log.state.lock_unless(|| log.is_hung())? })
+    }
+
+    /// Takes the lock, or fails if the log is not open.
+    pub(super) fn to_write(log: &'a Log) -> Result<Self, Unwritable> {
+        log.check_writable()?;
+        Self::lock(log).if_open()
+    }
+
+    /// Like [`Self::to_write`], but fails instead of waiting for a hung directory.
+    #[inline]
+    pub(super) fn to_append(log: &'a Log) -> Result<Self, Unwritable> {
+        log.check_writable()?;
+        let hung = || Unwritable::DirHung { dir: log.dir().path().display().to_string() };
+        Self::unless_hung(log).ok_or_else(hung)?.if_open()
     }
 
     #[inline]
-    pub(super) fn end(&self) -> LogEnd {
-        LogEnd::of_segment(self.next_offset, self.active.base_offset(), self.active.size())
-    }
-
-    /// Returns [`ProducerStateManager::first_unstable_offset`], or [`Offset::MAX`] if there is none.
-    pub(super) fn first_unstable(&self) -> Offset {
-        if self.has_stale_producers {
-            return Offset::ZERO;
+    fn if_open(self) -> Result<Self, Unwritable> {
+        if self.log.lifecycle.stage() != Stage::Open {
+            self.log.check_writable()?;
+            return Err(Unwritable::Closed(self.log.topic_partition.clone()));
         }
-        self.producers.first_unstable_offset().unwrap_or(Offset::MAX)
+        Ok(self)
     }
 
-    /// Records that a batch of `epoch` is appended at `offset`, which is at or after the log end offset.
-    pub(super) fn assign_epoch(&mut self, epoch: Option<LeaderEpoch>, offset: Offset) {
-        let is_first = self.has_epoch_without_records();
-        if epoch.is_some_and(|epoch| self.epochs.assign(epoch, offset)) || is_first {
-            self.durability.mark_epochs_changed();
+    /// Fails unless this replica is a follower in `epoch`, which fences the data of an earlier leader.
+    pub(super) fn if_following(self, epoch: Option<LeaderEpoch>) -> Result<Self, Unwritable> {
+        if self.commit.role() != (ReplicaRole::Follower { epoch }) {
+            return Err(Unwritable::NotFollower { log: self.log.topic_partition.clone(), epoch });
         }
+        Ok(self)
     }
 
-    /// Returns the offset from which the leader epochs are known.
-    pub(super) fn epochs_start(&self) -> Offset {
-        self.epochs.entries().first().map_or(self.next_offset, |first| first.start_offset)
-    }
-
-    /// Drops the leader epochs below `start_offset`.
-    pub(super) fn truncate_epochs_from_start(&mut self, start_offset: Offset) {
-        let last = start_offset - 1;
-        if let Some(epoch) = self.epochs.epoch_for_offset(last) {
-            self.last_dropped = Some((last, epoch));
-        }
-        if self.epochs.truncate_from_start(start_offset) {
-            self.durability.mark_epochs_changed();
+    /// Rolls a new segment if `batch` must not go into the active one.
+    #[inline]
+    pub(super) fn roll_if_due(
+        &mut self,
+        config: &LogConfig,
+        batch: &BatchInfo,
+        origin: Origin,
+        now_ms: i64,
+    ) {
+        let policy = RollPolicy { partition: &self.log.topic_partition, config };
+        if policy.is_due(&self.active, batch, origin, now_ms) {
+            self.roll();
         }
     }
 
-    /// Returns whether the latest epoch starts at the log end, because it has no records yet or all were deleted. The
-    /// checkpoint file omits such an epoch until its next record.
-    fn has_epoch_without_records(&self) -> bool {
-        self.epochs.latest().is_some_and(|latest| latest.start_offset >= self.next_offset)
+    /// Starts a new segment at the log end offset. It needs no disk space, because the next append creates the file.
+    pub(super) fn roll(&mut self) {
+        let files = self.log.files();
+        let old = Arc::clone(&self.active);
+        if old.base_offset() == self.next_offset {
+            assert_eq!(old.size(), 0, "a segment with batches ends after its base offset");
+            return;
+        }
+        let mut segments = Vec::clone(&self.log.segments.load());
+        if old.size() == 0 {
+            // The empty segment's base offset will never be used.
+            segments.pop();
+            if let Err(error) = remove_segment(files.fs(), &old) {
+                tracing::warn!(segment = %old, %error, "Failed to remove an empty segment");
+            }
+        } else {
+            files.write_producer_snapshot(self);
+        }
+        segments.push(files.new_segment(self.next_offset));
+        self.set_segments(segments);
+        self.publish_end(None);
+        // Flush the old segment and its indexes in the background.
+        self.log.request_sync();
     }
 
-    /// Encodes the leader epoch checkpoint file, which lists only epochs that have records.
-    pub(super) fn encode_epochs(&self) -> Vec<u8> {
-        self.epochs.encode_before(self.next_offset)
+    /// Replaces the segment list, and returns the old one. The last segment becomes active.
+    pub(super) fn set_segments(&mut self, segments: Vec<Arc<Segment>>) -> Arc<Vec<Arc<Segment>>> {
+        if let Some(last) = segments.last() {
+            self.active = Arc::clone(last);
+        }
+        self.log.segments.swap(Arc::new(segments))
     }
 
-    /// Starts an fsync of the log's own files. Later appends wait for the next one.
-    pub(super) fn begin_flush(&mut self) -> FlushPlan {
-        self.unflushed.clear();
-        self.durability.begin_flush(self.end())
+    /// Loads the active segment's transaction index, so that an entry can be added.
+    pub(super) fn prepare_for_marker(&self) -> Result<(), SegmentError> {
+        let files = self.log.files();
+        let segments = self.log.segments.load();
+        producers::ensure_txn_index(
+            files.fs(),
+            files.path(),
+            &segments,
+            segments.len().saturating_sub(1),
+        )?;
+        self.active.make_aborted_writable().map_err(|error| self.active.io_error(error))
+    }
+
+    /// Appends as many of the fetched `batches` as fit into one segment, with one write. `bytes` starts with the first
+    /// batch. Returns the appended batches and the number of their records.
+    pub(super) fn append_run<'b>(
+        &mut self,
+        batches: &'b [FetchedBatch],
+        bytes: &[u8],
+        config: &LogConfig,
+        now_ms: i64,
+    ) -> Result<(&'b [FetchedBatch], u64), AppendError> {
+        let mut infos = batches.iter().map(|batch| batch.info);
+        let Some(first) = infos.next() else { return Ok((batches, 0)) };
+        self.roll_if_due(config, &first, Origin::Copy, now_ms);
+        let policy = RollPolicy { partition: &self.log.topic_partition, config };
+        let (run, _) =
+            batches.split_at(1 + policy.count_fitting_after(&first, &self.active, infos, now_ms));
+
+        let previous_end = self.log.log_end_offset();
+        if run.iter().any(|batch| batch.marker.is_some()) {
+            self.prepare_for_marker()?;
+        }
+        let infos: Vec<_> = run.iter().map(|batch| batch.info).collect();
+        let mut parts = [IoSlice::new(bytes.get(..size_of(run)).unwrap_or_default())];
+        self.log.files().write_parts(self, &mut parts, &infos, config)?;
+        run.iter().for_each(|batch| self.apply_fetched_batch(batch));
+        let records = self.note_unflushed(run, now_ms);
+        self.sync_if_required(previous_end, config);
+        self.publish_end(
+            infos.last().map(|last| (last.base_offset, self.active.size() - last.size)),
+        );
+        Ok((run, records))
+    }
+
+    /// Queues an fsync if the config requires one before the new batches from `offset` on are acknowledged. They must not
+    /// be published yet.
+    #[inline]
+    pub(super) fn sync_if_required(&mut self, offset: Offset, config: &LogConfig) {
+        if config.durability == Durability::Fsync || self.unflushed.is_full(config) {
+            self.durability.require_sync(offset);
+            self.log.request_sync();
+        }
+    }
+
+    /// Schedules `flush.ms` after an append.
+    #[inline]
+    pub(super) fn after_append(&mut self, bytes: u64, config: &LogConfig, now_ms: i64) {
+        self.log.context().dir.note_appended(bytes);
+        if let Some(due_ms) = self.unflushed.schedule(config.flush_ms, now_ms) {
+            self.log.context().sync_queue.timer().add(due_ms, self.log.this.clone());
+        }
+    }
+
+    /// Publishes the log end and the high watermark. `last_batch` is the offset and file position of an appended batch.
+    #[inline]
+    pub(super) fn publish_end(&mut self, last_batch: Option<(Offset, u64)>) {
+        self.log.offsets.publish_end(self, last_batch);
+        self.publish_high_watermark();
+    }
+
+    /// Advances the high watermark as far as possible, and publishes it.
+    #[inline]
+    pub(super) fn publish_high_watermark(&mut self) {
+        let log = self.log;
+        if let Err(violation) = log.offsets.publish_high_watermark(self, &log.topic_partition) {
+            log.lifecycle.violate(&log.topic_partition, &violation);
+        }
+    }
+
+    /// Applies `change` to the durable part of the log, and publishes the result.
+    pub(super) fn update_durability(&mut self, change: impl FnOnce(&mut durability::Durability)) {
+        change(&mut self.durability);
+        self.log.offsets.publish_durability(self);
+    }
+
+    /// Releases the lock after the high watermark or the durable end offset has been published, and returns the callbacks
+    /// that are due. `before` is the previous high watermark.
+    pub(super) fn complete_waiters(self, before: Offset) -> Notifications {
+        let log = self.log;
+        let has_advanced = log.high_watermark() > before;
+        let mut waiters = log.waiters.lock();
+        waiters.set_sole_replica(self.commit.is_sole_replica());
+        drop(self);
+        waiters.complete(log.high_watermark(), log.durable_end(), has_advanced)
+    }
+
+    /// Deletes the local records before `offset`. Their segments stay until retention removes them.
+    pub(super) fn advance_start(&mut self, offset: Offset) {
+        assert!(offset <= self.next_offset, "the log start offset exceeds the log end offset");
+        if offset > self.log.start.get().local() {
+            self.log.start.update(|offsets| offsets.advance_local(offset));
+            self.on_start_changed();
+        }
+    }
+
+    /// Drops the leader epochs below the log start offset, and calls the listener.
+    pub(super) fn on_start_changed(&mut self) {
+        let log = self.log;
+        let local = log.stored_start_offset();
+        let remote = || log.remote().map_or(Offset::ZERO, |range| range.start_offset.min(local));
+        self.truncate_epochs_from_start(if log.is_tiered() { remote() } else { local });
+        notify_start_listener(&log.waiters);
+    }
+}
+
+/// Reports that the log start offset has advanced.
+pub(super) fn notify_start_listener(waiters: &Mutex<CommitWaiters>) {
+    let listener = waiters.lock().listener();
+    if let Some(listener) = listener {
+        listener(AdvancedOffset::LogStart);
     }
 }

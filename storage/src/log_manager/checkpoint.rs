@@ -12,8 +12,8 @@ use crate::files::checkpoint::offsets::{
     REPLICATION_CHECKPOINT,
 };
 use crate::journal::PartitionKey;
-use crate::log::recover::OpenLogParams;
-use crate::{Log, TopicPartition};
+use crate::recovery::OpenLogParams;
+use crate::{Log, TopicPartition, tiering};
 
 impl LogManager {
     /// Returns whether a checkpoint file is being written.
@@ -45,7 +45,7 @@ impl LogManager {
                 let logs = self.logs.read();
                 offsets.retain(|partition, _| {
                     let entry = logs.by_partition.get(partition).filter(|it| it.dir == index);
-                    entry.is_none_or(|entry| entry.log.needs_start_checkpoint())
+                    entry.is_none_or(|entry| entry.log.start_offsets().needs_checkpoint())
                 });
                 offsets
             });
@@ -160,7 +160,7 @@ impl LogManager {
     /// Checkpoints the high watermarks as the tick does, but leaves the other work for the next tick.
     #[cfg(test)]
     pub(crate) fn checkpoint_high_watermarks(&self) {
-        self.take_changed_logs().iter().for_each(|log| log.mark_changed());
+        self.take_changed_logs().iter().for_each(|log| log.set_changed(true));
         self.update_high_watermarks();
     }
 }
@@ -237,7 +237,8 @@ fn entry_of(log: &Log, offset: Offset) -> OffsetEntry {
 fn high_watermark_entry(log: &Log, previous: &Offsets) -> Option<OffsetEntry> {
     let checkpointed =
         previous.get(log.topic_partition()).and_then(|it| it.offset_for(log.topic_id()));
-    log.high_watermark_to_checkpoint(checkpointed).map(|offset| entry_of(log, offset))
+    log.with_state(|state| state.commit.to_checkpoint(checkpointed, log.durable_end()))
+        .map(|offset| entry_of(log, offset))
 }
 
 impl LogTable {
@@ -261,7 +262,10 @@ impl LogTable {
     /// would conclude from those epochs that the first segment is missing.
     fn log_start_offsets(&self, index: usize, is_closed: bool) -> Vec<(Arc<Log>, Offset)> {
         self.logs_in(index)
-            .filter(|log| log.needs_start_checkpoint() || is_closed && log.has_remote_epochs())
+            .filter(|log| {
+                log.start_offsets().needs_checkpoint()
+                    || is_closed && tiering::has_remote_epochs(log)
+            })
             .map(|log| (Arc::clone(log), log.stored_start_offset()))
             .collect()
     }

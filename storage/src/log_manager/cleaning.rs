@@ -17,14 +17,14 @@ use super::LogManager;
 use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
 use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
-use crate::cleaner::{CleanerStatus, thread_limits, usable_cleaner_threads};
+use crate::cleaner::{CleanerStatus, log_summary, thread_limits, usable_cleaner_threads};
 use crate::clock_reading::ClockReading;
 use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::log::Log;
 use crate::log_manager::cleaner_threads::{self, CleanerClock};
 use crate::threads::{StopSignal, ThreadGroup};
-use crate::{RateLimiter, TopicPartition};
+use crate::{RateLimiter, TopicPartition, repair};
 
 /// Delay before compaction of a log is retried after the disk was full.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
@@ -131,10 +131,10 @@ impl LogManager {
     /// Segment deletions are made durable first. Otherwise uncompacted records before the log start offset could
     /// reappear after a crash and count as clean.
     fn update_first_dirty_offset(&self, log: &Log, offset: Offset) {
-        if !log.sync_partition_dir() {
+        if !log_summary::sync_partition_dir(log) {
             return;
         }
-        log.store_compacted_offset(offset);
+        log_summary::store_compacted_offset(log, offset);
         log.set_first_dirty_offset(offset);
         if let Some((index, dir)) = self.dir_of(log) {
             self.write_cleaner_offsets(index, dir);
@@ -185,7 +185,7 @@ impl LogManager {
     ) -> Option<CleanedStats> {
         let log = self.get(partition)?;
         let now = clock.read();
-        let range = cleanable(&log.cleaner_summary(now.wall_ms).ok()?, now);
+        let range = cleanable(&log_summary::cleaner_summary(&log, now.wall_ms).ok()?, now);
         let selected = LogToClean { log, range, delay_ms: 0 };
         if range.cleanable_bytes == 0 {
             return None;
@@ -218,14 +218,14 @@ impl LogManager {
         {
             let config = log.config();
             // The active segment alone is never cleaned.
-            if log.segment_count() < 2 || log.failure().is_some() || state.should_skip(&log) {
+            if log.segment_list().len() < 2 || log.failure().is_some() || state.should_skip(&log) {
                 continue;
             }
             // Compaction would make the loss of a damaged segment's records permanent.
-            if log.is_under_repair() {
+            if repair::is_under_repair(&log) {
                 continue;
             }
-            match isolated(|| log.cleaner_summary(now.wall_ms)) {
+            match isolated(|| log_summary::cleaner_summary(&log, now.wall_ms)) {
                 Ok(Ok(facts)) => {
                     let range = cleanable(&facts, now);
                     if range.invalid_checkpoint.is_some() {
@@ -235,7 +235,7 @@ impl LogManager {
                     ranges.push((range, config.min_cleanable_dirty_ratio));
                     logs.push(log);
                 }
-                Ok(Err(_)) if log.is_under_repair() => {}
+                Ok(Err(_)) if repair::is_under_repair(&log) => {}
                 Ok(Err(error)) => state.mark_uncleanable(&log, &error.to_string()),
                 Err(panic) => state.mark_uncleanable(&log, &panic.message),
             }
@@ -300,7 +300,9 @@ impl LogManager {
                 log.dir().handle_write_error(source, &format!("cleaning of {partition}"));
                 self.postpone(log, error, now_ms);
             }
-            CleanError::Segment(_) if log.is_under_repair() => self.postpone(log, error, now_ms),
+            CleanError::Segment(_) if repair::is_under_repair(log) => {
+                self.postpone(log, error, now_ms)
+            }
             CleanError::Segment(_) | CleanError::Invariant(_) => {
                 self.mark_uncleanable(log, &error.to_string())
             }
@@ -335,7 +337,10 @@ impl LogManager {
             let in_dir = state.uncleanable.values().filter(|(_, dir)| dir == path);
             let logs: Vec<Arc<Log>> = in_dir.filter_map(|(log, _)| log.upgrade()).collect();
             let bytes = logs.iter().filter_map(|log| {
-                Some(cleanable(&log.cleaner_summary(now_ms).ok()?, now_ms).cleanable_bytes)
+                Some(
+                    cleanable(&log_summary::cleaner_summary(log, now_ms).ok()?, now_ms)
+                        .cleanable_bytes,
+                )
             });
             status.uncleanable.push((path.to_owned(), logs.len(), bytes.sum()));
         }

@@ -21,6 +21,7 @@ use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::fs::is_out_of_space;
 use crate::log::Log;
+use crate::log_state::durability::DirState;
 use crate::random_id::random_uuid;
 
 /// A renamed partition directory that is scheduled for removal.
@@ -99,7 +100,7 @@ impl LogManager {
         disposal: Disposal,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
         // During a switch to another log directory, either disk can block the log.
-        let hung = location.log.as_ref().and_then(|log| log.hung_dir());
+        let hung = location.log.as_ref().filter(|log| log.is_hung()).map(|log| log.job_dir());
         let is_hung = |dir: &ManagedDir| hung.is_some_and(|hung| Arc::ptr_eq(hung, dir.log_dir()));
         let index = self.dirs.iter().position(is_hung).or(location.dir);
         let manager = Arc::clone(self);
@@ -137,7 +138,10 @@ impl LogManager {
             log.mark_deleted();
             // The log may have moved to another log directory since it was located.
             (dir, path) = (self.dir_of(log).map(|(_, dir)| dir), log.path());
-            is_unsynced |= log.is_dir_unsynced();
+            is_unsynced |= log.with_state(|state| {
+                state.durability.dir() == DirState::Unsynced
+                    && state.is_on_disk(&log.segment_list())
+            });
             delay_ms = log.config().file_delete_delay_ms;
         }
         let renamed = dir.map(|dir| match disposal {

@@ -60,7 +60,7 @@ impl LogManager {
         if logs.duplicates.remove(partition).is_some() {
             logs.failed.remove(partition);
             // A tick may have dropped the unregistered log from the changed logs. Claiming it adds it again.
-            kept.log.clear_changed();
+            kept.log.set_changed(false);
             logs.insert(partition.clone(), kept);
         }
         drop(logs);

@@ -17,12 +17,12 @@ use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
 use super::{LogManager, LogManagerConfig, LogTable, ManagedDir};
+use crate::commit::flush_timer::FlushTimer;
+use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, JournalError, JournalStartup};
-use crate::log::LogContext;
-use crate::log::flush_timer::FlushTimer;
-use crate::log::sync_queue::{SyncQueue, SyncThreads};
+use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
 

@@ -1,11 +1,10 @@
 //! Loads one log directory: lists its partitions, reads its checkpoints and opens its logs on several threads.
 
-use std::io;
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
+use std::{io, thread};
 
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
@@ -25,8 +24,7 @@ use crate::files::clean_shutdown;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::DirEntry;
 use crate::isolate::isolated;
-use crate::log::Log;
-use crate::log::recover::OpenLogError;
+use crate::recovery::OpenLogError;
 use crate::segment::SegmentError;
 
 /// The state of loading one log directory.
@@ -214,12 +212,13 @@ impl DirLoader<'_> {
         open.durable_end = open.durable_end.max(open.recovery_point);
         open.clean_shutdown = self.is_clean;
         open.sync_later = self.sync_later;
-        let (log, recovery) = Log::open(self.dir.context.clone(), &open).map_err(|error| {
-            if is_io(&error) {
-                self.fail(&error.to_string());
-            }
-            FailedLog { is_damaged: error.is_damage(), ..failed(topic_id, error.to_string()) }
-        })?;
+        let (log, recovery) =
+            crate::recovery::open(self.dir.context.clone(), &open).map_err(|error| {
+                if is_io(&error) {
+                    self.fail(&error.to_string());
+                }
+                FailedLog { is_damaged: error.is_damage(), ..failed(topic_id, error.to_string()) }
+            })?;
         if let Some(topic_id) = topic_id {
             log.set_topic_id(topic_id);
         }

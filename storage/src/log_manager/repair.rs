@@ -21,11 +21,10 @@ use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{Fs, OpenMode};
 use crate::journal::JOURNAL_FILE;
-use crate::log::Log;
-use crate::log::read::LogSlices;
-use crate::log::recover::{OpenLogError, OpenLogParams, salvage};
-use crate::log::repair::RepairLogError;
-use crate::log::repair::unopened::{self, Hole};
+use crate::log_segments::LogSlices;
+use crate::recovery::holes::Hole;
+use crate::recovery::{OpenLogError, OpenLogParams, holes, salvage};
+use crate::segment_change::ChangeError;
 
 /// The records that reopening a damaged log may lose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,12 +104,18 @@ impl LogManager {
     ///
     /// # Errors
     /// Fails on an I/O error, or if the log directory is hung.
-    pub fn find_hole(&self, request: &Reopening) -> Result<Option<Hole>, RepairLogError> {
+    pub fn find_hole(&self, request: &Reopening) -> Result<Option<Hole>, ChangeError> {
         let Some(dir) = self.dir_of_damaged(&request.partition) else { return Ok(None) };
         if dir.log_dir().is_hung() {
-            return Err(RepairLogError::DiskUnavailable);
+            return Err(ChangeError::DiskUnavailable);
         }
-        Ok(run_blocking(Latency::Long, || Hole::find(dir.fs(), &dir.reopen_params(request)))?)
+        run_blocking(Latency::Long, || Hole::find(dir.fs(), &dir.reopen_params(request))).map_err(
+            |source| ChangeError::Io {
+                action: "repair",
+                log: request.partition.to_string(),
+                source,
+            },
+        )
     }
 
     /// Fills `hole` with the `records` that another replica has from [`Hole::offset`] on, and returns whether they were
@@ -123,8 +128,9 @@ impl LogManager {
         request: Reopening,
         hole: Hole,
         records: Bytes,
-    ) -> Result<bool, RepairLogError> {
+    ) -> Result<bool, ChangeError> {
         let Some(dir) = self.dir_of_damaged(&request.partition) else { return Ok(false) };
+        let log = request.partition.to_string();
         let manager = Arc::clone(self);
         let job = move || {
             let dir = manager.dir_of_damaged(&request.partition).filter(|_| !manager.is_closed());
@@ -132,7 +138,11 @@ impl LogManager {
             let patched = hole.patch(dir.fs(), &dir.reopen_params(&request), &records);
             patched.inspect_err(|it| dir.log_dir().handle_write_error(it, "repair of a log"))
         };
-        Ok(dir.log_dir().io().run_job(job).ok_or(RepairLogError::DiskUnavailable)??)
+        dir.log_dir()
+            .io()
+            .run_job(job)
+            .ok_or(ChangeError::DiskUnavailable)?
+            .map_err(|source| ChangeError::Io { action: "repair", log, source })
     }
 
     /// Returns verified batches from `offset` on that no read of a [`Log`] returns: those of a damaged log, those before
@@ -160,8 +170,7 @@ impl LogManager {
             && let Some(dir) = self.dirs.get(index).filter(|dir| !dir.log_dir().is_hung())
         {
             let path = dir.log_dir().path().join(partition.dir_name());
-            let read =
-                || unopened::read_intact(dir.fs(), &path, reads_segments, (offset, max_bytes));
+            let read = || holes::read_intact(dir.fs(), &path, reads_segments, (offset, max_bytes));
             slices.regions.extend(run_blocking(Latency::Long, read)?);
         }
         Ok(slices)
@@ -202,15 +211,15 @@ impl LogManager {
         let opened = match allowed_loss {
             AllowedLoss::Tail => {
                 partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
-                Log::open_truncated(&dir.context, &open, request.is_last_copy)
+                salvage::open_truncated(&dir.context, &open, request.is_last_copy)
             }
             AllowedLoss::UncopiedEnd if dir.is_live_copy => {
-                Log::open_copied(&dir.context, &open, request.is_last_copy)
+                salvage::open_copied(&dir.context, &open, request.is_last_copy)
             }
             AllowedLoss::Nothing
                 if salvage::replace_lost_segments(dir.fs(), &path)? || request.is_patched =>
             {
-                Log::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
+                crate::recovery::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
             }
             AllowedLoss::UncopiedEnd | AllowedLoss::Nothing => return Ok(false),
         };
@@ -226,7 +235,7 @@ impl LogManager {
             log.mark_deleted();
             return Ok(false);
         }
-        log.clear_changed();
+        log.set_changed(false);
         let entry = LogEntry { log, topic_id: Some(*topic_id), dir: index, is_claimed: false };
         logs.insert(partition.clone(), entry);
         drop(logs);

@@ -6,9 +6,9 @@ use std::thread;
 
 use super::parallel::for_each;
 use super::{LogManager, ManagedDir};
+use crate::commit::target::SyncTarget;
 use crate::files::clean_shutdown;
-use crate::log::Log;
-use crate::log::close::CloseError;
+use crate::log::{CloseError, Log};
 
 /// Minimum number of threads per log directory that fsync and close logs. They mostly wait for the disk, and the file
 /// system batches concurrent fsyncs.
@@ -100,7 +100,7 @@ fn close_logs(dir: &ManagedDir, logs: Vec<Arc<Log>>, threads: usize) -> bool {
     for (log, plan) in closing {
         match plan {
             Some(plan) if synced => log.end_close(plan),
-            Some(_) => drop(log.fail_waiters()),
+            Some(_) => drop(log.fail(None)),
             None => {}
         }
     }

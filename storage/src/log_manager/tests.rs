@@ -27,10 +27,10 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use super::*;
+use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::files::checkpoint::offsets::{OffsetEntry, Offsets};
 use crate::fs::{FaultyFs, MemFs};
-use crate::log::append::RequiredAcks;
 
 const EPOCH: i64 = 17;
 

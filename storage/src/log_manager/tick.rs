@@ -11,12 +11,13 @@ use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::writeback::Writeback;
 use super::{LogManager, LogManagerConfig};
 use crate::clock_reading::ClockReading;
+use crate::idle_producers::evict_longest_idle;
 use crate::isolate::catch_panic;
 use crate::log::Log;
-use crate::log::idle_producers::evict_longest_idle;
-use crate::log::retention::RetentionError;
 use crate::producer_state::eviction::CHECKS_PER_MIN_IDLE_TIME;
+use crate::segment_change::ChangeError;
 use crate::threads::ThreadGroup;
+use crate::{idle_producers, retention};
 
 const SPACE_INTERVAL_MS: i64 = 10_000;
 /// Maximum delay of the first retention check after startup, as in Kafka. Otherwise a node that restarts more often
@@ -114,7 +115,7 @@ impl LogManager {
             let changed = mem::take(&mut *dir.log_dir().changed_logs().lock());
             let logs = self.logs.read();
             for entry in changed.iter().filter_map(|partition| logs.by_partition.get(partition)) {
-                entry.log.clear_changed();
+                entry.log.set_changed(false);
                 if entry.is_claimed {
                     claimed.push(Arc::clone(&entry.log));
                 }
@@ -130,17 +131,17 @@ impl LogManager {
     /// Runs the idle check if it is due, and evicts idle producers beyond the limits of a partition and of the broker.
     fn evict_producers(&self, changed: &[Arc<Log>], now: ClockReading) {
         let is_check_due = self.schedule.lock().idle_producers.is_due(now.monotonic_ms);
-        changed.iter().for_each(Log::limit_producers);
+        changed.iter().for_each(idle_producers::limit_producers);
         let count = &self.producer_count;
         let has_work = count.get() > if is_check_due { 0 } else { count.target() };
         let logs = if has_work { self.claimed_logs(|_| true) } else { Vec::new() };
         for log in logs.iter().filter(|_| is_check_due) {
-            log.check_idle_producers();
-            log.limit_producers();
+            idle_producers::check_idle_producers(log);
+            idle_producers::limit_producers(log);
         }
         evict_longest_idle(&logs, count.get(), count.target());
         if count.exceeds_max(0) {
-            logs.iter().for_each(|log| log.evict_stale_producers(now));
+            logs.iter().for_each(|log| idle_producers::evict_stale_producers(log, now));
         }
         count.finish_eviction();
     }
@@ -156,11 +157,13 @@ impl LogManager {
         log.tick(now.wall_ms);
         if producers {
             let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
-            log.remove_expired_producers(now, expiration_ms);
+            idle_producers::remove_expired_producers(log, now, expiration_ms);
         }
         (retention || log.dir().needs_space())
             && !log.dir().is_offline()
-            && log.prepare_retention(now).inspect_err(|error| warn_of(log, error)).unwrap_or(false)
+            && retention::prepare_retention(log, now)
+                .inspect_err(|error| warn_of(log, error))
+                .unwrap_or(false)
     }
 
     /// Each deletion waits for several fsyncs. It gets as many threads as the commits, because on a saturated volume a
@@ -168,7 +171,7 @@ impl LogManager {
     fn delete_segments(&self, logs: Vec<Arc<Log>>, now: ClockReading) {
         for_each(logs, self.config.sync_threads_per_data_dir, |log| {
             catch_panic(format_args!("retention of {}", log.topic_partition()), || {
-                if let Err(error) = log.apply_retention(now) {
+                if let Err(error) = retention::apply_retention(&log, now) {
                     warn_of(&log, &error);
                 }
                 // Files without a delay must not wait for the next pass.
@@ -258,7 +261,7 @@ impl LogManager {
     }
 }
 
-fn warn_of(log: &Log, error: &RetentionError) {
+fn warn_of(log: &Log, error: &ChangeError) {
     tracing::warn!(log = %log.topic_partition(), %error, "Failed to delete old segments");
 }
 

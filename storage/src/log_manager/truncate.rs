@@ -10,13 +10,14 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::parallel::for_each;
 use super::{LogManager, ManagedDir};
-use crate::log::Log;
-use crate::log::truncate::TruncateError;
+use crate::log::{Log, LogJob, Maintenance};
+use crate::segment_change::ChangeError;
+use crate::truncation;
 
 /// Number of logs that are truncated concurrently. The threads mostly wait for the disk.
 const TRUNCATE_THREADS: usize = 8;
 
-/// A request to truncate a log; see [`crate::LogJob::truncate_to`].
+/// A request to truncate a log; see [`truncation::truncate_to`].
 #[derive(Clone, Debug)]
 pub struct Truncation {
     pub log: Arc<Log>,
@@ -34,7 +35,7 @@ impl LogManager {
         self: &Arc<Self>,
         mut truncations: Vec<Truncation>,
         is_stale: impl Fn() -> bool + Clone + Send + 'static,
-    ) -> Vec<(Arc<Log>, Result<bool, TruncateError>)> {
+    ) -> Vec<(Arc<Log>, Result<bool, ChangeError>)> {
         let mut results = Vec::new();
         while let Some(dir) = truncations.first().map(|first| Arc::clone(first.log.job_dir())) {
             let is_in_dir = |item: &mut Truncation| Arc::ptr_eq(item.log.job_dir(), &dir);
@@ -50,11 +51,11 @@ impl LogManager {
     fn truncate_all(
         &self,
         truncations: Vec<Truncation>,
-    ) -> Vec<(Arc<Log>, Result<bool, TruncateError>)> {
+    ) -> Vec<(Arc<Log>, Result<bool, ChangeError>)> {
         // A log may have moved to another directory while the job was queued.
         self.dirs.iter().for_each(|dir| dir.prepare_truncations(&truncations));
         for_each(truncations, TRUNCATE_THREADS, |Truncation { log, offset, leader_epoch }| {
-            let result = log.in_job().truncate_to(offset, leader_epoch);
+            let result = truncation::truncate_to(LogJob(&log), offset, leader_epoch);
             (log, result)
         })
     }
@@ -73,15 +74,21 @@ impl ManagedDir {
         }
         let ends = in_dir
             .iter()
-            .map(|truncation| truncation.log.prepare_truncation(truncation.offset))
+            .map(|Truncation { log, offset, .. }| {
+                (log.topic_partition().clone(), Maintenance::prepare_truncation(log, *offset))
+            })
             .collect::<Vec<_>>();
         // After a failure here, each log retries the write and reports the error itself.
         if !self.log_dir().lower_recovery_points(self.fs(), &ends) {
             return;
         }
         let Some(journal) = self.context.sync_queue.journal() else { return };
-        let keys: Vec<_> =
-            in_dir.iter().filter_map(|truncation| truncation.log.journal_key()).collect();
+        let keys: Vec<_> = in_dir
+            .iter()
+            .filter_map(|Truncation { log, .. }| {
+                Some((log.journal()?.1, Arc::clone(&log.topic_partition().topic)))
+            })
+            .collect();
         if let Err(error) = journal.invalidate_many(&keys) {
             tracing::debug!(%error, "Failed to invalidate the journal entries of several logs at once");
         }

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::{LogManager, ManagedDir};
+use crate::checkpoint;
+use crate::checkpoint::SAVE_BYTES_MIN;
 use crate::isolate::catch_panic;
 use crate::log::Log;
-use crate::log::checkpoint::SAVE_BYTES_MIN;
 
 /// The time between two checks for new bytes while the directory is busy.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
@@ -96,11 +97,12 @@ impl LogManager {
     /// Returns the logs that have enough new bytes for a checkpoint, with the most bytes first.
     fn logs_to_checkpoint(&self, index: usize) -> Vec<Arc<Log>> {
         let table = self.logs.read();
-        let large =
-            table.logs_in(index).filter(|log| log.bytes_since_checkpoint() >= SAVE_BYTES_MIN);
+        let large = table
+            .logs_in(index)
+            .filter(|log| checkpoint::bytes_since_checkpoint(log) >= SAVE_BYTES_MIN);
         let mut logs: Vec<_> = large.cloned().collect();
         drop(table);
-        logs.sort_by_cached_key(|log| Reverse(log.bytes_since_checkpoint()));
+        logs.sort_by_cached_key(|log| Reverse(checkpoint::bytes_since_checkpoint(log)));
         logs
     }
 
@@ -125,12 +127,13 @@ impl LogManager {
     ) {
         for log in logs.iter().take_while(|_| self.is_in_service(dir)) {
             catch_panic(format_args!("the checkpoint of {}", log.topic_partition()), || {
-                if log.advance_checkpoint(interval_bytes) < Some(overdue_bytes) || budget_bytes == 0
+                if checkpoint::advance_checkpoint(log, interval_bytes) < Some(overdue_bytes)
+                    || budget_bytes == 0
                 {
                     return;
                 }
-                budget_bytes = budget_bytes.saturating_sub(log.bytes_since_checkpoint());
-                if let Err(error) = log.checkpoint() {
+                budget_bytes = budget_bytes.saturating_sub(checkpoint::bytes_since_checkpoint(log));
+                if let Err(error) = checkpoint::checkpoint(log) {
                     tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
                 }
             });

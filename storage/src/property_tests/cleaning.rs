@@ -14,7 +14,8 @@ use super::steps::{ConcurrentStep, LogStep, PARTITIONS};
 use super::world::{Partition, World};
 use crate::Log;
 use crate::cleaner::choose::cleanable;
-use crate::log::locks::FreeLocks;
+use crate::cleaner::log_summary;
+use crate::log::testing::FreeLocks;
 use crate::threads::StopSignal;
 
 impl World {
@@ -131,7 +132,7 @@ impl World {
 
 /// Returns the cleanable bytes, or `None` if the disk fails.
 fn dirty_bytes(log: &Log, now_ms: i64) -> Option<u64> {
-    Some(cleanable(&log.cleaner_summary(now_ms).ok()?, now_ms).cleanable_bytes)
+    Some(cleanable(&log_summary::cleaner_summary(&log, now_ms).ok()?, now_ms).cleanable_bytes)
 }
 
 impl LogModel {

@@ -18,9 +18,9 @@ use super::runner::{Cases, try_property};
 use super::steps::{LogStep, ProducerKind};
 use crate::AbortedTxn;
 use crate::cleaner::filter::{BatchFilter, FilterRules, Retained};
+use crate::cleaner::log_summary::LastRecord;
 use crate::cleaner::offset_map::OffsetMap;
 use crate::cleaner::transactions::CleanedTransactions;
-use crate::log::cleaning::LastRecord;
 
 const CASES: Cases = Cases { short: 2_000, long: 2_000 };
 

@@ -19,7 +19,8 @@ use super::steps::{
 };
 use super::world::World;
 use crate::log::Log;
-use crate::log::timestamps::TimestampLookup;
+use crate::timestamps;
+use crate::timestamps::TimestampLookup;
 
 const GROWING: Weights = Weights { checkpoint: 1, restart: 0, ..Weights::EVEN };
 
@@ -121,9 +122,11 @@ fn run_query(log: &Log, query: ReadQuery) -> ReadResult {
             ReadResult::Committed(read.slices.to_bytes().unwrap(), aborted.collect())
         }
         ReadQuery::Time(timestamp) => {
-            ReadResult::Offset(log.offset_for_timestamp(timestamp).unwrap())
+            ReadResult::Offset(timestamps::offset_for_timestamp(&log, timestamp).unwrap())
         }
-        ReadQuery::LatestTime => ReadResult::Offset(log.max_timestamp_offset().unwrap()),
+        ReadQuery::LatestTime => {
+            ReadResult::Offset(timestamps::max_timestamp_offset(&log).unwrap())
+        }
     }
 }
 

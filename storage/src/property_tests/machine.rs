@@ -36,7 +36,7 @@ pub(super) struct Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.manager.logs().iter().for_each(|log| log.sync_queue().abandon());
+        self.manager.logs().iter().for_each(|log| log.context().sync_queue.abandon());
     }
 }
 

@@ -9,8 +9,8 @@ use protocol_codec::records::split_batches;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::compaction_model::{CompactionModel, Transactions};
-use crate::Log;
-use crate::log::retention::DeleteRecordsError;
+use crate::log::DeleteRecordsError;
+use crate::{Log, timestamps};
 
 pub(super) const IDEMPOTENT_PRODUCER: i64 = 5;
 pub(super) const TRANSACTIONAL_PRODUCER: i64 = 6;
@@ -319,7 +319,7 @@ impl LogModel {
         let records: Vec<_> = records.filter(|(offset, _)| *offset >= self.start).collect();
         for timestamp in [0, 300] {
             let expected = records.iter().find(|(_, found)| *found >= timestamp);
-            let found = log.offset_for_timestamp(timestamp).unwrap();
+            let found = timestamps::offset_for_timestamp(&log, timestamp).unwrap();
             assert_eq!(found.map(|found| (found.offset, found.timestamp)), expected.copied());
         }
     }

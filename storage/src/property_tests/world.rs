@@ -15,13 +15,13 @@ use super::model::{
 };
 use super::power::Power;
 use super::steps::{LogStep, PARTITIONS, ProducerKind};
-use crate::TransactionVersion;
+use crate::append_rules::EndTransaction;
+use crate::commit::CommitPath;
 use crate::fs::PowerFailure;
-use crate::log::retention::DeleteRecordsError;
-use crate::log::sync_queue::CommitPath;
-use crate::log::transactions::EndTransaction;
+use crate::log::DeleteRecordsError;
 use crate::{
-    AppendInfo, CreateLogError, Log, LogConfig, Placement, RequiredAcks, TopicPartition, Truncation,
+    AppendInfo, CreateLogError, Log, LogConfig, Placement, RequiredAcks, TopicPartition,
+    TransactionVersion, Truncation, retention,
 };
 
 const BROKER_EPOCH: i64 = 17;
@@ -284,7 +284,7 @@ impl World {
     /// Runs all queued fsyncs.
     pub(super) fn sync(&self, path: CommitPath) {
         for partition in &self.partitions {
-            partition.log.sync_queue().run_pending_by(path);
+            partition.log.context().sync_queue.run_pending_by(path);
         }
     }
 
@@ -356,7 +356,7 @@ impl World {
         let Partition { log, model, .. } = &self.partitions[at];
         let config = self.machine.log_config();
         log.update_config(LogConfig { retention_bytes, ..config.clone() });
-        let deleted = log.delete_old_segments(self.now_ms);
+        let deleted = retention::delete_old_segments(&log, self.now_ms);
         self.tolerate(at, deleted);
         log.update_config(config);
         let start = log.log_start_offset();

@@ -11,7 +11,7 @@ use storage_types::AbortedTxn;
 use super::ObjectId;
 use super::envelope::{self, FormatError, decode_list, ensure};
 use super::segment::RemoteSegment;
-use crate::log::timestamps::TimestampLookup;
+use crate::timestamps::TimestampLookup;
 
 /// Consecutive whole batches with one checksum: the unit of indexing, verification and caching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,10 +11,9 @@ use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, Compression, ValidatedBatch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 use seeded_rng::SeededRng;
-use storage::log::transactions::EndTransaction;
 use storage::{
-    CleanupPolicy, Log, LogConfig, LogManager, Placement, RequiredAcks, TopicPartition,
-    TransactionVersion,
+    CleanupPolicy, EndTransaction, Log, LogConfig, LogManager, Placement, RequiredAcks,
+    TopicPartition, TransactionVersion,
 };
 use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::environment::rounds;

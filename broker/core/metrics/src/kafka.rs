@@ -6,8 +6,8 @@ use std::path::Path;
 use controller::image::topics::TopicImage;
 use node_common::prometheus::exposition::Exposition;
 use protocol_codec::BrokerId;
+use storage::commit::CommitTotals;
 use storage::fs::DiskSpace;
-use storage::log::sync_queue::CommitTotals;
 use storage::log_manager::MoveStatus;
 
 /// One partition that this broker hosts.

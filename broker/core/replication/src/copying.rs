@@ -11,11 +11,10 @@ use controller::command::StartAdvance;
 use controller::features::mirror::image::CutoverPoint;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
-use storage::log::follow::{FollowerAppendError, FollowerAppendInfo};
-use storage::log::retention::DeleteRecordsError;
 use storage::{
-    AbortedTxn, AppendError, EndTransaction, Log, NotDurable, RequiredAcks, SegmentError,
-    TransactionVersion,
+    AbortedTxn, AppendError, DeleteRecordsError, EndTransaction, FollowerAppendError,
+    FollowerAppendInfo, Log, NotDurable, RequiredAcks, SegmentError, TransactionVersion, mirroring,
+    tiering,
 };
 use tokio::sync::oneshot;
 
@@ -102,7 +101,9 @@ impl<'a> CopyingLeader<'a> {
         source_epoch: Option<LeaderEpoch>,
         now_ms: i64,
     ) -> Result<(), CopyError> {
-        self.copy_and_wake(&|log| log.skip_to(offset, source_epoch, self.epoch, now_ms))?;
+        self.copy_and_wake(&|log| {
+            mirroring::skip_to(log, offset, source_epoch, self.epoch, now_ms)
+        })?;
         Ok(())
     }
 
@@ -190,7 +191,7 @@ impl<'a> CopyingLeader<'a> {
         let remote = log.remote();
         // The upper bound is exact unless local batches are uploaded, so other failovers need not wait for the bucket.
         if remote.is_some_and(|it| it.last_epoch > Some(last_copying))
-            && log.is_epoch_end_unknown(last_copying)
+            && tiering::is_epoch_end_unknown(log, last_copying)
         {
             return Err(stale.into());
         }
@@ -267,7 +268,7 @@ pub(crate) fn must_defer_copy(partition: &Partition, log: &Log) -> bool {
 
 /// Returns whether a follower must discard its log instead of truncating it to `offset`.
 pub(crate) fn must_recopy_instead(partition: &Partition, log: &Log, offset: Offset) -> bool {
-    partition.common_end().is_some() && log.may_be_compacted_past(offset)
+    partition.common_end().is_some() && mirroring::may_be_compacted_past(log, offset)
 }
 
 #[cfg(test)]

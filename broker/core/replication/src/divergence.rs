@@ -2,7 +2,7 @@
 
 use controller::features::mirror::image::CutoverPoint;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::{Log, RemoteAgreement};
+use storage::{Log, RemoteAgreement, tiering};
 
 /// Returns whether a log lacks the committed end offset, has diverged below it, may lack the producers or the markers
 /// of uploaded records, or cannot be checked without the disk.
@@ -10,9 +10,9 @@ pub(crate) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
     let Some(remote) = log.remote() else {
         return false;
     };
-    log.try_check_remote(&remote).is_none_or(RemoteAgreement::needs_reset)
-        || !log.has_remote_producers()
-        || !log.has_uploaded_markers(epoch)
+    tiering::try_check_remote(log, &remote).is_none_or(RemoteAgreement::needs_reset)
+        || !tiering::has_remote_producers(log)
+        || !tiering::has_uploaded_markers(log, epoch)
 }
 
 /// Returns whether the log has local records after `point`, or cannot be checked now.
@@ -28,7 +28,7 @@ pub(crate) fn remote_end(log: &Log) -> Offset {
 
 /// Returns whether [`excess_start`] could overlook uploaded records, because the leader has yet to restore their epochs.
 pub(crate) fn is_excess_unknown(log: &Log, point: CutoverPoint) -> bool {
-    point.last_epoch.is_some_and(|epoch| log.is_epoch_end_unknown(epoch))
+    point.last_epoch.is_some_and(|epoch| tiering::is_epoch_end_unknown(log, epoch))
 }
 
 /// Returns the first offset of `log` that the source does not share, if there is one. It is below `point` if this

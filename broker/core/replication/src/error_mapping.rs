@@ -3,10 +3,10 @@
 use broker_config::alter::AlterConfigError;
 use controller::ControllerError;
 use protocol_codec::{ErrorCode, StrBytes};
-use storage::log::Unwritable;
-use storage::log::retention::DeleteRecordsError;
 use storage::producer_state::ProducerStateError;
-use storage::{AppendError, MoveLogError, NotDurable, ReadError, SegmentError};
+use storage::{
+    AppendError, DeleteRecordsError, MoveLogError, NotDurable, ReadError, SegmentError, Unwritable,
+};
 
 /// An error that maps to a Kafka error code.
 pub trait ToErrorCode {

@@ -71,7 +71,7 @@ impl FollowerProgress {
     pub(crate) fn awaits_initial_fsync(&self, log: &Arc<Log>) -> bool {
         let awaits = self.0.lock().awaits_fsync(log.log_end_offset(), log.durable_end());
         if awaits {
-            log.sync_queue().push(log);
+            log.request_sync();
         }
         awaits
     }

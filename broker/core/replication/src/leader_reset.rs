@@ -13,8 +13,7 @@ use controller::command::InSyncReplica;
 use controller::features::mirror::image::CutoverPoint;
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::log::truncate::TruncateError;
-use storage::{Log, LogJob, RemoteAgreement, RemoteRange};
+use storage::{ChangeError, Log, LogJob, RemoteAgreement, RemoteRange, tiering, truncation};
 
 use crate::divergence::{excess_start, remote_end};
 use crate::leader::IsrProposal;
@@ -70,8 +69,8 @@ impl LeaderReset {
         if let Some(LeaderBootstrap { range, running, resign_ms }) = bootstrap
             && let BootstrapStep::Wait(time) = running.advance(log, leader_epoch)
         {
-            let agrees = || log.try_check_remote(range) == Some(RemoteAgreement::Agrees);
-            if now_ms >= *resign_ms && !log.has_remote_producers() && agrees() {
+            let agrees = || tiering::try_check_remote(log, range) == Some(RemoteAgreement::Agrees);
+            if now_ms >= *resign_ms && !tiering::has_remote_producers(log) && agrees() {
                 *resign_ms = now_ms + RESIGN_AFTER_MS;
                 resign(partition, shared, registration);
             }
@@ -112,7 +111,7 @@ fn prepare_locally(
     leader_epoch: LeaderEpoch,
 ) -> Option<bool> {
     let expected = log.remote();
-    let job = move |log: LogJob<'_>| -> Result<bool, TruncateError> {
+    let job = move |log: LogJob<'_>| -> Result<bool, ChangeError> {
         if let Some(point) = common_end {
             truncate_to_common_end(log, point, leader_epoch)?;
         }
@@ -121,12 +120,12 @@ fn prepare_locally(
         if Some(remote) != expected || remote.commit_epoch > Some(leader_epoch) {
             return Ok(false);
         }
-        let agreement = log.check_remote(&remote)?;
+        let agreement = tiering::check_remote(&log, &remote)?;
         if !agreement.needs_reset() {
             // The snapshot in the bucket is useless if a gap follows it.
             let needs_producers =
-                agreement == RemoteAgreement::Agrees && !log.has_remote_producers();
-            return Ok(!needs_producers && log.has_uploaded_markers(leader_epoch));
+                agreement == RemoteAgreement::Agrees && !tiering::has_remote_producers(&log);
+            return Ok(!needs_producers && tiering::has_uploaded_markers(&log, leader_epoch));
         }
         if remote.has_records() {
             return Ok(false);
@@ -136,9 +135,9 @@ fn prepare_locally(
             partition = %log.topic_partition(), epoch = leader_epoch.0, end = log.log_end_offset().0,
             "Starting the leader's log at offset {offset}: all earlier records are deleted"
         );
-        log.reset(offset, &[], None, leader_epoch).map(|()| true)
+        truncation::reset(log, offset, &[], None, leader_epoch).map(|()| true)
     };
-    let report = |error: &TruncateError| {
+    let report = |error: &ChangeError| {
         tracing::error!(
             partition = %log.topic_partition(),
             "The partition is unavailable until its log is truncated, or reset to the end of the remote log: {error}"
@@ -152,17 +151,22 @@ fn truncate_to_common_end(
     log: LogJob<'_>,
     point: CutoverPoint,
     epoch: LeaderEpoch,
-) -> Result<(), TruncateError> {
+) -> Result<(), ChangeError> {
     let Some(offset) = excess_start(&log, point).filter(|it| *it >= remote_end(&log)) else {
         return Ok(());
     };
     // If compaction has removed the batch before `offset`, followers could not reach the new log end offset.
-    let restarts = offset < log.log_start_offset() || log.may_be_compacted_past(offset - 1);
+    let restarts = offset < log.log_start_offset()
+        || storage::mirroring::may_be_compacted_past(&log, offset - 1);
     let to =
         if restarts { log.remote().map_or(Offset::ZERO, |range| range.end_offset) } else { offset };
     tracing::warn!(
         partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
         "Truncating to offset {to}, because the source cluster lacks the records from offset {offset} on"
     );
-    if restarts { log.restart_copy(to, to, epoch) } else { log.truncate_to(to, epoch).map(|_| ()) }
+    if restarts {
+        truncation::restart_copy(log, to, to, epoch)
+    } else {
+        truncation::truncate_to(log, to, epoch).map(|_| ())
+    }
 }

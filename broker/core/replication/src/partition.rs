@@ -33,7 +33,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use storage::fs::watch::IoMutex;
 use storage::{
     Admission, AdvancedOffset, AppendError, AppendInfo, AppendTime, EndTransaction, Log, LogConfig,
-    RequiredAcks, TopicPartition,
+    RequiredAcks, TopicPartition, repair, retention,
 };
 use tokio::sync::Notify;
 
@@ -127,7 +127,7 @@ impl Partition {
         let is_in_sync = registration.isr.contains(&shared.node_id);
         let traffic = PartitionTraffic::new(shared.clock.monotonic_ms());
         // The first fetch must report damage that startup has found, or this replica could be elected.
-        let is_damaged = log.as_ref().is_some_and(|log| !log.damaged_offsets().is_empty());
+        let is_damaged = log.as_ref().is_some_and(|log| !repair::damaged_offsets(log).is_empty());
         let health = if is_damaged { Health::Damaged } else { Health::Intact };
         let partition = Arc::new_cyclic(|this| Self {
             topic_partition,
@@ -214,7 +214,7 @@ impl Partition {
         if let Some(log) = &self.log {
             if let Some(Some(jump_ms)) = self.shared.clock.with_trust(|it| it.overridable_jump_ms())
             {
-                log.accept_jump_for_lower_retention(&config, jump_ms);
+                retention::accept_jump_for_lower_retention(log, &config, jump_ms);
             }
             log.update_config(config);
             self.schedule_isr_check();

@@ -1,7 +1,7 @@
 //! Reads the records of a partition for a consumer or a follower.
 
 use protocol_codec::{BrokerId, Offset};
-use storage::{AbortedTxn, CommittedRead, Log, LogSlices, ReadError};
+use storage::{AbortedTxn, CommittedRead, Log, LogSlices, ReadError, repair};
 
 use crate::Partition;
 
@@ -64,7 +64,7 @@ impl PartitionData {
         min_one_batch: bool,
     ) -> Result<Self, ReadError> {
         let slices = if !log.view().are_replicas_in_sync && !partition.is_in_sync(follower) {
-            log.read_checked(offset, max_bytes, Offset::MAX, min_one_batch)?
+            repair::read_checked(log, offset, max_bytes, Offset::MAX, min_one_batch)?
         } else if partition.replication().is_adding {
             // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
             log.read_whole_batches(offset, max_bytes, min_one_batch)?

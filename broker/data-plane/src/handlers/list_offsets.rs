@@ -21,7 +21,7 @@ use protocol_codec::messages::list_offsets::{
 };
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use storage::Log;
-use storage::log::timestamps::TimestampLookup;
+use storage::timestamps::TimestampLookup;
 use tokio::time::Instant;
 
 use crate::broker::Broker;

@@ -10,6 +10,7 @@ use protocol_codec::messages::offset_for_leader_epoch::{
     Request, Response,
 };
 use protocol_codec::{ErrorCode, LeaderEpoch};
+use storage::tiering;
 
 use crate::broker::Broker;
 use crate::handlers::absent::absent_by_name;
@@ -63,7 +64,7 @@ fn epoch_end_offset(
             // As in Kafka, only -1 means no epoch. Any other negative epoch ends at the start of the first known epoch.
             let epoch =
                 (requested.leader_epoch != -1).then_some(LeaderEpoch(requested.leader_epoch));
-            if epoch.is_some_and(|epoch| log.is_epoch_end_unknown(epoch)) {
+            if epoch.is_some_and(|epoch| tiering::is_epoch_end_unknown(log, epoch)) {
                 return failed(partition, ErrorCode::OffsetNotAvailable);
             }
             let end = epoch.and_then(|epoch| log.end_offset_for_epoch(epoch));

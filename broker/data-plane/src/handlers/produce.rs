@@ -36,10 +36,9 @@ use protocol_codec::messages::produce::{
 use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, ValidatedBatch};
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, StrBytes};
-use storage::log::Unwritable;
 use storage::{
-    Admission, AppendError, AppendInfo, Log, Occupancy, ProducerBatch, RequiredAcks, Verification,
-    VerificationGuard, with_group_commit,
+    Admission, AppendError, AppendInfo, Log, Occupancy, ProducerBatch, RequiredAcks, Unwritable,
+    Verification, VerificationGuard, with_group_commit,
 };
 
 use self::check::{BatchValidator, is_early_error};

@@ -24,7 +24,7 @@ use protocol_codec::messages::txn_offset_commit::{
     TxnOffsetCommitResponseTopic,
 };
 use protocol_codec::{ErrorCode, ProducerId, StrBytes};
-use storage::{Log, ProducerCharge, Verification};
+use storage::{Log, ProducerCharge, Verification, transactions};
 
 use super::offset_commit::{Committer, commit};
 use super::producer_state;
@@ -129,7 +129,11 @@ impl TxnCommitter {
             let guard = match groups.txn_offset_commit(commit).await {
                 Ok(response) => {
                     if let Some((log, charge)) = charge {
-                        log.set_producer_charge(ProducerId(self.producer.id), charge);
+                        transactions::set_producer_charge(
+                            &log,
+                            ProducerId(self.producer.id),
+                            charge,
+                        );
                     }
                     return response;
                 }
@@ -174,8 +178,11 @@ impl TxnCommitter {
         };
         let Ok((log, _)) = partition.leader_log(None) else { return Ok(None) };
         let id = ProducerId(self.producer.id);
-        log.check_producer(id, self.producer.epoch).map_err(|error| error.error_code())?;
-        let Some(occupancy) = log.occupancy_if_uncharged(id) else { return Ok(None) };
+        transactions::check_producer(log, id, self.producer.epoch)
+            .map_err(|error| error.error_code())?;
+        let Some(occupancy) = transactions::occupancy_if_uncharged(log, id) else {
+            return Ok(None);
+        };
         let charge = producer_state::charge(broker, &self.principal, &partition, occupancy);
         // This error makes clients retry without looking for another group coordinator.
         let charge = charge.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;

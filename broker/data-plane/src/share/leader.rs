@@ -33,6 +33,7 @@ pub(crate) use self::read::{FetchedRecords, PartitionFetch};
 use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
 use crate::share::context::ShareContext;
+use storage::tiering;
 
 /// The interval at which a loaded partition without members checks whether its group was deleted or reset.
 const CONFIRM_INTERVAL_MS: i64 = 300_000;
@@ -403,7 +404,7 @@ impl ShareLeader {
         let leading = self.partition.leader_log(Some(self.epoch));
         let (log, _) = leading.map_err(|_| ErrorCode::FencedLeaderEpoch)?;
         let is_earlier = (0..self.epoch.0).contains(&written_epoch);
-        if is_earlier && log.is_epoch_end_unknown(LeaderEpoch(written_epoch)) {
+        if is_earlier && tiering::is_epoch_end_unknown(log, LeaderEpoch(written_epoch)) {
             // An upper bound would leave reused offsets acknowledged. The client's retry loads the state again.
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }

@@ -38,7 +38,7 @@ use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, StrBytes};
 use storage::{
     EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, catch_panic,
-    with_group_commit,
+    transactions, with_group_commit,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -385,7 +385,7 @@ fn start_write(
     let (log, leadership) = log_for_marker(partition, context.node.epoch.get(), end)?;
     if **topic == *OFFSETS_TOPIC {
         // A rejected write would reload the shard, so check the marker against the log first.
-        log.check_end_transaction(end).map_err(|error| error.error_code())?;
+        transactions::check_end_transaction(log, end).map_err(|error| error.error_code())?;
         let waiter = context.groups.end_transaction(*index, *end).map_err(as_leader)?;
         return Ok(PendingMarker::Offsets(waiter));
     }

@@ -21,6 +21,7 @@ use controller::features::tier::image::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use protocol_codec::{Offset, ProducerId};
 use storage::remote::Manifest;
+use storage::tiering;
 
 use crate::error::RestoreError;
 use crate::node::{CONCURRENT_REQUESTS_MAX, Node};
@@ -119,7 +120,7 @@ pub(crate) async fn has_commit_marker(
 ) -> Result<bool, String> {
     let led = tier.led_partition(&tier.image(), id).filter(|led| !led.log.is_hung());
     let log = led.ok_or("its leader has changed, or its disk does not respond")?.log;
-    let read = move || log.may_commit_from(Offset(offset), ProducerId(producer_id));
+    let read = move || tiering::may_commit_from(&log, Offset(offset), ProducerId(producer_id));
     tier.blocking(read).await.map_err(|error| error.to_string())
 }
 

@@ -8,7 +8,7 @@ use protocol_codec::Offset;
 use protocol_codec::records::{
     Batch, BatchHeader, Compression, RecordView, SplitError, split_batches,
 };
-use storage::{Log, LogSlices};
+use storage::{Log, LogSlices, repair};
 
 use crate::error::DeliveryError;
 use crate::format::{Finished, PROGRESS_KEY, Position, Progress, due_ms};
@@ -45,7 +45,11 @@ fn read(
     range: Range<Offset>,
     max_bytes: usize,
 ) -> Result<(Vec<Batch>, Offset), DeliveryError> {
-    batches(&log.read_checked(range.start, max_bytes, range.end, true)?, range.start, range.end)
+    batches(
+        &repair::read_checked(log, range.start, max_bytes, range.end, true)?,
+        range.start,
+        range.end,
+    )
 }
 
 /// Calls `visit` with the offset, the fields and the encoding of each record, and returns their total size. A transaction

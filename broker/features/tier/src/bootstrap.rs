@@ -25,9 +25,10 @@ use bytes::Bytes;
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::leader_epoch_cache::EpochEntry;
-use storage::{Log, LogJob, UploadedTransaction};
+use storage::{Log, LogJob, UploadedTransaction, tiering, truncation};
 use tokio::sync::Semaphore;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::{Instant, sleep};
 
 use crate::error::TierError;
@@ -187,7 +188,8 @@ impl ReplicaBootstrap {
                 range.end_offset == state.end_offset && range.commit_epoch <= Some(leader_epoch)
             });
             let range = range.ok_or("the remote log has changed")?;
-            if log.check_remote(&range).map_err(|error| error.to_string())?.needs_reset() {
+            if tiering::check_remote(&log, &range).map_err(|error| error.to_string())?.needs_reset()
+            {
                 reset(log, &state, leader_epoch)?;
             }
             end_transactions(log, &state, leader_epoch, now_ms).map_err(|error| error.to_string())
@@ -205,11 +207,11 @@ fn end_transactions(
 ) -> Result<(), Box<dyn Error>> {
     let (end_offset, open) = (state.end_offset, &state.open_transactions);
     // This comes first, because it can remove the only local snapshot.
-    log.truncate_contradicting_markers(end_offset, open, leader_epoch)?;
+    tiering::truncate_contradicting_markers(log, end_offset, open, leader_epoch)?;
     if let Some(snapshot) = &state.producer_snapshot {
-        log.restore_producers(end_offset, snapshot)?;
+        tiering::restore_producers(&log, end_offset, snapshot)?;
     }
-    Ok(log.restore_markers(end_offset, open, leader_epoch, now_ms)?)
+    Ok(tiering::restore_markers(log, end_offset, open, leader_epoch, now_ms)?)
 }
 
 /// Returns whether a follower whose log ends at `log_end` should skip the uploaded records.
@@ -356,7 +358,8 @@ fn start_follower(
 fn reset(log: LogJob<'_>, state: &RemoteState, leader_epoch: LeaderEpoch) -> Result<(), String> {
     let RemoteState { end_offset, epochs, producer_snapshot, .. } = state;
     let previous_end = log.log_end_offset();
-    let reset = log.reset(*end_offset, epochs, producer_snapshot.as_deref(), leader_epoch);
+    let reset =
+        truncation::reset(log, *end_offset, epochs, producer_snapshot.as_deref(), leader_epoch);
     reset.map_err(|error| error.to_string())?;
     tracing::info!(
         partition = %log.topic_partition(), epoch = leader_epoch.0, end = previous_end.0,

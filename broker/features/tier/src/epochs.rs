@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use storage::tiering;
 use tokio::time::sleep;
 
 use crate::Tier;
@@ -14,7 +15,7 @@ use crate::leadership::LedPartition;
 pub(crate) async fn run(tier: Arc<Tier>) {
     loop {
         for partition in tier.led_partitions() {
-            if partition.log.lacks_remote_epochs() && partition.is_active() {
+            if tiering::lacks_remote_epochs(&partition.log) && partition.is_active() {
                 restore(&tier, &partition).await;
             }
         }

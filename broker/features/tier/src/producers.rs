@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use storage::{Log, RemoteAgreement};
+use storage::{Log, RemoteAgreement, tiering};
 use tokio::time::sleep;
 
 use crate::bootstrap::last_producer_snapshot;
@@ -27,13 +27,13 @@ pub(crate) async fn run(tier: Arc<Tier>) {
 fn restorable_logs(tier: &Tier) -> Vec<(PartitionKey, Arc<Log>)> {
     let image = tier.image();
     let may_agree = |log: &Log| {
-        let agreement = log.remote().and_then(|range| log.try_check_remote(&range));
+        let agreement = log.remote().and_then(|range| tiering::try_check_remote(log, &range));
         agreement.is_none_or(|it| it == RemoteAgreement::Agrees)
     };
     let keys = image.tier.pointers.keys();
     let logs = keys.filter_map(|key| Some((*key, tier.local_log(&image, *key)?)));
     logs.filter(|(key, log)| {
-        !log.has_remote_producers()
+        !tiering::has_remote_producers(log)
             && !log.is_hung()
             && tier.led_partition(&image, *key).is_none()
             && may_agree(log)
@@ -43,6 +43,6 @@ fn restorable_logs(tier: &Tier) -> Vec<(PartitionKey, Arc<Log>)> {
 
 async fn restore(tier: &Arc<Tier>, key: PartitionKey, log: Arc<Log>) -> Result<(), String> {
     let Some((offset, snapshot)) = last_producer_snapshot(tier, key).await? else { return Ok(()) };
-    let restored = tier.blocking(move || log.restore_producers(offset, &snapshot)).await;
+    let restored = tier.blocking(move || tiering::restore_producers(&log, offset, &snapshot)).await;
     restored.map_err(|error| error.to_string())
 }

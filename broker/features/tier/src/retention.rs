@@ -20,8 +20,8 @@ use controller::features::tier::image::ManifestPointer;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use protocol_codec::{ErrorCode, Offset};
-use storage::Log;
 use storage::remote::Manifest;
+use storage::{Log, retention, tiering};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::policy::{Expiry, Limits, Span};
@@ -198,7 +198,7 @@ async fn check(
     candidate: Candidate,
     manifest: Option<Arc<Manifest>>,
 ) -> Result<Option<Expiry>, TierError> {
-    let now = candidate.partition.log.retention_clock(tier.now(), false);
+    let now = retention::retention_clock(&candidate.partition.log, tier.now(), false);
     tier.blocking(move || {
         let Candidate { partition, inputs: Inputs { pointer, limits, .. } } = candidate;
         let (log, mut spans) = (&partition.log, remote_spans(&pointer, manifest.as_deref()));
@@ -206,7 +206,7 @@ async fn check(
             return Ok(None);
         }
         let high_watermark = log.high_watermark();
-        for segment in log.local_segments().map_err(TierError::log)? {
+        for segment in tiering::local_segments(log).map_err(TierError::log)? {
             let (end_offset, timestamp_ms) = (segment.end_offset, segment.largest_timestamp_ms);
             let mut size = segment.size;
             if end_offset <= pointer.end_offset {
@@ -214,7 +214,7 @@ async fn check(
             }
             if segment.base_offset < pointer.end_offset && pointer.has_records() {
                 // The replica that uploaded the beginning of this segment rolled at another offset.
-                let size_from = |offset| log.size_from(offset).map_err(TierError::log);
+                let size_from = |offset| tiering::size_from(log, offset).map_err(TierError::log);
                 let later = size_from(end_offset)?;
                 size = size.min(size_from(pointer.end_offset)?.saturating_sub(later));
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use controller::MetadataImage;
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{Offset, Uuid};
-use storage::TopicPartition;
+use storage::{TopicPartition, tiering};
 
 use crate::leadership::LedPartition;
 use crate::upload::Waiting;
@@ -189,7 +189,7 @@ fn partition_status(
     let (lag_segments, lag_bytes) = if log.config().remote_log_copy_disable {
         (0, 0)
     } else {
-        log.sealed_after(pointer.end_offset.max(local_log_start_offset))
+        tiering::sealed_after(log, pointer.end_offset.max(local_log_start_offset))
     };
     PartitionStatus {
         topic_id: partition.key.0,

@@ -354,7 +354,7 @@ impl TestBroker {
             log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, now_ms).unwrap();
         }
         let end_offset = log.roll().unwrap();
-        log.sync_queue().run_pending();
+        log.context().sync_queue.run_pending();
         log.read(base_offset, usize::MAX, end_offset, true).unwrap().to_bytes().unwrap()
     }
 
@@ -364,7 +364,7 @@ impl TestBroker {
         while !condition() {
             assert!(Instant::now() < deadline, "{description}: {:?}", self.tier.status());
             sleep(Duration::from_millis(100)).await;
-            self.log(0).sync_queue().run_pending();
+            self.log(0).context().sync_queue.run_pending();
         }
     }
 

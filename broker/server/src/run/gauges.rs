@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use broker_component::Components;
 use broker_coordinator::transaction::view::StateCounts;
+use broker_data_plane::broker::Broker;
 use broker_metrics::controller::{ControllerGauges, local_state};
 use broker_metrics::kafka::{self, ListenerGauges, PartitionGauges, ReplicaManagerGauges};
 use broker_metrics::runtime::WorkerIdleness;
@@ -24,8 +25,6 @@ use controller::image::topics::{PartitionRegistration, TopicImage};
 use node_common::prometheus::exposition::Exposition;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
-
-use broker_data_plane::broker::Broker;
 
 /// The gauges of one broker. It does not keep the broker alive.
 #[derive(Debug)]
@@ -262,7 +261,7 @@ fn collect_partition(
         log_start_offset: log.log_start_offset().0,
         log_end_offset: log.log_end_offset().0,
         high_watermark: log.high_watermark().0,
-        segments: log.segment_count(),
+        segments: log.segment_offsets().len(),
     };
     gauges.collect(out);
 }

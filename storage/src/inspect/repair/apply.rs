@@ -14,7 +14,7 @@ use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::files::{clean_shutdown, damaged};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::inspect::OFFSET_CHECKPOINTS;
-use crate::log::recover::saved_tail::SavedTail;
+use crate::partition_dir::saved_tail::SavedTail;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 
 pub(super) fn apply(

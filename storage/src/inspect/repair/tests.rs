@@ -8,10 +8,10 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
+use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, PowerFailure, read_file};
-use crate::log::append::RequiredAcks;
-use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryReport};
+use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryReport, repair};
 
 const PARTITION_DIR: &str = "/logs/orders-0";
 const SECOND: &str = "/logs/orders-0/00000000000000000008.log";
@@ -310,6 +310,6 @@ fn accepts_a_sealed_segment_that_has_lost_whole_batches() {
     let (manager, report) = start(&fs);
     assert!(report.failed.is_empty(), "{report:?}");
     let log = log(&manager);
-    log.inspect().unwrap();
-    assert_eq!((log.damaged_offsets(), log.log_end_offset()), (vec![], Offset(24)));
+    repair::inspect(&log).unwrap();
+    assert_eq!((repair::damaged_offsets(&log), log.log_end_offset()), (vec![], Offset(24)));
 }

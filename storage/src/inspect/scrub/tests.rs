@@ -6,11 +6,11 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
+use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{Fs, MemFs, read_file, replace_file};
 use crate::inspect::verify::{VerifyOptions, verify};
-use crate::log::append::RequiredAcks;
-use crate::{CleanupPolicy, LogConfig, LogManagerConfig, Placement};
+use crate::{CleanupPolicy, LogConfig, LogManagerConfig, Placement, repair, retention};
 
 const PARTITION_DIR: &str = "/logs/orders-0";
 
@@ -159,7 +159,7 @@ fn counts_corruption_once_and_does_not_repair() {
     assert_eq!(checksummed_files(&fs), names(&[0, 10, 20]), "the checksums are unchanged");
     // Retention deletes the corrupt segments.
     log.delete_records_before(Offset(30)).unwrap();
-    log.delete_old_segments(0).unwrap();
+    retention::delete_old_segments(&log, 0).unwrap();
     scrub.pass();
     assert_eq!(manager.corrupt_files(), 0);
 }
@@ -285,12 +285,12 @@ fn checksums_from_before_a_truncation_are_discarded() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 2);
-    let (segment, _) = log.sealed_segments().remove(0);
+    let (segment, _) = repair::sealed_segments(&log).remove(0);
     let (truncations, outdated) =
         (segment.truncations(), checksum_segment(&fs, log.path(), Offset(0)));
     log.force_truncate_to(5).unwrap();
     append_segments(&log, 1);
-    assert!(log.is_sealed(&segment));
+    assert!(repair::is_sealed(&log, &segment));
     store_checksums(&log, &[(segment, truncations, outdated)]);
     assert!(checksummed_files(&fs).is_empty());
     assert!(scrub(&manager).checksum_pending());

@@ -8,11 +8,11 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
+use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{MemFs, OpenMode, read_file, replace_file};
-use crate::log::append::RequiredAcks;
-use crate::{LogConfig, LogManager, LogManagerConfig, Placement};
+use crate::{LogConfig, LogManager, LogManagerConfig, Placement, retention};
 
 const DIR: &str = "/logs";
 const PARTITION_DIR: &str = "/logs/orders-0";
@@ -429,7 +429,7 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
         commit_epoch: Some(LeaderEpoch(0)),
         markers_end: None,
     }));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     assert!(manager.close(1));
     drop((log, manager));
     // The second process never learns that the log is tiered.

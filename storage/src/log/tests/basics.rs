@@ -1,8 +1,9 @@
 //! Tests of append, read, roll, timestamp lookup, retention and truncation.
 
 use super::*;
-use crate::log::read::ReadError;
-use crate::log::timestamps::TimestampLookup;
+use crate::log_segments::ReadError;
+use crate::timestamps::TimestampLookup;
+use crate::{retention, timestamps};
 
 #[test]
 fn a_new_log_is_empty_and_has_no_files() {
@@ -21,8 +22,8 @@ fn a_new_log_is_empty_and_has_no_files() {
             log_end_offset: Offset(0)
         }
     ));
-    assert_eq!(log.offset_for_timestamp(0).unwrap(), None);
-    assert_eq!(log.max_timestamp_offset().unwrap(), None);
+    assert_eq!(timestamps::offset_for_timestamp(&log, 0).unwrap(), None);
+    assert_eq!(timestamps::max_timestamp_offset(&log).unwrap(), None);
     log.tick(0);
     log.close().unwrap();
     assert!(!disk.mem.exists(TestDisk::path()).unwrap());
@@ -166,7 +167,8 @@ fn jitter_is_bounded_and_deterministic() {
     })
     .create();
     let config = log.config();
-    let policy = roll::RollPolicy { partition: log.topic_partition(), config: &config };
+    let policy =
+        crate::append_rules::roll::RollPolicy { partition: log.topic_partition(), config: &config };
     let jitter = policy.jitter_ms(Offset(0));
     assert!((0..500).contains(&jitter));
     assert_eq!(jitter, policy.jitter_ms(Offset(0)));
@@ -233,15 +235,15 @@ fn finds_exact_record_by_timestamp() {
                 offset: Offset(offset),
                 leader_epoch: Some(LeaderEpoch(0)),
             };
-            assert_eq!(log.offset_for_timestamp(timestamp).unwrap(), Some(expected));
+            assert_eq!(timestamps::offset_for_timestamp(&log, timestamp).unwrap(), Some(expected));
         }
-        assert_eq!(log.offset_for_timestamp(192).unwrap(), None);
+        assert_eq!(timestamps::offset_for_timestamp(&log, 192).unwrap(), None);
         let max = TimestampLookup {
             timestamp: 191,
             offset: Offset(19),
             leader_epoch: Some(LeaderEpoch(0)),
         };
-        assert_eq!(log.max_timestamp_offset().unwrap(), Some(max));
+        assert_eq!(timestamps::max_timestamp_offset(&log).unwrap(), Some(max));
     };
     check(&log);
     log.context().sync_queue.run_pending();
@@ -251,7 +253,10 @@ fn finds_exact_record_by_timestamp() {
     check(&disk.open());
 
     assert_eq!(log.delete_records_before(Offset(19)).unwrap(), Offset(19));
-    assert_eq!(log.offset_for_timestamp(0).unwrap().map(|found| found.offset), Some(Offset(19)));
+    assert_eq!(
+        timestamps::offset_for_timestamp(&log, 0).unwrap().map(|found| found.offset),
+        Some(Offset(19))
+    );
 }
 
 #[test]
@@ -268,8 +273,8 @@ fn retention_by_time_size_and_start() {
     }
     assert_eq!(log.segment_offsets(), [0, 4, 8, 12, 16].map(Offset));
     // By time: the second segment's largest timestamp is 301.
-    assert_eq!(log.delete_old_segments(1301).unwrap(), 1);
-    assert_eq!(log.delete_old_segments(1302).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1301).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1302).unwrap(), 1);
     assert_eq!(
         (log.log_start_offset(), log.segment_offsets()),
         (Offset(8), vec![Offset(8), Offset(12), Offset(16)])
@@ -288,17 +293,17 @@ fn retention_by_time_size_and_start() {
         retention_ms: -1,
         ..disk.config.clone()
     });
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     assert_eq!(log.segment_offsets(), [12, 16].map(Offset));
 
     // By start offset.
     log.update_config(LogConfig { retention_ms: -1, ..disk.config.clone() });
     assert_eq!(log.delete_records_before(Offset(15)).unwrap(), Offset(15));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 0);
     assert_eq!(log.delete_records_before(Offset(17)).unwrap(), Offset(17));
     assert_eq!(log.delete_records_before(Offset(3)).unwrap(), Offset(17));
     assert!(log.delete_records_before(Offset(21)).is_err());
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     assert_eq!((log.log_start_offset(), log.segment_offsets()), (Offset(17), vec![Offset(16)]));
 }
 
@@ -314,18 +319,18 @@ fn retention_waits_for_running_fsync() {
         append(&log, &batch(2, number * 100));
     }
     let syncing = log.sync_lock.lock();
-    let plan = log.lock_writer().begin_flush();
+    let plan = Writer::lock(&log).begin_flush();
     let (done, is_done) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
-        scope.spawn(|| done.send(log.delete_old_segments(1400).unwrap()).unwrap());
+        scope.spawn(|| done.send(retention::delete_old_segments(&log, 1400).unwrap()).unwrap());
         let early = is_done.recv_timeout(std::time::Duration::from_millis(200));
-        log.sync_files(&plan).unwrap();
+        log.files().sync(&log.segment_list(), &plan, &|_| {}).unwrap();
         log.end_sync(plan.end).call(log.topic_partition());
         drop(syncing);
         assert!(early.is_err(), "segments were deleted during their fsync");
         assert_eq!(is_done.recv().unwrap(), 2);
     });
-    let unsealed = log.segments_in(log.lock_writer().durability.unsealed()).len();
+    let unsealed = segments_in(&log.segment_list(), Writer::lock(&log).durability.unsealed()).len();
     assert_eq!(unsealed, 0, "no index is written for a deleted segment");
 }
 
@@ -335,12 +340,12 @@ fn offsets_continue_after_retention_deletes_everything() {
     let log = disk.create();
     append(&log, &batch(5, 0));
     log.flush().unwrap();
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 1);
     assert_eq!(
         (log.log_start_offset(), log.log_end_offset(), log.size()),
         (Offset(5), Offset(5), 0)
     );
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 0);
     // Both offsets survive although nothing else was fsynced or checkpointed.
     disk.mem.crash();
     let log = disk.open();
@@ -414,7 +419,7 @@ fn log_append_time_is_read_under_the_lock_and_follows_a_corrected_clock() {
     let log = disk.create();
     let append_at = |sequence, at_ms: i64| {
         let clock = || {
-            assert!(log.writer.try_lock().is_none(), "the log is locked");
+            assert!(log.state.try_lock().is_none(), "the log is locked");
             at_ms
         };
         let time = crate::AppendTime { now_ms: 0, clock: Some(&clock) };

@@ -4,6 +4,7 @@ use std::io::IoSlice;
 
 use super::*;
 use crate::fs::{OpenMode, PowerFailure, read_file, write_all_at};
+use crate::{checkpoint, timestamps};
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
 const SAVED: &str = "/logs/topic-0/barnabas-active";
@@ -23,7 +24,7 @@ fn checkpointed() -> (TestDisk, i64) {
     for number in 0..4 {
         append(&log, &batch(20_000, number));
     }
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
     let offset = log.log_end_offset();
     assert_eq!((log.recovery_point(), log.durable_end()), (offset, offset));
     disk.recovery_point = offset;
@@ -38,7 +39,7 @@ fn check(log: &Arc<Log>, offset: i64) {
     for from in [offset - 30_000, offset - 1, offset, offset + 2] {
         assert!(batches(log, from).last().is_some_and(|last| *last == offset + 3), "{from}");
     }
-    let found = log.offset_for_timestamp(1_000_001).unwrap().unwrap();
+    let found = timestamps::offset_for_timestamp(&log, 1_000_001).unwrap().unwrap();
     assert_eq!(found.offset, Offset(offset + 1));
     assert!(append(log, &idempotent(1, 2, 2)).duplicate);
     assert!(append(log, &idempotent(2, 0, 3)).duplicate);
@@ -96,7 +97,7 @@ fn ignores_corrupt_saved_indexes() {
     for number in 0..3 {
         append(&log, &batch(20_000, number));
     }
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
     let foreign = read_file(&other.mem, Path::new(SAVED), 1 << 20).unwrap();
     let file = disk.mem.open(Path::new(SAVED), OpenMode::ReadWrite).unwrap();
     file.set_len(foreign.len() as u64).unwrap();
@@ -112,7 +113,7 @@ fn truncation_deletes_saved_indexes() {
     log.force_truncate_to(offset - 1).unwrap();
     assert!(!disk.names().contains(&"barnabas-active".to_owned()));
     // A truncation also deletes the file after a later checkpoint.
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
     log.force_truncate_fully(7).unwrap();
     assert!(!disk.names().contains(&"barnabas-active".to_owned()));
 }
@@ -125,7 +126,7 @@ fn old_snapshots_of_checkpoints_are_removed() {
         for _ in 0..3 {
             append(&log, &batch(20_000, number));
         }
-        log.checkpoint().unwrap();
+        checkpoint::checkpoint(&log).unwrap();
         let snapshots = disk.names().into_iter().filter(|name| name.ends_with(".snapshot"));
         assert_eq!(
             snapshots.collect::<Vec<_>>(),
@@ -135,7 +136,7 @@ fn old_snapshots_of_checkpoints_are_removed() {
     // A small append does not save the indexes again.
     append(&log, &batch(3, 0));
     let before = read_file(&disk.mem, Path::new(SAVED), 1 << 20).unwrap();
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
     assert_eq!(log.recovery_point(), log.log_end_offset());
     assert_eq!(read_file(&disk.mem, Path::new(SAVED), 1 << 20).unwrap(), before);
 }
@@ -214,7 +215,7 @@ fn checkpoint_three_large_batches(log: &Arc<Log>) {
     for _ in 0..3 {
         append(log, &large);
     }
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::mpsc;
 use super::*;
 use crate::fs::watch::{Latency, set_blocking_hook};
 use crate::fs::{Fault, FaultRule, Op, WatchedFs};
+use crate::timestamps;
 
 thread_local! {
     /// The observed file system, and its number of opens and reads inside long calls.
@@ -53,7 +54,7 @@ fn restarted_log() -> (TestDisk, Arc<Log>) {
     (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
     let mut context = disk.context();
     context.fs = WatchedFs::wrap(&context.fs, context.dir.io(), context.dir.path()).unwrap();
-    let (log, _) = Log::open(context, &disk.open_log()).unwrap();
+    let (log, _) = crate::recovery::open(context, &disk.open_log()).unwrap();
     (disk, log.lead_alone(0))
 }
 
@@ -63,7 +64,7 @@ fn read_in_every_way(log: &Log) {
         assert!(!slices.to_bytes().unwrap().is_empty());
         slices.regions.iter().for_each(|region| region.prefetch(region.len).unwrap());
     }
-    assert_eq!(log.offset_for_timestamp(500).unwrap().unwrap().offset, Offset(150));
+    assert_eq!(timestamps::offset_for_timestamp(&log, 500).unwrap().unwrap().offset, Offset(150));
 }
 
 #[test]

@@ -15,12 +15,13 @@ use protocol_codec::records::control::EndTransactionMarker;
 
 use self::crashing_fs::CrashingFs;
 use super::*;
-use crate::TransactionVersion;
+use crate::append_rules::EndTransaction;
 use crate::cleaner::choose::cleanable;
 use crate::cleaner::clean::{CleanError, CleanedStats, CleanerLimits, CompactionRun};
+use crate::cleaner::log_summary;
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
-use crate::log::transactions::EndTransaction;
 use crate::producer_state::ProducerStateEntry;
+use crate::{TransactionVersion, retention};
 
 const RETENTION_MS: i64 = 500;
 
@@ -33,7 +34,7 @@ fn clean_with(
     now_ms: i64,
     limits: &CleanerLimits,
 ) -> Result<CleanedStats, CleanError> {
-    let range = cleanable(&log.cleaner_summary(now_ms).unwrap(), now_ms);
+    let range = cleanable(&log_summary::cleaner_summary(&log, now_ms).unwrap(), now_ms);
     let cleaning = CompactionRun {
         log,
         range,
@@ -287,8 +288,9 @@ fn skips_unstable_recent_and_unflushed_records() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
-    let end =
-        |log: &Log| cleanable(&log.cleaner_summary(2000).unwrap(), 2000).first_uncleanable_offset;
+    let end = |log: &Log| {
+        cleanable(&log_summary::cleaner_summary(&log, 2000).unwrap(), 2000).first_uncleanable_offset
+    };
     let active = log.segment_offsets().last().copied().unwrap();
     assert_eq!(end(&log), active);
     // An open transaction, followed by more segments.
@@ -319,8 +321,9 @@ fn skips_segment_with_unwritten_indexes() {
     // The flush preceded the roll, so the recovery point is at the end of the rolled segment.
     log.roll().unwrap();
     assert_eq!(log.recovery_point(), log.log_end_offset());
-    let end =
-        |log: &Log| cleanable(&log.cleaner_summary(2000).unwrap(), 2000).first_uncleanable_offset;
+    let end = |log: &Log| {
+        cleanable(&log_summary::cleaner_summary(&log, 2000).unwrap(), 2000).first_uncleanable_offset
+    };
     assert_eq!(end(&log), base);
     log.flush().unwrap();
     assert_eq!(end(&log), log.log_end_offset());
@@ -340,7 +343,7 @@ fn truncation_and_retention_abort_cleaning_safely() {
     let before = committed(&log);
     let (low, high) = (log.segment_offsets()[3], log.segment_offsets()[5]);
     let now_ms = 10_000;
-    let range = cleanable(&log.cleaner_summary(now_ms).unwrap(), now_ms);
+    let range = cleanable(&log_summary::cleaner_summary(&log, now_ms).unwrap(), now_ms);
     let run = |pace: &dyn Fn(u64) -> bool| {
         let (log, limits) = (&log, &limits());
         CompactionRun {
@@ -365,7 +368,7 @@ fn truncation_and_retention_abort_cleaning_safely() {
     let shortened = run(&|_| {
         if log.log_start_offset() < low {
             log.delete_records_before(low).unwrap();
-            log.delete_old_segments(now_ms).unwrap();
+            retention::delete_old_segments(&log, now_ms).unwrap();
         }
         true
     });
@@ -390,7 +393,7 @@ fn a_record_stays_if_its_successor_is_truncated_during_cleaning() {
     log.flush().unwrap();
     let cleaning = CompactionRun {
         log: &log,
-        range: cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000),
+        range: cleanable(&log_summary::cleaner_summary(&log, 10_000).unwrap(), 10_000),
         limits: &limits(),
         now: 10_000.into(),
         throttle: &|_| true,
@@ -448,7 +451,7 @@ fn crash_at(at: usize) -> (bool, TestDisk, Vec<Record>, Offset) {
         CrashingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(usize::MAX)) };
     let open = OpenLogParams { recovery_point, clean_shutdown: true, ..disk.open_log() };
     let context = LogContext { fs: Arc::new(dying.clone()), ..disk.context() };
-    let log = Log::open(context, &open).unwrap().0.lead_alone(0);
+    let log = crate::recovery::open(context, &open).unwrap().0.lead_alone(0);
     dying.left.store(at, Ordering::Relaxed);
     let done = clean_with(&log, 10_000, &limits()).and_then(|_| {
         log.set_first_dirty_offset(Offset(0));
@@ -472,7 +475,7 @@ fn crash_at_any_operation_preserves_last_values() {
                 let dying =
                     CrashingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(start)) };
                 let context = LogContext { fs: Arc::new(dying), ..disk.context() };
-                drop(Log::open(context, &disk.open_log()));
+                drop(crate::recovery::open(context, &disk.open_log()));
             }
             let log = disk.open();
             let after = committed(&log);
@@ -513,7 +516,7 @@ fn cleaning_deleted_log_keeps_checksums_of_recreated_log() {
         checksums.write(&disk.mem, TestDisk::path()).unwrap();
         true
     };
-    let range = cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000);
+    let range = cleanable(&log_summary::cleaner_summary(&log, 10_000).unwrap(), 10_000);
     let cleaning = CompactionRun {
         log: &log,
         range,

@@ -1,7 +1,8 @@
 //! Tests of a leader that appends the batches of another cluster.
 
 use super::*;
-use crate::log::follow::FollowerAppendError;
+use crate::append_rules::error::FollowerAppendError;
+use crate::mirroring;
 
 const EPOCH: LeaderEpoch = LeaderEpoch(100);
 
@@ -70,7 +71,7 @@ fn skipped_offsets_reach_followers_and_survive_a_power_failure() {
     for end in [1, 1_000, 5_000_000_000].map(Offset) {
         let disk = TestDisk::new();
         let (log, follower) = (copying(&disk), TestDisk::new().create());
-        log.skip_to(end, None, EPOCH, 0).unwrap();
+        mirroring::skip_to(&log, end, None, EPOCH, 0).unwrap();
         log.flush().unwrap();
         follower.become_follower(EPOCH);
         let appended = follower.append_as_follower(&read(&log, 0), EPOCH, 0).unwrap();

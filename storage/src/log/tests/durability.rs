@@ -4,10 +4,10 @@ use std::sync::mpsc;
 
 use super::*;
 use crate::Durability;
+use crate::commit::SyncThreads;
+use crate::commit::scope::{GroupCommitScope, with_group_commit};
 use crate::fs::{Fault, FaultRule, Op};
-use crate::log::group_commit::{GroupCommitScope, with_group_commit};
-use crate::log::sync_queue::SyncThreads;
-use crate::log::waiters::{Durable, NotDurable};
+use crate::log_state::waiters::{Durable, NotDurable};
 
 type WaitResult = Result<i64, NotDurable>;
 
@@ -70,10 +70,10 @@ fn offset_listener_runs_before_a_waiter_succeeds() {
 fn append_during_fsync_waits_for_next_one() {
     let log = TestDisk::new().create();
     append_all(&log, &batch(2, 0));
-    let plan = log.lock_writer().begin_flush();
+    let plan = Writer::lock(&log).begin_flush();
     append_all(&log, &batch(2, 0));
     assert_eq!(log.high_watermark(), Offset(0));
-    log.sync_files(&plan).unwrap();
+    log.files().sync(&log.segment_list(), &plan, &|_| {}).unwrap();
     log.end_sync(plan.end).call(log.topic_partition());
     assert_eq!(
         (log.durable_end(), log.high_watermark(), log.log_end_offset()),

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op};
+use crate::retention;
 
 fn rejected(log: &Arc<Log>) -> AppendError {
     log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0).unwrap_err()
@@ -72,7 +73,7 @@ fn retention_frees_a_full_disk_that_allows_no_new_file_name() {
     let rule = FaultRule::next(Op::Open, usize::MAX, Fault::NoSpace);
     disk.faulty.add(FaultRule { path_contains: successor, ..rule });
     disk.faulty.add(FaultRule::next(Op::Rename, usize::MAX, Fault::NoSpace));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 2);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 2);
     assert_eq!(disk.names().iter().filter(|name| name.contains(".log")).count(), 1);
     assert_eq!(batches(&log, 4), [4]);
 }
@@ -192,7 +193,7 @@ fn a_panic_under_the_lock_fails_the_log() {
     let log = disk.create();
     append(&log, &batch(2, 0));
     let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        let _writer = log.lock_writer();
+        let _writer = Writer::lock(&log);
         panic!("on purpose");
     }));
     assert!(panicked.is_err());

@@ -3,10 +3,12 @@
 use std::sync::mpsc;
 
 use super::*;
+use crate::append_rules::error::FollowerAppendError;
 use crate::fs::Op;
-use crate::log::follow::FollowerAppendError;
-use crate::log::truncate::TruncateError;
-use crate::log::waiters::NotDurable;
+use crate::log::LogJob;
+use crate::log_state::waiters::NotDurable;
+use crate::segment_change::ChangeError;
+use crate::truncation;
 
 /// Creates a follower in epoch 0.
 fn follower(disk: &TestDisk) -> Arc<Log> {
@@ -87,7 +89,7 @@ fn rejects_corrupt_and_out_of_order_batches() {
     // Batches whose offsets do not increase.
     append(&leader, &batch(2, 0));
     log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 0).unwrap();
-    log.in_job().truncate_to(Offset(2), LeaderEpoch(0)).unwrap();
+    truncation::truncate_to(LogJob(&log), Offset(2), LeaderEpoch(0)).unwrap();
     append(&leader, &batch(2, 0));
     let (first, later) = (fetched(&leader, 0), fetched(&leader, 4));
     let reordered = [&later[..], &first[..]].concat();
@@ -153,10 +155,10 @@ fn fences_operations_of_earlier_leader_epoch() {
     assert!(matches!(rejected, Err(FollowerAppendError::Unwritable(error)) if is_late(&error)));
     log.append_as_follower(&records, LeaderEpoch(3), 0).unwrap();
     for truncated in [
-        log.in_job().truncate_to(Offset(0), LeaderEpoch(0)).map(drop),
+        truncation::truncate_to(LogJob(&log), Offset(0), LeaderEpoch(0)).map(drop),
         log.truncate_fully_and_start_at(Offset(9), LeaderEpoch(0)),
     ] {
-        assert!(matches!(truncated, Err(TruncateError::Unwritable(error)) if is_late(&error)));
+        assert!(matches!(truncated, Err(ChangeError::Unwritable(error)) if is_late(&error)));
     }
     assert_eq!(log.log_end_offset(), Offset(2));
     // Batches of an epoch that this replica does not know yet are not appended either.
@@ -211,7 +213,7 @@ fn losing_leadership_fails_waiters() {
     assert!(waits.try_recv().is_err(), "a new epoch of the same leader keeps the waiter");
     log.become_follower(LeaderEpoch(6));
     assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
-    log.in_job().truncate_to(Offset(0), LeaderEpoch(6)).unwrap();
+    truncation::truncate_to(LogJob(&log), Offset(0), LeaderEpoch(6)).unwrap();
     log.become_leader(LeaderEpoch(7));
     log.append_as_leader(&batch(2, 0), LeaderEpoch(7), RequiredAcks::All, 0).unwrap();
     log.set_committed(CommitLimit::UpTo(Offset(2)));
@@ -317,7 +319,7 @@ fn truncation_drops_epoch_without_records() {
     log.become_leader(LeaderEpoch(4));
     assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(4));
     log.become_follower(LeaderEpoch(5));
-    assert!(!log.in_job().truncate_to(Offset(2), LeaderEpoch(5)).unwrap());
+    assert!(!truncation::truncate_to(LogJob(&log), Offset(2), LeaderEpoch(5)).unwrap());
     assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(0));
 }
 
@@ -332,12 +334,14 @@ fn a_hung_log_fails_waiters_at_once_and_applies_changes_in_order() {
         assert!(matches!(appended, Err(AppendError::Unwritable(Unwritable::DirHung { .. }))));
         assert!(log.active_producers().is_some());
 
-        let _blocked_append = log.lock_writer();
+        let _blocked_append = Writer::lock(&log);
         assert!(log.active_producers().is_none());
         log.become_follower(LeaderEpoch(5));
         assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
         // The truncation succeeds only between the two role changes.
-        assert!(log.run_job(|log| log.truncate_to(Offset(0), LeaderEpoch(5))).is_none());
+        assert!(
+            log.run_job(|log| truncation::truncate_to(log, Offset(0), LeaderEpoch(5))).is_none()
+        );
         log.become_leader(LeaderEpoch(6));
         assert_eq!(log.log_end_offset(), Offset(2));
     });

@@ -1,9 +1,10 @@
 //! Violates each invariant that a log checks in release builds.
 
 use super::*;
-use crate::log::replace::ReplaceError;
-use crate::log::retention::RetentionError;
+use crate::delay::Delay;
+use crate::retention;
 use crate::segment::cleaned::CleanedSegment;
+use crate::segment_change::Replacement;
 
 /// Returns a log with two expired, sealed segments of one record each.
 fn expired_log() -> (TestDisk, Arc<Log>) {
@@ -21,7 +22,7 @@ fn assert_stopped(log: &Arc<Log>, expected: &str) {
     let failure = log.failure().unwrap().to_string();
     assert!(failure.contains("Invariant violated") && failure.contains(expected), "{failure}");
     assert!(log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::Leader, 0).is_err());
-    assert!(log.delete_old_segments(1_000).is_err());
+    assert!(retention::delete_old_segments(&log, 1_000).is_err());
     assert_eq!((log.high_watermark(), log.durable_end()), (Offset(2), Offset(2)));
     assert_eq!(batches(log, 0), [0, 1]);
     assert!(!log.dir().is_offline());
@@ -31,7 +32,7 @@ fn assert_stopped(log: &Arc<Log>, expected: &str) {
 fn a_wrong_high_watermark_is_not_published() {
     for wrong in [1, 3] {
         let (_disk, log) = expired_log();
-        log.lock_writer().commit.restart_at(Offset(wrong));
+        Writer::lock(&log).commit.restart_at(Offset(wrong));
         log.set_committed(CommitLimit::UpTo(Offset::ZERO));
         assert_stopped(&log, "high watermark");
     }
@@ -41,7 +42,7 @@ fn a_wrong_high_watermark_is_not_published() {
 fn a_wrong_durable_end_is_not_published() {
     for wrong in [1, 3] {
         let (_disk, log) = expired_log();
-        let mut end = log.lock_writer().begin_flush().end;
+        let mut end = Writer::lock(&log).begin_flush().end;
         end.offset = Offset(wrong);
         log.end_sync(end).call(log.topic_partition());
         assert_stopped(&log, "durable end offset");
@@ -51,8 +52,9 @@ fn a_wrong_durable_end_is_not_published() {
 #[test]
 fn a_truncation_must_reach_its_offset() {
     let (_disk, log) = expired_log();
-    log.check_truncation(Offset(1), Offset(1)).unwrap();
-    log.stop(&log.check_truncation(Offset(1), Offset(2)).unwrap_err());
+    let check = |end| Maintenance::begin(&log).unwrap().check_truncation(Offset(1), Offset(end));
+    check(1).unwrap();
+    log.stop(&check(2).unwrap_err());
     assert_stopped(&log, "truncated log");
 }
 
@@ -61,14 +63,17 @@ fn retention_deletes_no_record_that_is_uncommitted_or_not_uploaded() {
     for (high_watermark, remote_end) in [(Offset(1), None), (Offset(2), Some(Offset(1)))] {
         let (disk, log) = expired_log();
         let files = disk.names();
-        let mut selected = log.deletable(&log.config(), 1_000.into()).unwrap();
+        let mut selected = retention::deletable(&log, 1_000.into()).unwrap();
         log.become_follower(LeaderEpoch(1));
-        let mut writer = log.lock_writer();
+        let mut writer = Writer::lock(&log);
         writer.commit.restart_at(high_watermark);
-        log.publish_high_watermark(&mut writer);
+        writer.publish_high_watermark();
         drop(writer);
         selected.remote_end = remote_end;
-        assert!(matches!(log.delete(&selected, 1_000, 0), Err(RetentionError::Invariant(_))));
+        assert!(matches!(
+            apply(&log, SegmentChange::Delete(&selected)),
+            Err(ChangeError::Invariant(_))
+        ));
         assert_eq!(
             (disk.names(), log.log_start_offset(), log.failure()),
             (files, Offset::ZERO, None)
@@ -83,8 +88,11 @@ fn a_compacted_segment_with_other_offsets_replaces_nothing() {
     let mut longer = CleanedSegment::new(Arc::from(log.path()), Offset::ZERO, 0, None);
     assert!(longer.index_batch(batch(2, 0).header()));
     for cleaned in [moved, longer] {
-        let replaced = log.replace_segments(&log.segment_list()[..1], &cleaned, 0, 0);
-        assert!(matches!(replaced, Err(ReplaceError::Invariant(_))), "{replaced:?}");
+        let old = &log.segment_list()[..1];
+        let replacement =
+            Replacement { old, cleaned: &cleaned, truncations: 0, delay: Delay::new(0, 0) };
+        let replaced = apply(&log, SegmentChange::Replace(replacement));
+        assert!(matches!(replaced, Err(ChangeError::Invariant(_))), "{replaced:?}");
         assert_eq!((batches(&log, 0), log.failure()), (vec![0, 1], None));
     }
 }

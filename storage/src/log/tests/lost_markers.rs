@@ -3,8 +3,9 @@
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
+use crate::log::LogJob;
 use crate::producer_state::TransactionVersion;
-use crate::{EndTransaction, RemoteRange, UploadedTransaction};
+use crate::{EndTransaction, RemoteRange, UploadedTransaction, tiering};
 
 /// The epoch of the unclean leader.
 pub(super) const EPOCH: LeaderEpoch = LeaderEpoch(5);
@@ -71,10 +72,10 @@ pub(super) fn with_open_transactions(disk: &TestDisk) -> Arc<Log> {
 /// Asserts that the check fails in [`EPOCH`], restores the markers twice, and starts leading.
 fn restore(log: &Arc<Log>) {
     log.become_follower(EPOCH);
-    assert!(!log.has_uploaded_markers(EPOCH));
+    assert!(!tiering::has_uploaded_markers(&log, EPOCH));
     for _ in 0..2 {
-        log.in_job().truncate_contradicting_markers(END, &OUTCOMES, EPOCH).unwrap();
-        log.in_job().restore_markers(END, &OUTCOMES, EPOCH, 9).unwrap();
+        tiering::truncate_contradicting_markers(LogJob(&log), END, &OUTCOMES, EPOCH).unwrap();
+        tiering::restore_markers(LogJob(&log), END, &OUTCOMES, EPOCH, 9).unwrap();
     }
     log.lead_alone(EPOCH.0).flush().unwrap();
 }
@@ -95,7 +96,7 @@ fn an_export_names_the_end_of_the_markers_only_if_a_transaction_is_open() {
     write(&log, 2, 7, 2);
     log.flush().unwrap();
     let markers_end =
-        |until| log.export(Offset::ZERO, until, u64::MAX).unwrap().unwrap().markers_end;
+        |until| tiering::export(&log, Offset::ZERO, until, u64::MAX).unwrap().unwrap().markers_end;
     assert_eq!(markers_end(END), Some((Offset(8), LeaderEpoch(2))));
     assert_eq!(markers_end(Offset(6)), None);
 }
@@ -106,7 +107,7 @@ fn a_log_with_the_markers_passes_after_elections_without_records() {
     end(&log, 1, 7, true);
     end(&log, 1, 8, false);
     log.lead_alone(4).set_remote(uploaded(1, 3));
-    assert!(log.has_uploaded_markers(EPOCH));
+    assert!(tiering::has_uploaded_markers(&log, EPOCH));
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn lost_markers_are_written_again_and_outlast_the_bucket() {
     write(&log, 0, 9, 0);
     log.set_remote(uploaded(0, 0));
     restore(&log);
-    assert!(log.has_uploaded_markers(EPOCH.next()));
+    assert!(tiering::has_uploaded_markers(&log, EPOCH.next()));
     assert_eq!((log.log_end_offset(), log.epoch_for_offset(Offset(6))), (Offset(8), Some(EPOCH)));
     disk.mem.crash();
 
@@ -154,7 +155,10 @@ fn a_copying_leader_leaves_the_markers_to_its_source() {
     log.set_remote(uploaded(0, 2));
     log.set_view(ReplicationView { first_local_epoch: EPOCH.next(), ..log.view() });
     log.become_follower(EPOCH);
-    log.in_job().restore_markers(END, &OUTCOMES, EPOCH, 9).unwrap();
+    tiering::restore_markers(LogJob(&log), END, &OUTCOMES, EPOCH, 9).unwrap();
     assert_eq!(log.log_end_offset(), END);
-    assert!(log.has_uploaded_markers(EPOCH) && !log.has_uploaded_markers(EPOCH.next()));
+    assert!(
+        tiering::has_uploaded_markers(&log, EPOCH)
+            && !tiering::has_uploaded_markers(&log, EPOCH.next())
+    );
 }

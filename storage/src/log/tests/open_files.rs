@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::log::read::{LogSlices, ReadError};
+use crate::log_segments::{LogSlices, ReadError};
+use crate::{retention, timestamps};
 
 /// The file descriptor budget.
 const OPEN_FILES_MAX: usize = 2;
@@ -43,7 +44,7 @@ fn fifty_segments_are_served_with_two_descriptors() {
     let log = disk.restart(log);
     assert_eq!(read_one_by_one(&log), all);
     for timestamp in (0..at).step_by(10) {
-        let found = log.offset_for_timestamp(timestamp).unwrap().unwrap();
+        let found = timestamps::offset_for_timestamp(&log, timestamp).unwrap().unwrap();
         assert_eq!((found.timestamp, found.offset), (timestamp, Offset(timestamp / 10 * 3)));
     }
     assert!(disk.open_files.count() <= OPEN_FILES_MAX, "{}", disk.open_files.count());
@@ -93,13 +94,13 @@ fn a_reader_of_a_deleted_segment_gets_its_bytes_or_out_of_range() {
     let before = held.to_bytes().unwrap();
     let segments = log.segments.load_full();
     log.update_config(LogConfig { retention_bytes: 0, ..LogConfig::clone(&log.config()) });
-    assert_eq!(log.delete_old_segments(0).unwrap(), segments.len());
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), segments.len());
     log.tick(i64::MAX);
     assert_eq!(held.to_bytes().unwrap(), before);
     let error = log.read(Offset(0), 1, log.high_watermark(), true).unwrap_err();
     assert!(matches!(error, ReadError::OffsetOutOfRange { .. }), "{error}");
     // A holder of the old segment list must not open a new file that has an old name.
-    disk.mem.rename(&log.writer.lock().active.path(".log"), &segments[1].path(".log")).unwrap();
+    disk.mem.rename(&log.state.lock().active.path(".log"), &segments[1].path(".log")).unwrap();
     let error = segments[1].file(log.fs()).unwrap_err().to_string();
     assert!(error.contains("the segment was deleted"), "{error}");
 }
@@ -221,7 +222,7 @@ fn run(steps: &[HandleStep]) {
             }
             HandleStep::ByTime { at } => {
                 let Some((base, (timestamp, _))) = model.pick(at) else { continue };
-                let found = log.offset_for_timestamp(timestamp).unwrap().unwrap();
+                let found = timestamps::offset_for_timestamp(&log, timestamp).unwrap().unwrap();
                 assert_eq!((found.offset, found.timestamp), (Offset(base), timestamp));
             }
             HandleStep::Truncate { at } => {
@@ -239,7 +240,7 @@ fn run(steps: &[HandleStep]) {
                 }
             }
             HandleStep::Retention => {
-                log.delete_old_segments(0).unwrap();
+                retention::delete_old_segments(&log, 0).unwrap();
                 log.tick(i64::MAX);
             }
         }

@@ -5,7 +5,7 @@ use std::io::IoSlice;
 use super::*;
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, OpenMode, write_all_at};
-use crate::log::start::file::START_OFFSETS_FILE;
+use crate::log_state::stored_offsets::START_OFFSETS_FILE;
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
 
@@ -509,7 +509,7 @@ fn write_epochs(disk: &TestDisk, epochs: &[i32]) {
 
 /// Opens the log and returns the leader epoch of each offset.
 fn loaded_epochs(disk: &TestDisk) -> Vec<i32> {
-    let log = Log::open(disk.context(), &disk.open_log()).unwrap().0;
+    let log = crate::recovery::open(disk.context(), &disk.open_log()).unwrap().0;
     let epoch_of = |offset| LeaderEpoch::to_wire(log.epoch_for_offset(Offset(offset)));
     (0..log.log_end_offset().0).map(epoch_of).collect()
 }

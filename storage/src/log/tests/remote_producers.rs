@@ -2,8 +2,9 @@
 
 use super::lost_markers::{END, EPOCH, OUTCOMES, end, uploaded, with_open_transactions, write};
 use super::*;
+use crate::log::LogJob;
 use crate::producer_state::{ProducerStateManager, snapshot};
-use crate::{Export, RemoteRange};
+use crate::{Export, RemoteRange, checkpoint, retention, tiering, truncation};
 
 fn tiered() -> TestDisk {
     TestDisk::with(|config| {
@@ -21,7 +22,7 @@ fn range(start: i64, end: i64) -> Option<RemoteRange> {
 }
 
 fn snapshot_of(log: &Log) -> Vec<u8> {
-    snapshot::encode(&log.writer.lock().producers)
+    snapshot::encode(&log.state.lock().producers)
 }
 
 fn snapshots(disk: &TestDisk) -> Vec<String> {
@@ -42,7 +43,7 @@ fn open(disk: &TestDisk, end: i64) -> Arc<Log> {
 
 fn restore(log: &Arc<Log>, offset: Offset, snapshot: &[u8]) {
     log.become_follower(LeaderEpoch(2));
-    log.restore_producers(offset, snapshot).unwrap();
+    tiering::restore_producers(&log, offset, snapshot).unwrap();
 }
 
 /// Returns a log whose open transactions are only in the bucket, and the producer snapshot there.
@@ -51,7 +52,7 @@ fn without_local_records(disk: &TestDisk) -> (Arc<Log>, Vec<u8>) {
     let uploaded = snapshot_of(&log);
     log.flush().unwrap();
     log.set_remote(range(0, END.0));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 1);
     (log, uploaded)
 }
 
@@ -60,7 +61,7 @@ fn without_snapshots(disk: &TestDisk) -> (Arc<Log>, Vec<u8>) {
     let (_, uploaded) = without_local_records(disk);
     delete_snapshots(disk);
     let log = open(disk, END.0);
-    assert!(!log.has_remote_producers());
+    assert!(!tiering::has_remote_producers(&log));
     (log, uploaded)
 }
 
@@ -69,19 +70,22 @@ fn the_restored_state_covers_both_tiers_and_survives_a_restart() {
     let disk = tiered();
     let (log, uploaded) = without_snapshots(&disk);
     write(&log, 0, 8, 2);
-    log.restore_producers(END, &uploaded).unwrap();
-    assert!(!log.has_remote_producers(), "a leader keeps its state");
+    tiering::restore_producers(&log, END, &uploaded).unwrap();
+    assert!(!tiering::has_remote_producers(&log), "a leader keeps its state");
     restore(&log, END, &uploaded);
     let intact = with_open_transactions(&tiered());
     write(&intact, 0, 8, 2);
     assert_eq!(snapshot_of(&log), snapshot_of(&intact));
 
     let log = open(&disk, END.0);
-    assert!(log.has_remote_producers() && !log.has_uploaded_markers(EPOCH));
+    assert!(tiering::has_remote_producers(&log) && !tiering::has_uploaded_markers(&log, EPOCH));
     log.become_follower(EPOCH);
-    log.in_job().restore_markers(END, &OUTCOMES, EPOCH, 9).unwrap();
+    tiering::restore_markers(LogJob(&log), END, &OUTCOMES, EPOCH, 9).unwrap();
     assert_eq!(log.log_end_offset(), Offset(8));
-    assert_eq!([7, 8].map(|id| log.may_commit_from(END, ProducerId(id)).unwrap()), [true, false]);
+    assert_eq!(
+        [7, 8].map(|id| tiering::may_commit_from(&log, END, ProducerId(id)).unwrap()),
+        [true, false]
+    );
 }
 
 #[test]
@@ -92,16 +96,16 @@ fn an_incomplete_state_is_never_stored() {
     log.roll().unwrap();
     log.flush().unwrap();
     log.set_remote(range(0, 6));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 1);
     for sequence in (2..100_000).step_by(1000) {
         append(&log, &idempotent(9, sequence, 1000));
     }
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
     log.close().unwrap();
     // This process stops before it receives the metadata.
     disk.open().close().unwrap();
     assert_eq!(snapshots(&disk), [""; 0]);
-    assert!(!open(&disk, 6).has_remote_producers());
+    assert!(!tiering::has_remote_producers(&open(&disk, 6)));
 }
 
 #[test]
@@ -112,15 +116,15 @@ fn a_power_failure_leaves_a_log_without_producers_complete() {
     log.roll().unwrap();
     log.flush().unwrap();
     log.set_remote(range(0, 4));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 1);
     disk.mem.crash();
     let log = open(&disk, 4);
-    assert!(log.has_remote_producers());
+    assert!(tiering::has_remote_producers(&log));
 
     log.become_follower(EPOCH);
-    log.in_job().reset(Offset(20), &[], Some(&snapshot_of(&log)), EPOCH).unwrap();
+    truncation::reset(LogJob(&log), Offset(20), &[], Some(&snapshot_of(&log)), EPOCH).unwrap();
     disk.mem.crash();
-    assert!(open(&disk, 20).has_remote_producers());
+    assert!(tiering::has_remote_producers(&open(&disk, 20)));
 }
 
 #[test]
@@ -128,8 +132,8 @@ fn a_reset_without_a_snapshot_leaves_the_state_incomplete() {
     let disk = tiered();
     let (log, _) = without_local_records(&disk);
     log.become_follower(EPOCH);
-    log.in_job().reset(END, &[], None, EPOCH).unwrap();
-    assert!(!open(&disk, END.0).has_remote_producers());
+    truncation::reset(LogJob(&log), END, &[], None, EPOCH).unwrap();
+    assert!(!tiering::has_remote_producers(&open(&disk, END.0)));
 }
 
 #[test]
@@ -138,7 +142,7 @@ fn deleted_records_need_no_producer_state() {
     append(&log, &batch(2, 7));
     for range in [None, range(0, 0), range(4, 6)] {
         log.set_remote(range);
-        assert!(log.has_remote_producers(), "{range:?}");
+        assert!(tiering::has_remote_producers(&log), "{range:?}");
     }
 }
 
@@ -150,9 +154,9 @@ fn a_truncation_can_make_the_state_incomplete() {
         append(&log, &batch(2, 7));
         delete_snapshots(&disk);
         log.become_follower(EPOCH);
-        assert!(log.has_remote_producers());
-        log.in_job().truncate_to(offset, EPOCH).unwrap();
-        assert!(!log.has_remote_producers());
+        assert!(tiering::has_remote_producers(&log));
+        truncation::truncate_to(LogJob(&log), offset, EPOCH).unwrap();
+        assert!(!tiering::has_remote_producers(&log));
     }
 }
 
@@ -164,7 +168,7 @@ fn a_snapshot_that_the_log_does_not_continue_is_ignored() {
     for (offset, remote_end) in [(2, 4), (6, 6), (8, 8), (6, 4)] {
         log.set_remote(range(0, remote_end));
         restore(&log, Offset(offset), &uploaded);
-        assert!(!log.has_remote_producers(), "{offset} of {remote_end}");
+        assert!(!tiering::has_remote_producers(&log), "{offset} of {remote_end}");
     }
 }
 
@@ -176,7 +180,7 @@ fn an_intact_log_exports_from_the_middle_of_a_segment_without_the_bucket() {
     log.roll().unwrap();
     log.flush().unwrap();
     log.set_remote(range(0, 5));
-    let export = log.export(Offset(5), Offset::MAX, u64::MAX).unwrap().unwrap();
+    let export = tiering::export(&log, Offset(5), Offset::MAX, u64::MAX).unwrap().unwrap();
     assert_eq!((export.lacks_base_state, export.aborted.len()), (false, 1));
 }
 
@@ -191,7 +195,7 @@ fn an_export_lists_an_abort_that_follows_index_entries_of_an_incomplete_state() 
     end(&log, 3, 7, true);
     end(&log, 3, 8, false);
     log.flush().unwrap();
-    let export = log.export(END, Offset::MAX, u64::MAX).unwrap().unwrap();
+    let export = tiering::export(&log, END, Offset::MAX, u64::MAX).unwrap().unwrap();
     assert_eq!(export.aborted.iter().map(|txn| txn.producer_id.0).collect::<Vec<_>>(), [8, 9]);
 }
 
@@ -207,10 +211,11 @@ fn an_export_with_the_state_of_the_bucket_equals_that_of_an_intact_log() {
         end(log, 0, 7, false);
         log.flush().unwrap();
     }
-    let export = |log: &Log| log.export(END, Offset::MAX, u64::MAX).unwrap().unwrap();
+    let export = |log: &Log| tiering::export(&log, END, Offset::MAX, u64::MAX).unwrap().unwrap();
     assert!(export(&log).lacks_base_state && !export(&intact).lacks_base_state);
     let state = ProducerStateManager::from_entries(snapshot::decode(&uploaded).unwrap());
-    let completed = log.export_after(Some(&state), END, Offset::MAX, u64::MAX).unwrap().unwrap();
+    let completed =
+        tiering::export_after(&log, Some(&state), END, Offset::MAX, u64::MAX).unwrap().unwrap();
     let describe = |it: Export| {
         let aborted =
             it.aborted.iter().map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset));

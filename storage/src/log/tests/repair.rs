@@ -4,7 +4,9 @@ use super::*;
 use crate::files::names::{self, LOG_SUFFIX, OFFSET_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{read_file, replace_file};
-use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
+use crate::log::LogJob;
+use crate::log_state::stored_offsets::{START_OFFSETS_FILES, StoredOffsets};
+use crate::repair;
 
 /// Returns a replicated log with two batches in each of two segments.
 fn replica(disk: &TestDisk) -> Arc<Log> {
@@ -33,16 +35,16 @@ fn flip(disk: &TestDisk, base: i64, bit: usize) {
 }
 
 fn read_checked(log: &Log, offset: Offset) -> Bytes {
-    let slices = log.read_checked(offset, usize::MAX, Offset::MAX, true);
+    let slices = repair::read_checked(&log, offset, usize::MAX, Offset::MAX, true);
     slices.map(|slices| slices.to_bytes().unwrap()).unwrap_or_default()
 }
 
 /// Inspects and patches `log` for as long as `source` helps.
 fn repair(log: &Arc<Log>, source: &Log) {
     for _ in 0..5 {
-        log.inspect().unwrap();
-        for offset in log.damaged_offsets() {
-            log.in_job().patch(offset, &read_checked(source, offset)).unwrap();
+        repair::inspect(&log).unwrap();
+        for offset in repair::damaged_offsets(&log) {
+            repair::patch(LogJob(&log), offset, &read_checked(source, offset)).unwrap();
         }
     }
 }
@@ -59,9 +61,9 @@ fn every_flipped_bit_is_withheld_and_repaired() {
             flip(&disk, base, bit);
             let served = read_checked(&log, Offset::ZERO);
             assert!(served.len() < all.len() && all.starts_with(&served), "bit {bit} of {base}");
-            assert!(log.is_under_repair(), "bit {bit} of {base}");
+            assert!(repair::is_under_repair(&log), "bit {bit} of {base}");
             repair(&log, &source);
-            assert!(!log.is_under_repair(), "bit {bit} of {base}");
+            assert!(!repair::is_under_repair(&log), "bit {bit} of {base}");
             assert_eq!(read_checked(&log, Offset::ZERO), all, "bit {bit} of {base}");
         }
     }
@@ -72,8 +74,8 @@ fn reads_stop_before_a_damage_and_resume_after_it() {
     let disk = TestDisk::new();
     let log = replica(&disk);
     flip(&disk, 4, 8 * 70);
-    log.suspect(Offset(4), Offset(5));
-    log.inspect().unwrap();
+    repair::suspect(&log, Offset(4), Offset(5));
+    repair::inspect(&log).unwrap();
     assert_eq!((batches(&log, 0), batches(&log, 6)), (vec![0, 2], vec![6]));
     assert!(log.read(Offset(5), usize::MAX, Offset::MAX, true).is_err());
 }
@@ -86,9 +88,9 @@ fn a_batch_of_another_leader_epoch_is_not_used() {
     diverged[15] = 1;
     flip(&disk, 0, 8 * 70);
     let damaged = file_of(&disk, 0);
-    log.suspect(Offset::ZERO, Offset(1));
-    log.inspect().unwrap();
-    assert!(!log.in_job().patch(Offset::ZERO, &diverged.into()).unwrap());
+    repair::suspect(&log, Offset::ZERO, Offset(1));
+    repair::inspect(&log).unwrap();
+    assert!(!repair::patch(LogJob(&log), Offset::ZERO, &diverged.into()).unwrap());
     assert_eq!(file_of(&disk, 0), damaged);
 }
 
@@ -104,13 +106,13 @@ fn a_wrong_leader_epoch_checkpoint_is_rebuilt_instead_of_the_batches() {
         crate::files::checkpoint::epochs::write(&disk.mem, &path, text.as_bytes(), replace_file)
             .unwrap();
         (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
-        let log = Log::open(disk.context(), &disk.open_log()).unwrap().0;
+        let log = crate::recovery::open(disk.context(), &disk.open_log()).unwrap().0;
         log.set_view(ReplicationView { is_replicated: true, ..log.view() });
-        log.scrub_unsealed(&|_| true).unwrap();
-        assert_eq!(log.is_under_repair(), !is_found_at_startup);
+        repair::scrub_unsealed(&log, &|_| true).unwrap();
+        assert_eq!(repair::is_under_repair(&log), !is_found_at_startup);
         repair(&log, &source);
         let epochs = [7, 8].map(|offset| log.epoch_for_offset(Offset(offset)).unwrap().0);
-        assert_eq!((epochs, log.is_under_repair()), ([0, 3], false));
+        assert_eq!((epochs, repair::is_under_repair(&log)), ([0, 3], false));
         log.close().unwrap();
     }
 }
@@ -126,15 +128,15 @@ fn no_flipped_bit_in_the_checkpoint_changes_a_leader_epoch() {
     }
     log.close().unwrap();
     (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
-    let expected = log.lock_writer().epochs.clone();
+    let expected = Writer::lock(&log).epochs.clone();
     let path = TestDisk::path().join("leader-epoch-checkpoint");
     let intact = read_file(&disk.mem, &path, u64::MAX).unwrap();
     for bit in 0..intact.len() * 8 {
         let mut bytes = intact.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
         replace_file(&disk.mem, &path, &bytes).unwrap();
-        let log = Log::open(disk.context(), &disk.open_log()).unwrap().0;
-        assert_eq!(log.lock_writer().epochs, expected, "bit {bit}");
+        let log = crate::recovery::open(disk.context(), &disk.open_log()).unwrap().0;
+        assert_eq!(Writer::lock(&log).epochs, expected, "bit {bit}");
         log.close().unwrap();
     }
 }
@@ -151,8 +153,8 @@ fn a_gap_alone_is_no_damage() {
     let log = disk.open();
     log.set_view(ReplicationView { is_replicated: true, ..log.view() });
     assert_eq!(read_checked(&log, Offset::ZERO).len(), all.len() / 4);
-    log.inspect().unwrap();
-    assert_eq!(log.damaged_offsets(), []);
+    repair::inspect(&log).unwrap();
+    assert_eq!(repair::damaged_offsets(&log), []);
     assert_eq!(read_checked(&log, Offset::ZERO), without_second);
 }
 
@@ -172,12 +174,13 @@ fn producer_state_is_never_replayed_across_lost_batches() {
     }
     checksums.write(&disk.mem, TestDisk::path()).unwrap();
     replace_file(&disk.mem, &names::path(TestDisk::path(), Offset(1), LOG_SUFFIX), b"").unwrap();
-    assert_eq!(disk.open().damaged_offsets(), [Offset(1)]);
+    assert_eq!(repair::damaged_offsets(&disk.open()), [Offset(1)]);
 
     disk.mem.remove_file(&names::path(TestDisk::path(), Offset(2), ".snapshot")).unwrap();
     assert!(disk.try_open().unwrap_err().is_damage());
     let open = OpenLogParams { clean_shutdown: false, ..disk.open_log() };
-    let log = Log::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
+    let log =
+        crate::recovery::salvage::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
     assert_eq!(log.log_end_offset(), Offset(1));
     assert!(disk.names().contains(&format!("{:020}.log.cut-0.damaged", 2)), "{:?}", disk.names());
 }
@@ -185,7 +188,7 @@ fn producer_state_is_never_replayed_across_lost_batches() {
 #[test]
 fn the_removal_offset_survives_damage_to_either_of_its_files() {
     let disk = TestDisk::new();
-    replica(&disk).raise_removal_offset(Offset(6)).unwrap();
+    replica(&disk).files().raise_removal_offset(Offset(6)).unwrap();
     let outdated = StoredOffsets { removal: Offset(2), ..StoredOffsets::NONE }.encode();
     for path in START_OFFSETS_FILES.map(|name| TestDisk::path().join(name)) {
         for damaged in [None, Some(&outdated[..]), Some(&outdated[..9])] {
@@ -285,9 +288,9 @@ fn a_bad_block_is_repaired_even_if_the_log_is_compacted() {
         }
         record_checksums(&disk, &[0]);
         disk.mem.break_block(&names::path(TestDisk::path(), Offset::ZERO, LOG_SUFFIX), 0);
-        assert!(read_checked(&log, Offset::ZERO).is_empty() && log.is_under_repair());
+        assert!(read_checked(&log, Offset::ZERO).is_empty() && repair::is_under_repair(&log));
         repair(&log, &source);
-        assert!(!log.is_under_repair(), "compacted: {is_compacted}");
+        assert!(!repair::is_under_repair(&log), "compacted: {is_compacted}");
         assert_eq!(file_of(&disk, 0), file_of(&intact, 0));
     }
 }
@@ -298,9 +301,9 @@ fn a_scrub_ends_damage_that_has_disappeared() {
     let log = replica(&disk);
     for expected in [&[Offset(4)][..], &[]] {
         flip(&disk, 4, 8 * 70);
-        log.scrub_unsealed(&|_| true).unwrap();
-        log.inspect().unwrap();
-        assert_eq!(log.damaged_offsets(), expected);
+        repair::scrub_unsealed(&log, &|_| true).unwrap();
+        repair::inspect(&log).unwrap();
+        assert_eq!(repair::damaged_offsets(&log), expected);
     }
 }
 
@@ -319,6 +322,7 @@ fn a_truncation_at_a_lost_segment_keeps_its_compacted_predecessor() {
     record_checksums(&disk, &[0, 4]);
     disk.mem.remove_file(&path(4)).unwrap();
     let open = OpenLogParams { clean_shutdown: false, ..disk.open_log() };
-    let log = Log::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
+    let log =
+        crate::recovery::salvage::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
     assert_eq!((log.log_end_offset(), &file_of(&disk, 0)[..]), (Offset(4), compacted));
 }

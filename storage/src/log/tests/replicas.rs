@@ -5,9 +5,10 @@ use proptest::prelude::*;
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
-use crate::TransactionVersion;
+use crate::append_rules::EndTransaction;
 use crate::fs::PowerFailure;
-use crate::log::transactions::EndTransaction;
+use crate::log::LogJob;
+use crate::{TransactionVersion, truncation};
 
 #[derive(Clone, Debug)]
 enum ReplicaStep {
@@ -57,7 +58,7 @@ impl Replica {
         self.log.context().sync_queue.abandon();
         // A power failure may have lost the whole partition directory.
         self.log = match self.disk.mem.exists(TestDisk::path()).unwrap() {
-            true => Log::open(self.disk.context(), &self.disk.open_log()).unwrap().0,
+            true => crate::recovery::open(self.disk.context(), &self.disk.open_log()).unwrap().0,
             false => self.disk.create(),
         };
         self.log.become_follower(epoch);
@@ -116,10 +117,12 @@ impl ReplicaPair {
             if theirs.epoch == latest.epoch && theirs.end_offset >= follower.log_end_offset() {
                 return;
             }
-            follower
-                .in_job()
-                .truncate_to(theirs.end_offset.min(ours.end_offset), self.epoch)
-                .unwrap();
+            truncation::truncate_to(
+                LogJob(&follower),
+                theirs.end_offset.min(ours.end_offset),
+                self.epoch,
+            )
+            .unwrap();
             let after = (follower.latest_epoch(), follower.log_end_offset());
             assert_ne!(after, before, "{theirs:?} {ours:?}");
         }

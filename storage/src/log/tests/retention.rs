@@ -4,7 +4,9 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::fs::PowerFailure;
-use crate::log::locks::FreeLocks;
+use crate::log::LogJob;
+use crate::log::testing::FreeLocks;
+use crate::{retention, truncation};
 
 /// Builds a log with one batch per segment.
 fn log_of(disk: &TestDisk, timestamps: &[i64]) -> Arc<Log> {
@@ -28,13 +30,13 @@ fn append_after_selection_keeps_active_segment() {
     let disk = disk(1_000, -1);
     let log = disk.create();
     append(&log, &batch(2, 0));
-    let selected = log.deletable(&log.config(), 10_000.into()).unwrap();
+    let selected = retention::deletable(&log, 10_000.into()).unwrap();
     append(&log, &batch(1, 9_999));
-    assert_eq!(log.delete(&selected, 10_000, 0).unwrap(), 0);
+    assert!(!apply(&log, SegmentChange::Delete(&selected)).unwrap());
     assert_eq!(batches(&log, 0), [0, 2]);
     // A new check keeps it too, because its newest record is recent.
-    assert_eq!(log.delete_old_segments(10_000).unwrap(), 0);
-    assert_eq!(log.delete_old_segments(11_000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 10_000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 11_000).unwrap(), 1);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(3)));
 }
 
@@ -43,10 +45,10 @@ fn append_and_roll_after_selection_keep_the_segment() {
     let disk = disk(1_000, -1);
     let log = disk.create();
     append(&log, &batch(2, 0));
-    let selected = log.deletable(&log.config(), 10_000.into()).unwrap();
+    let selected = retention::deletable(&log, 10_000.into()).unwrap();
     append(&log, &batch(1, 9_999));
     log.roll().unwrap();
-    assert_eq!(log.delete(&selected, 10_000, 0).unwrap(), 0);
+    assert!(!apply(&log, SegmentChange::Delete(&selected)).unwrap());
     assert_eq!(batches(&log, 0), [0, 2]);
 }
 
@@ -54,12 +56,12 @@ fn append_and_roll_after_selection_keep_the_segment() {
 fn future_timestamp_retains_segment_and_later_ones() {
     let disk = disk(1_000, -1);
     let log = log_of(&disk, &[0, 1_000_000, 10]);
-    assert_eq!(log.delete_old_segments(10_000).unwrap(), 1);
-    assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 10_000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 0);
     assert_eq!(log.log_start_offset(), Offset(1));
     // Extreme clock values do not overflow.
-    assert_eq!(log.delete_old_segments(i64::MIN).unwrap(), 0);
-    assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 2);
+    assert_eq!(retention::delete_old_segments(&log, i64::MIN).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, i64::MAX).unwrap(), 2);
     assert_eq!(log.log_start_offset(), Offset(3));
 }
 
@@ -71,7 +73,7 @@ fn keeps_at_least_retention_bytes() {
     let with = |bytes: u64| {
         let retention_bytes = i64::try_from(bytes).unwrap();
         log.update_config(LogConfig { retention_bytes, ..LogConfig::clone(&log.config()) });
-        log.delete_old_segments(i64::MAX).unwrap()
+        retention::delete_old_segments(&log, i64::MAX).unwrap()
     };
     assert_eq!(with(3 * segment_bytes), 0);
     // As in Kafka, a segment is deleted only if `retention.bytes` remains.
@@ -89,9 +91,9 @@ fn only_delete_policy_deletes_by_age_and_size() {
         config.cleanup_policy.delete = false;
     });
     let log = log_of(&disk, &[0, 1, 2]);
-    assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, i64::MAX).unwrap(), 0);
     log.delete_records_before(Offset(2)).unwrap();
-    assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 2);
+    assert_eq!(retention::delete_old_segments(&log, i64::MAX).unwrap(), 2);
 }
 
 #[test]
@@ -100,11 +102,11 @@ fn deletes_expired_active_segment() {
     let log = disk.create();
     append(&log, &batch(1, 0));
     log.flush().unwrap();
-    assert_eq!(log.delete_old_segments(1_000).unwrap(), 0);
-    assert_eq!(log.delete_old_segments(1_001).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1_000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 1_001).unwrap(), 1);
     assert_eq!(log.segment_offsets(), [Offset(1)]);
     // Its empty successor is kept.
-    assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, i64::MAX).unwrap(), 0);
     log.tick(i64::MAX);
     assert!(!disk.names().iter().any(|name| name.ends_with(".deleted")));
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(1), Offset(1)));
@@ -129,7 +131,7 @@ fn appends_continue_during_retention_fsyncs() {
             append(&log, &batch(1, 1_000_000));
         }
     });
-    assert_eq!(log.delete_old_segments(500_000).unwrap(), 2);
+    assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 2);
     disk.faulty.on_each_sync(|| {});
     let seen = seen.lock().clone();
     assert!(seen.len() >= 3 && seen.iter().all(|free| *free >= FreeLocks::AllButSync), "{seen:?}");
@@ -165,10 +167,10 @@ fn with_uncommitted_tail(disk: &TestDisk) -> Arc<Log> {
 fn only_a_full_disk_deletes_the_expired_part_of_a_segment_with_uncommitted_records() {
     let disk = disk(1_000, -1);
     let log = with_uncommitted_tail(&disk);
-    assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 0);
     log.dir().set_full(true);
-    assert_eq!(log.delete_old_segments(0).unwrap(), 0, "the records have not expired");
-    assert_eq!(log.delete_old_segments(500_000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 0, "the records have not expired");
+    assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 1);
     assert_eq!((log.durable_start_offset(), log.high_watermark()), (Offset(40), Offset(40)));
     let offsets = |log: &Log| -> Vec<i64> {
         let bytes = log.read(Offset(40), 10_000, Offset::MAX, true).unwrap().to_bytes().unwrap();
@@ -176,12 +178,12 @@ fn only_a_full_disk_deletes_the_expired_part_of_a_segment_with_uncommitted_recor
     };
     assert_eq!(offsets(&log), [40, 41]);
     assert!(!disk.names().iter().any(|name| name.starts_with(&format!("{:020}", 0))));
-    assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 0);
 
     // A new leader lacks the last record.
     log.dir().set_full(false);
     log.become_follower(LeaderEpoch(1));
-    log.in_job().truncate_to(Offset(41), LeaderEpoch(1)).unwrap();
+    truncation::truncate_to(LogJob(&log), Offset(41), LeaderEpoch(1)).unwrap();
     let sequence = |id| log.producer(ProducerId(id)).unwrap().last_sequence();
     assert_eq!((offsets(&log), sequence(7), sequence(8)), (vec![40], 39, 0));
 }
@@ -199,7 +201,7 @@ fn a_crash_during_the_deletion_of_a_part_of_a_segment_keeps_the_rest() {
         captured.lock().push(mem.copy());
     });
     log.dir().set_full(true);
-    assert_eq!(log.delete_old_segments(500_000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 1);
     let mut starts = std::collections::BTreeSet::new();
     for mem in std::mem::take(&mut *states.lock()) {
         let faulty = FaultyFs::new(Arc::new(mem.clone()));

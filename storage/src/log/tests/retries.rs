@@ -2,6 +2,7 @@
 //! reloads producer state from a snapshot.
 
 use super::*;
+use crate::{checkpoint, retention};
 
 const PRODUCER: i64 = 1;
 
@@ -27,7 +28,9 @@ fn after_a_restart_years_later_than_the_timestamps() {
     let disk = TestDisk::new();
     log_with_five_batches(&disk).close().unwrap();
     let open = OpenLogParams { now_ms: 1_000 * 86_400_000, ..disk.open_log() };
-    assert_retries_are_duplicates(&Log::open(disk.context(), &open).unwrap().0.lead_alone(0));
+    assert_retries_are_duplicates(
+        &crate::recovery::open(disk.context(), &open).unwrap().0.lead_alone(0),
+    );
 }
 
 #[test]
@@ -47,7 +50,7 @@ fn after_an_unclean_restart_from_a_checkpoint() {
     for number in 0..4 {
         append(&log, &batch(20_000, number));
     }
-    log.checkpoint().unwrap();
+    checkpoint::checkpoint(&log).unwrap();
     assert!(disk.names().iter().any(|name| name.ends_with(".snapshot")));
     disk.recovery_point = log.recovery_point();
     drop(log);
@@ -72,7 +75,7 @@ fn after_their_segment_is_deleted_and_the_broker_is_killed() {
     append(&log, &batch(1, 0));
     log.flush().unwrap();
     log.delete_records_before(Offset(5)).unwrap();
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     disk.log_start_offset = Offset(5);
     drop(log);
     assert_retries_are_duplicates(&disk.open());

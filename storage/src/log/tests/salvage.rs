@@ -7,7 +7,7 @@ use crate::files::damaged::{JOURNAL_LOST_FILE, is_damaged};
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, read_file, replace_file};
-use crate::log::recover::salvage::replace_lost_segments;
+use crate::recovery::salvage::replace_lost_segments;
 
 /// Positions in a batch.
 const BASE_OFFSET: usize = 7;
@@ -39,7 +39,11 @@ fn flip(disk: &TestDisk, offset: i64, position: usize) {
 
 /// Opens the log, and returns its end offset and the number of batches that are set aside.
 fn salvage(disk: &TestDisk) -> Result<(i64, i64), OpenLogError> {
-    let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log(), false)?;
+    let log = crate::recovery::salvage::open_truncated(
+        &Arc::new(disk.context()),
+        &disk.open_log(),
+        false,
+    )?;
     let set_aside = disk.names().into_iter().filter(|name| is_damaged(name));
     let sizes = set_aside.map(|name| disk.mem.metadata(&TestDisk::path().join(name)).unwrap().len);
     Ok((log.log_end_offset().0, sizes.sum::<u64>().div_ceil(batch(1, 0).size() as u64) as i64))
@@ -91,7 +95,7 @@ fn either_checkpoint_reveals_a_damaged_offset_of_the_last_batch() {
             clean_shutdown: true,
             ..disk.open_log()
         };
-        match Log::open(disk.context(), &open) {
+        match crate::recovery::open(disk.context(), &open) {
             Ok(_) => assert!(!is_damage, "{open:?}"),
             Err(error) => {
                 assert!(is_damage && error.to_string().contains("does not continue"), "{error}")
@@ -123,7 +127,12 @@ fn sets_aside_neither_intact_batches_nor_earlier_saved_tails() {
 fn ignores_a_start_offset_only_beyond_the_recovery_point() {
     for (checkpointed, start) in [(3, 3), (8, 8), (9, 0)] {
         let disk = TestDisk { log_start_offset: Offset(checkpointed), ..four_segments() };
-        let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log(), false).unwrap();
+        let log = crate::recovery::salvage::open_truncated(
+            &Arc::new(disk.context()),
+            &disk.open_log(),
+            false,
+        )
+        .unwrap();
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(start), Offset(8)));
     }
 }
@@ -133,7 +142,9 @@ fn ignores_a_start_offset_only_beyond_the_recovery_point() {
 fn the_last_copy_keeps_a_start_offset_beyond_the_recovery_point() {
     let (log_start_offset, recovery_point) = (Offset(3), Offset::ZERO);
     let disk = TestDisk { log_start_offset, recovery_point, ..four_segments() };
-    let log = Log::open_truncated(&Arc::new(disk.context()), &disk.open_log(), true).unwrap();
+    let log =
+        crate::recovery::salvage::open_truncated(&Arc::new(disk.context()), &disk.open_log(), true)
+            .unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(8)));
 }
 
@@ -142,7 +153,11 @@ fn only_the_last_copy_of_a_live_backup_opens_without_a_middle_segment() {
     for is_last_copy in [false, true] {
         let disk = four_segments();
         disk.mem.remove_file(&segment(2)).unwrap();
-        let opened = Log::open_copied(&Arc::new(disk.context()), &disk.open_log(), is_last_copy);
+        let opened = crate::recovery::salvage::open_copied(
+            &Arc::new(disk.context()),
+            &disk.open_log(),
+            is_last_copy,
+        );
         assert_eq!(opened.ok().map(|log| log.log_end_offset()), is_last_copy.then_some(Offset(8)));
     }
 }

@@ -5,14 +5,16 @@ use std::sync::atomic::Ordering;
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
-use crate::RemoteRange;
 use crate::files::names;
 use crate::fs::PowerFailure;
 use crate::leader_epoch_cache::EpochEntry;
-use crate::log::retention::DeleteRecordsError;
-use crate::log::truncate::TruncateError;
+use crate::log::{DeleteRecordsError, LogJob};
 use crate::producer_state::TransactionVersion;
-use crate::{EndTransaction, Export, ReadError, RemoteAgreement};
+use crate::segment_change::ChangeError;
+use crate::{
+    EndTransaction, Export, ReadError, RemoteAgreement, RemoteRange, retention, tiering,
+    timestamps, truncation,
+};
 
 fn tiered(change: impl FnOnce(&mut LogConfig)) -> TestDisk {
     TestDisk::with(|config| {
@@ -59,19 +61,27 @@ fn read_error(log: &Log, offset: i64) -> ReadError {
 }
 
 fn export(log: &Log, from: i64, bytes_target: u64) -> Option<Export> {
-    log.export(Offset(from), Offset::MAX, bytes_target).unwrap()
+    tiering::export(&log, Offset(from), Offset::MAX, bytes_target).unwrap()
 }
 
 #[test]
 fn only_uploaded_segments_of_an_agreeing_log_are_deleted() {
     let mut disk = tiered(|config| config.retention_ms = 1);
     let log = three_segments(&disk);
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 0, "there is no remote range yet");
+    assert_eq!(
+        retention::delete_old_segments(&log, 1000).unwrap(),
+        0,
+        "there is no remote range yet"
+    );
     log.set_remote(Some(range(0, 25, 1)));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 0, "offset 24 has epoch 2");
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 0, "offset 24 has epoch 2");
     log.set_remote(Some(range(0, 25, 2)));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 0, "the segments are not old enough");
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 2);
+    assert_eq!(
+        retention::delete_old_segments(&log, 0).unwrap(),
+        0,
+        "the segments are not old enough"
+    );
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 2);
     assert_eq!(starts(&log), (0, 20));
     assert!(matches!(read_error(&log, 19), ReadError::Remote { .. }));
     assert!(matches!(read_error(&log, 31), ReadError::OffsetOutOfRange { .. }));
@@ -82,7 +92,7 @@ fn only_uploaded_segments_of_an_agreeing_log_are_deleted() {
     log.close().unwrap();
     let log = disk.open();
     log.update_config(config);
-    assert_eq!((log.delete_old_segments(1000).unwrap(), starts(&log)), (0, (20, 20)));
+    assert_eq!((retention::delete_old_segments(&log, 1000).unwrap(), starts(&log)), (0, (20, 20)));
     log.set_remote(Some(range(3, 25, 2)));
     assert_eq!(starts(&log), (3, 20));
     assert!(matches!(read_error(&log, 2), ReadError::OffsetOutOfRange { .. }));
@@ -96,11 +106,11 @@ fn without_a_verified_bucket_only_the_log_start_offset_deletes_segments() {
     let is_verified = Arc::clone(&log.context().is_bucket_verified);
     is_verified.store(false, Ordering::Relaxed);
     log.set_remote(Some(RemoteRange { min_local_offset: Offset(20), ..range(0, 30, 2) }));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 0);
     log.set_remote(Some(range(10, 30, 2)));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 1);
     is_verified.store(true, Ordering::Relaxed);
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 2);
+    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 2);
 }
 
 #[test]
@@ -109,8 +119,8 @@ fn remote_range_moves_both_start_offsets() {
     log.set_remote(Some(RemoteRange { min_local_offset: Offset(15), ..range(0, 20, 1) }));
     assert_eq!(starts(&log), (0, 15));
     assert!(matches!(read_error(&log, 14), ReadError::Remote { .. }));
-    assert_eq!(log.offset_for_timestamp(0).unwrap().unwrap().offset, Offset(15));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(timestamps::offset_for_timestamp(&log, 0).unwrap().unwrap().offset, Offset(15));
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     log.set_remote(Some(range(22, 22, -1)));
     log.set_remote(None);
     assert_eq!(starts(&log), (22, 22), "deleted records stay deleted");
@@ -118,7 +128,7 @@ fn remote_range_moves_both_start_offsets() {
     // Total retention also expires the active segment, although it was never uploaded.
     log.append_as_leader(&batch(2, 0), LeaderEpoch(2), RequiredAcks::Leader, 0).unwrap();
     log.set_remote(Some(range(32, 32, -1)));
-    assert_eq!((log.delete_old_segments(0).unwrap(), log.size()), (3, 0));
+    assert_eq!((retention::delete_old_segments(&log, 0).unwrap(), log.size()), (3, 0));
     log.set_remote(Some(range(90, 100, 5)));
     assert_eq!(starts(&log), (32, 32), "the start offsets of a lagging replica stop at its end");
 }
@@ -128,7 +138,7 @@ fn compares_the_log_with_a_remote_range() {
     let disk = tiered(|config| config.local_retention_bytes = 1);
     let log = three_segments(&disk);
     log.set_remote(Some(range(0, 10, 0)));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     for (range, expected) in [
         (range(0, 5, 0), RemoteAgreement::StartsLater),
         (range(0, 10, 0), RemoteAgreement::Agrees),
@@ -138,7 +148,7 @@ fn compares_the_log_with_a_remote_range() {
         (range(0, 30, -1), RemoteAgreement::Agrees),
         (range(0, 31, 2), RemoteAgreement::Behind),
     ] {
-        assert_eq!(log.check_remote(&range).unwrap(), expected, "{range:?}");
+        assert_eq!(tiering::check_remote(&log, &range).unwrap(), expected, "{range:?}");
     }
 
     // The previous leader has compacted offsets 30 to 39, so this replica does not know their epoch.
@@ -146,7 +156,7 @@ fn compares_the_log_with_a_remote_range() {
     bytes[..8].copy_from_slice(&40_i64.to_be_bytes());
     log.become_follower(LeaderEpoch(4));
     log.append_as_follower(&bytes.into(), LeaderEpoch(4), 0).unwrap();
-    assert_eq!(log.check_remote(&range(0, 40, 3)).unwrap(), RemoteAgreement::Agrees);
+    assert_eq!(tiering::check_remote(&log, &range(0, 40, 3)).unwrap(), RemoteAgreement::Agrees);
 }
 
 #[test]
@@ -161,13 +171,13 @@ fn idle_active_segment_rolls_and_future_timestamps_do_not_delay_deletion() {
             if !is_leader {
                 log.become_follower(LeaderEpoch(1));
             }
-            log.delete_old_segments(100).unwrap();
+            retention::delete_old_segments(&log, 100).unwrap();
             assert_eq!(log.segment_count(), 1);
-            log.delete_old_segments(101).unwrap();
+            retention::delete_old_segments(&log, 101).unwrap();
             assert_eq!(log.segment_offsets(), [Offset(0), Offset(1)]);
             log.set_remote(Some(range(0, 1, 0)));
             let is_expired = log.config().local_retention_ms == 100;
-            assert_eq!(log.delete_old_segments(101).unwrap(), usize::from(is_expired));
+            assert_eq!(retention::delete_old_segments(&log, 101).unwrap(), usize::from(is_expired));
         }
     }
 }
@@ -179,7 +189,7 @@ fn segment_created_while_the_clock_was_ahead_rolls_for_upload() {
     let (batch, acks) = (batch(1, AHEAD_MS), RequiredAcks::Leader);
     log.lead_alone(0).append_as_leader(&batch, LeaderEpoch(0), acks, AHEAD_MS).unwrap();
     for (now_ms, segments) in [(AHEAD_MS, 1), (0, 1), (100, 1), (101, 2)] {
-        log.delete_old_segments(now_ms).unwrap();
+        retention::delete_old_segments(&log, now_ms).unwrap();
         assert_eq!(log.segment_count(), segments, "at {now_ms} ms");
     }
 }
@@ -189,25 +199,26 @@ fn export_starts_inside_a_segment_and_outlives_retention() {
     let disk = tiered(|_| {});
     let log = three_segments(&disk);
     let all = read(&log, 7);
-    assert_eq!(log.size_from(Offset(7)).unwrap(), all.len() as u64);
-    assert_eq!(log.sealed_after(Offset(10)), (2, read(&log, 10).len() as u64));
-    let ends: Vec<i64> = log.local_segments().unwrap().iter().map(|s| s.end_offset.0).collect();
+    assert_eq!(tiering::size_from(&log, Offset(7)).unwrap(), all.len() as u64);
+    assert_eq!(tiering::sealed_after(&log, Offset(10)), (2, read(&log, 10).len() as u64));
+    let ends: Vec<i64> =
+        tiering::local_segments(&log).unwrap().iter().map(|s| s.end_offset.0).collect();
     assert_eq!(ends, [10, 20, 30]);
     assert_eq!(export(&log, 7, 0).unwrap().end_offset, Offset(10));
     assert!(export(&log, 30, 0).is_none());
-    let exported = log.export(Offset(7), Offset(29), u64::MAX).unwrap().unwrap();
+    let exported = tiering::export(&log, Offset(7), Offset(29), u64::MAX).unwrap().unwrap();
     assert_eq!((exported.end_offset, exported.last_epoch), (Offset(20), Some(LeaderEpoch(1))));
     assert_eq!(exported.epochs, [epoch(0, 7), epoch(1, 10)]);
 
     log.set_remote(Some(range(30, 30, -1)));
-    assert_eq!(log.delete_old_segments(0).unwrap(), 3);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 3);
     log.tick(0);
     log.tick(i64::MAX / 2);
     assert!(disk.names().iter().all(|name| !name.ends_with(".deleted")));
     let size = all.len() / 5 * 3;
     assert_eq!(exported.read(0..u64::MAX).unwrap(), &all[..size]);
     assert_eq!(exported.read(3..size as u64 - 3).unwrap(), &all[3..size - 3]);
-    assert!(log.export(Offset(7), Offset::MAX, 0).is_err());
+    assert!(tiering::export(&log, Offset(7), Offset::MAX, 0).is_err());
 }
 
 #[test]
@@ -225,7 +236,7 @@ fn export_waits_for_transactions_and_rebuilds_missing_files() {
         log.roll().unwrap();
     }
     log.flush().unwrap();
-    assert_eq!(log.uploadable_end(), Offset(2), "the transaction is open");
+    assert_eq!(tiering::uploadable_end(&log), Offset(2), "the transaction is open");
     let abort = EndTransaction {
         producer_id: ProducerId(7),
         producer_epoch: 0,
@@ -260,11 +271,17 @@ fn reset_log_rejects_duplicates_and_knows_the_remote_epochs() {
     let disk = tiered(|_| {});
     let log = disk.create();
     let reset = |snapshot: &[u8]| {
-        log.in_job().reset(Offset(30), &exported.epochs, Some(snapshot), LeaderEpoch(3))
+        truncation::reset(
+            LogJob(&log),
+            Offset(30),
+            &exported.epochs,
+            Some(snapshot),
+            LeaderEpoch(3),
+        )
     };
-    assert!(matches!(reset(&exported.producer_snapshot), Err(TruncateError::Unwritable(_))));
+    assert!(matches!(reset(&exported.producer_snapshot), Err(ChangeError::Unwritable(_))));
     log.become_follower(LeaderEpoch(3));
-    assert!(matches!(reset(b"corrupt"), Err(TruncateError::Snapshot(_))));
+    assert!(matches!(reset(b"corrupt"), Err(ChangeError::Snapshot(_))));
     reset(&exported.producer_snapshot).unwrap();
     assert_eq!((log.high_watermark(), log.last_stable_offset()), (Offset(30), Offset(30)));
     disk.mem.crash();
@@ -281,8 +298,10 @@ fn reset_log_rejects_duplicates_and_knows_the_remote_epochs() {
 fn leader_with_lost_epochs(disk: &TestDisk, remote: RemoteRange) -> Arc<Log> {
     let log = three_segments(disk);
     log.set_remote(Some(remote));
-    log.delete_old_segments(1000).unwrap();
-    assert!(!log.lacks_remote_epochs() && !log.is_epoch_end_unknown(LeaderEpoch(0)));
+    retention::delete_old_segments(&log, 1000).unwrap();
+    assert!(
+        !tiering::lacks_remote_epochs(&log) && !tiering::is_epoch_end_unknown(&log, LeaderEpoch(0))
+    );
     log.close().unwrap();
     disk.mem.remove_file(&TestDisk::path().join("leader-epoch-checkpoint")).unwrap();
     let log = disk.open();
@@ -291,7 +310,7 @@ fn leader_with_lost_epochs(disk: &TestDisk, remote: RemoteRange) -> Arc<Log> {
 }
 
 fn unknown_ends(log: &Log) -> Vec<i32> {
-    (0..4).filter(|epoch| log.is_epoch_end_unknown(LeaderEpoch(*epoch))).collect()
+    (0..4).filter(|epoch| tiering::is_epoch_end_unknown(&log, LeaderEpoch(*epoch))).collect()
 }
 
 #[test]
@@ -308,7 +327,7 @@ fn lost_remote_epochs_are_unknown_until_they_are_restored() {
 
     let uploaded = [epoch(0, 0), epoch(1, 10), epoch(2, 20)];
     log.restore_remote_epochs(&uploaded, LeaderEpoch(2));
-    assert!(log.lacks_remote_epochs(), "the download belongs to an earlier leader epoch");
+    assert!(tiering::lacks_remote_epochs(&log), "the download belongs to an earlier leader epoch");
     log.restore_remote_epochs(&uploaded, LeaderEpoch(3));
     assert_eq!((ends(&log), unknown_ends(&log)), ([10, 20, 30], vec![]));
     log.close().unwrap();
@@ -344,17 +363,22 @@ fn power_failure_during_a_reset_never_leaves_a_wrong_log() {
             captured.lock().push(mem.copy());
         });
         log.become_follower(LeaderEpoch(6));
-        log.in_job()
-            .reset(Offset(offset), &[epoch(5, 0)], Some(&snapshot), LeaderEpoch(6))
-            .unwrap();
+        truncation::reset(
+            LogJob(&log),
+            Offset(offset),
+            &[epoch(5, 0)],
+            Some(&snapshot),
+            LeaderEpoch(6),
+        )
+        .unwrap();
         let mut states = std::mem::take(&mut *states.lock());
         states.push(disk.mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
         let mut is_complete = false;
         for mem in states {
             let faulty = FaultyFs::new(Arc::new(mem.clone()));
             let disk = TestDisk { mem, faulty, ..tiered(|_| {}) };
-            let (log, _) = Log::open(disk.context(), &disk.open_log()).unwrap();
-            let agreement = log.check_remote(&range(0, offset, 5)).unwrap();
+            let (log, _) = crate::recovery::open(disk.context(), &disk.open_log()).unwrap();
+            let agreement = tiering::check_remote(&log, &range(0, offset, 5)).unwrap();
             // Any other result makes the replica repeat the reset.
             is_complete = !matches!(agreement, RemoteAgreement::Behind | RemoteAgreement::Diverged);
             if is_complete {

@@ -7,12 +7,12 @@ use protocol_codec::records::control::EndTransactionMarker;
 use storage_types::AbortedTxn;
 
 use super::*;
+use crate::append_rules::EndTransaction;
 use crate::files::names::{self, OFFSET_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::read_file;
-use crate::log::transactions::EndTransaction;
 use crate::producer_state::ProducerStateError;
 use crate::producer_state::verification::Verification;
-use crate::{MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion};
+use crate::{MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion, lag, retention};
 
 fn data(producer_id: i64, sequence: i32, records: usize) -> ValidatedBatch {
     let builder = BatchBuilder::new().producer(producer_id, 0, sequence).transactional(true);
@@ -157,10 +157,10 @@ fn transaction_starts_only_with_valid_verification() {
 
 #[test]
 fn next_record_skips_markers_and_aborted_batches() {
-    use crate::log::lag::NextRecord::{NotBefore, Timestamp};
+    use crate::lag::NextRecord::{NotBefore, Timestamp};
     let disk = TestDisk::new();
     let log = disk.create();
-    let next = |from, to| log.next_record(Offset(from), Offset(to)).unwrap();
+    let next = |from, to| lag::next_record(&log, Offset(from), Offset(to)).unwrap();
     append(&log, &data(1, 0, 2));
     append(&log, &data(2, 0, 1));
     assert!(matches!(next(2, 3), Timestamp(_)), "an open transaction may still commit");
@@ -175,7 +175,7 @@ fn next_record_skips_markers_and_aborted_batches() {
 fn lag_is_zero_after_reading_all_records() {
     let disk = TestDisk::new();
     let log = disk.create();
-    let lag = |committed| log.consumer_lag(Offset(committed));
+    let lag = |committed| lag::consumer_lag(&log, Offset(committed));
     append(&log, &batch(2, 0));
     assert_eq!((lag(0), lag(2), lag(9)), (2, 0, 0));
     append(&log, &data(1, 0, 3));
@@ -228,7 +228,7 @@ fn read_committed_stops_at_lso_and_lists_aborted_transactions() {
     overlapping(&log);
     assert_eq!((log.last_stable_offset(), log.log_end_offset()), (Offset(11), Offset(14)));
     let read = |offset| log.read_committed(offset, usize::MAX, true).unwrap();
-    let bases = |read: &crate::CommittedRead| -> Vec<i64> {
+    let bases = |read: &CommittedRead| -> Vec<i64> {
         let bytes = read.slices.to_bytes().unwrap();
         split_batches(bytes).map(|batch| batch.unwrap().header().base_offset).collect()
     };
@@ -380,7 +380,7 @@ fn index_is_deleted_with_its_segment() {
     // The log now starts inside the open transaction, whose remainder is still unstable.
     assert_eq!(log.last_stable_offset(), Offset(12));
     log.delete_records_before(Offset(14)).unwrap();
-    assert_eq!((log.delete_old_segments(0).unwrap(), all_aborted(&log)), (1, vec![]));
+    assert_eq!((retention::delete_old_segments(&log, 0).unwrap(), all_aborted(&log)), (1, vec![]));
     log.tick(1);
     assert_eq!(txn_index(&disk, 0), None);
     assert_eq!((log.last_stable_offset(), log.log_end_offset()), (Offset(14), Offset(15)));

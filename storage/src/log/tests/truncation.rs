@@ -7,7 +7,9 @@ use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{FileChecksum, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, PowerFailure, read_file};
 use crate::leader_epoch_cache::EpochEntry;
+use crate::log::LogJob;
 use crate::segment::health::Damage;
+use crate::truncation;
 
 /// Returns a committed log with the offsets 0 to 5 in segments at 0, 2 and 4.
 fn log_of_three_segments(disk: &TestDisk) -> Arc<Log> {
@@ -104,7 +106,7 @@ fn a_reset_durably_removes_the_segments_from_the_new_start_first() {
             sender.send(bases.map(|base| base.0).collect::<Vec<_>>()).unwrap();
         });
         log.become_follower(LeaderEpoch(1));
-        log.in_job().reset(Offset(start), &[], None, LeaderEpoch(1)).unwrap();
+        truncation::reset(LogJob(&log), Offset(start), &[], None, LeaderEpoch(1)).unwrap();
         let mut states: Vec<_> = synced.try_iter().collect();
         states.dedup();
         assert_eq!(states, [vec![0, 2, 4], earlier, vec![], vec![start]]);
@@ -116,7 +118,7 @@ fn a_truncation_first_lowers_the_recovery_point_to_the_base_offset_of_its_segmen
     let log = log_of_three_segments(&TestDisk::new());
     log.flush().unwrap();
     for (offset, base) in [(5, 4), (4, 4), (3, 2), (2, 2), (1, 0)] {
-        let (_, limit) = log.prepare_truncation(Offset(offset));
+        let limit = Maintenance::prepare_truncation(&log, Offset(offset));
         assert_eq!((limit, log.recovery_point()), (Offset(base), Offset(base)), "{offset}");
     }
 }
@@ -129,7 +131,7 @@ fn a_restarted_log_knows_only_the_inherited_epochs_before_its_start() {
         epoch: LeaderEpoch(epoch),
         start_offset: Offset(start),
     });
-    log.in_job().reset(Offset(9), &epochs, None, LeaderEpoch(3)).unwrap();
+    truncation::reset(LogJob(&log), Offset(9), &epochs, None, LeaderEpoch(3)).unwrap();
     assert_eq!(log.latest_epoch(), Some(epochs[0]));
     log.truncate_fully_and_start_at(Offset(20), LeaderEpoch(3)).unwrap();
     assert_eq!(log.latest_epoch(), None);

@@ -14,7 +14,7 @@ use crate::files::checkpoint::offsets::{
 };
 use crate::isolate::{Panic, isolated};
 use crate::journal::{CommitError, PartitionKey};
-use crate::log::copy::{CopyError, LogCopy, PreparedSwitch};
+use crate::log_copy::{CopyError, LogCopy, PreparedSwitch};
 use crate::log_manager::dir_names::moved_name;
 use crate::log_manager::{DeleteLogError, LogManager, ManagedDir};
 

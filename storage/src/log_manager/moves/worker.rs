@@ -14,7 +14,7 @@ use protocol_codec::Uuid;
 
 use super::LogMove;
 use super::task::{MoveStep, MoveTask};
-use crate::log::copy::CHUNK_BYTES;
+use crate::log_copy::CHUNK_BYTES;
 use crate::log_manager::cleaner_threads::CleanerClock;
 use crate::log_manager::{LogManager, ManagedDir};
 use crate::threads::StopSignal;

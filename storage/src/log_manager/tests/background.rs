@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::*;
 use crate::fs::Op;
 use crate::log_manager::writeback::Writeback;
+use crate::{checkpoint, retention};
 
 fn without_sync_threads() -> Machine {
     let mut machine = Machine::new(&["/a"]);
@@ -19,8 +20,8 @@ fn fsyncs(machine: &Machine) -> usize {
 
 fn commit(log: &Arc<Log>, records: usize) {
     log.append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
-    log.sync_queue().push(log);
-    log.sync_queue().run_pending();
+    log.request_sync();
+    log.context().sync_queue.run_pending();
     assert_eq!(log.durable_end(), log.log_end_offset());
 }
 
@@ -70,7 +71,7 @@ fn commits_continue_during_retention() {
     log.roll().unwrap();
     commit(&log, 1);
     log.delete_records_before(Offset(1)).unwrap();
-    let delete = || assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    let delete = || assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     assert_eq!(commit_during(&machine, &log, delete), 1);
     let before = fsyncs(&machine);
     commit(&log, 1);
@@ -109,20 +110,23 @@ fn a_checkpoint_waits_for_a_flush_instead_of_fsyncing() {
     let log = create(&manager, 0);
     let is_saved = || machine.names("/a/orders-0").contains(&"barnabas-active".to_owned());
     (0..2).for_each(|_| append_kib(&log, 512));
-    assert_eq!((log.advance_checkpoint(1 << 20), is_saved()), (Some(0), false));
+    assert_eq!((checkpoint::advance_checkpoint(&log, 1 << 20), is_saved()), (Some(0), false));
     log.flush().unwrap();
     append(&log, 1);
     let before = fsyncs(&machine);
-    assert_eq!((log.advance_checkpoint(1 << 20), is_saved()), (None, true));
-    assert_eq!((fsyncs(&machine), log.bytes_since_checkpoint()), (before, batch(1).size() as u64));
+    assert_eq!((checkpoint::advance_checkpoint(&log, 1 << 20), is_saved()), (None, true));
+    assert_eq!(
+        (fsyncs(&machine), checkpoint::bytes_since_checkpoint(&log)),
+        (before, batch(1).size() as u64)
+    );
 
     // A truncation discards the draft, although the log passes its offset again.
     (0..2).for_each(|_| append_kib(&log, 512));
-    assert_eq!(log.advance_checkpoint(1 << 20), Some(0));
+    assert_eq!(checkpoint::advance_checkpoint(&log, 1 << 20), Some(0));
     log.force_truncate_to(1).unwrap();
     append(&log, 10);
     log.flush().unwrap();
-    assert_eq!((log.advance_checkpoint(1 << 20), is_saved()), (None, false));
+    assert_eq!((checkpoint::advance_checkpoint(&log, 1 << 20), is_saved()), (None, false));
 }
 
 #[test]
@@ -142,5 +146,8 @@ fn equally_busy_logs_are_flushed_a_few_at_a_time() {
     assert!((0..15).all(|_| pass() == 0));
     // The file with the recovery points needs two fsyncs.
     assert_eq!([pass(), pass()], [3 + 2, 3]);
-    assert_eq!(logs.iter().filter(|log| log.bytes_since_checkpoint() < 1 << 20).count(), 6);
+    assert_eq!(
+        logs.iter().filter(|log| checkpoint::bytes_since_checkpoint(&log) < 1 << 20).count(),
+        6
+    );
 }

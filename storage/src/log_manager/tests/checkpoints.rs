@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io::IoSlice;
 
 use super::*;
-use crate::CommitLimit;
 use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::partition_metadata;
 use crate::fs::{Fault, FaultRule, Op, OpenMode, PowerFailure};
+use crate::{CommitLimit, retention};
 
 fn read(machine: &Machine, name: &str) -> BTreeMap<TopicPartition, i64> {
     let offsets = offsets::read(&machine.mem, Path::new("/a"), name).unwrap();
@@ -115,7 +115,7 @@ fn a_start_offset_survives_a_crash_once_it_is_reported_as_durable() {
             captured.lock().push(mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
         }
     });
-    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, 0).unwrap(), 1);
     machine.faulty.on_each_sync(|| {});
     let states = std::mem::take(&mut *states.lock());
     assert!(!states.is_empty());

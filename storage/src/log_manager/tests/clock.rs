@@ -1,7 +1,7 @@
 //! Tests with a wall clock that jumps backwards or forwards.
 
 use super::*;
-use crate::ClockReading;
+use crate::{ClockReading, retention};
 
 const DAY_MS: i64 = 86_400_000;
 const NOW: i64 = 20_000 * DAY_MS;
@@ -93,7 +93,7 @@ fn removes_deleted_segments_after_delay_when_clock_goes_back() {
     let log = log_with_one_day_retention(&manager);
     log.append_as_leader(&batch_at(NOW, None), LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     log.flush().unwrap();
-    assert_eq!(log.delete_old_segments(NOW + 2 * DAY_MS).unwrap(), 1);
+    assert_eq!(retention::delete_old_segments(&log, NOW + 2 * DAY_MS).unwrap(), 1);
     let deleted =
         || machine.names("/a/orders-0").iter().filter(|name| name.ends_with(".deleted")).count();
     manager.tick(NOW);
@@ -126,9 +126,9 @@ fn flush_ms_applies_when_clock_goes_back() {
     let log = log_with_one_day_retention(&manager);
     log.append_as_leader(&batch_at(NOW, None), LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     manager.tick(NOW + 999);
-    log.sync_queue().run_pending();
+    log.context().sync_queue.run_pending();
     assert_eq!(log.durable_end(), Offset(0));
     manager.tick(NOW - 300 * DAY_MS);
-    log.sync_queue().run_pending();
+    log.context().sync_queue.run_pending();
     assert_eq!(log.durable_end(), Offset(1));
 }

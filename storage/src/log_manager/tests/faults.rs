@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op, OpenMode};
-use crate::log::Unwritable;
+use crate::log_state::lifecycle::Unwritable;
 
 const METADATA: &str = "/a/orders-0/partition.metadata";
 

@@ -6,9 +6,9 @@ mod flushes;
 mod segments;
 
 use super::*;
+use crate::commit::CommitPath;
 use crate::fs::{Fault, FaultRule, Op, PowerFailure};
-use crate::log::sync_queue::CommitPath;
-use crate::log::waiters::NotDurable;
+use crate::log_state::waiters::NotDurable;
 
 type AckReceiver = mpsc::Receiver<Result<i64, NotDurable>>;
 
@@ -39,7 +39,7 @@ fn when_durable(log: &Arc<Log>, end: i64) -> AckReceiver {
 }
 
 fn run(log: &Arc<Log>) {
-    log.sync_queue().run_pending();
+    log.context().sync_queue.run_pending();
 }
 
 /// Creates logs whose directory entries are durable, so that later appends use the journal.
@@ -72,7 +72,7 @@ fn growing_journal_stays_usable_after_a_checkpoint() {
     let mut syncs_per_commit = Vec::new();
     for round in 0..600 {
         if round == 100 {
-            logs[0].sync_queue().flush_all_dirty();
+            logs[0].context().sync_queue.flush_all_dirty();
         }
         let before = syncs(&machine);
         logs.iter().for_each(|log| drop(append_acks_all(log, 1)));
@@ -226,7 +226,7 @@ fn does_not_truncate_corruption_below_durable_end() {
             run(&log);
         }
         // After the flush, only the journal's durable end offset shows that the records were durable.
-        log.sync_queue().flush_all_dirty();
+        log.context().sync_queue.flush_all_dirty();
         append(&log, 1);
         let file = machine
             .mem
@@ -300,7 +300,7 @@ fn failed_journal_fsync_takes_only_its_directory_offline() {
     let before = syncs(&machine);
     assert!(logs[a].append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::All, 0).is_err());
     run(&logs[a]);
-    logs[a].sync_queue().flush_all_dirty();
+    logs[a].context().sync_queue.flush_all_dirty();
     assert_eq!(syncs(&machine), before, "a failed fsync must not be retried");
     let good = append_acks_all(&logs[b], 1);
     run(&logs[b]);
@@ -398,7 +398,7 @@ fn power_failure_at_any_write_or_fsync_loses_no_ack() {
                 };
                 let acks: Vec<_> = logs.iter().map(try_append).collect();
                 let path = if round % 5 == 3 { CommitPath::Segments } else { CommitPath::Journal };
-                logs[0].sync_queue().run_pending_by(path);
+                logs[0].context().sync_queue.run_pending_by(path);
                 for (acked, ack) in acked.iter_mut().zip(acks) {
                     if let Some(Ok(Ok(end))) = ack.map(|ack| ack.try_recv()) {
                         *acked = end;

@@ -11,8 +11,11 @@ use protocol_codec::records::split_batches;
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op};
+use crate::log::LogJob;
 use crate::log_manager::moves::{MoveStep, MoveTask};
-use crate::{CleanerClock, CleanupPolicy, EndTransaction, TransactionVersion};
+use crate::{
+    CleanerClock, CleanupPolicy, EndTransaction, TransactionVersion, retention, truncation,
+};
 
 /// The first directory holds the metadata and no log, so that each of the others can be offline.
 const DIRS: [&str; 4] = ["/m", "/a", "/b", "/c"];
@@ -70,7 +73,7 @@ fn open_log(manager: &Arc<LogManager>, assigned: usize) -> Result<Arc<Log>, Crea
 
 fn epoch_of(log: &Log) -> LeaderEpoch {
     match log.role() {
-        crate::log::ReplicaRole::Leader { epoch, .. } => epoch,
+        crate::log_state::commit_state::ReplicaRole::Leader { epoch, .. } => epoch,
         role => panic!("the log is not the leader: {role:?}"),
     }
 }
@@ -90,7 +93,7 @@ fn run_fsyncs(manager: &LogManager) {
 
 /// Makes the log durable as an `acks=all` request does, which uses the journal if possible.
 fn commit(manager: &LogManager, log: &Arc<Log>) {
-    log.sync_queue().push(log);
+    log.request_sync();
     run_fsyncs(manager);
     assert_eq!(log.durable_end(), log.log_end_offset());
 }
@@ -197,7 +200,7 @@ fn move_keeps_the_removal_offset() {
     let (machine, manager, log) = started_with_records();
     let removal_offset = log.log_end_offset();
     log.become_follower(LeaderEpoch(1));
-    log.in_job().inherit_removal_offset(removal_offset, LeaderEpoch(1)).unwrap();
+    truncation::inherit_removal_offset(LogJob(&log), removal_offset, LeaderEpoch(1)).unwrap();
     move_now(&manager, A, B);
     machine.crash(manager);
     let (manager, _) = machine.start();
@@ -351,7 +354,7 @@ fn retention_continues_in_the_log_and_in_its_copy() {
     let future = &manager.describe_dirs()[B].logs[0];
     assert_eq!(future.future_lag, Some(60 - future.log_end_offset.0));
     assert!(future.size > 0 && future.log_end_offset > Offset(0), "{future:?}");
-    assert!(log.delete_old_segments(0).unwrap() > 3);
+    assert!(retention::delete_old_segments(&log, 0).unwrap() > 3);
     manager.step_move(&mut task, 1);
     assert_eq!(manager.move_status().remaining_bytes, log.size() - 1);
     finish(&manager, &mut task);

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::fs::Op;
+use crate::log::LogJob;
+use crate::truncation;
 
 const MANY: i32 = 40;
 
@@ -56,7 +58,7 @@ fn batch_truncation_writes_checkpoint_and_journal_once() {
                 .for_each(|(_, truncated)| assert!(truncated.unwrap()));
         } else {
             for Truncation { log, offset, leader_epoch } in truncations {
-                assert!(log.in_job().truncate_to(offset, leader_epoch).unwrap());
+                assert!(truncation::truncate_to(LogJob(&log), offset, leader_epoch).unwrap());
             }
         }
         machine.faulty.count(Op::SyncData) - before

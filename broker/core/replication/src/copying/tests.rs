@@ -9,7 +9,7 @@ use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ProducerId, Uuid};
 use storage::leader_epoch_cache::EpochEntry;
 use storage::producer_state::{ProducerStateManager, snapshot};
-use storage::{CommitLimit, LogConfig, LogManager, RemoteRange};
+use storage::{CommitLimit, LogConfig, LogManager, RemoteRange, truncation};
 
 use super::*;
 use crate::leader::FollowerFetch;
@@ -260,9 +260,11 @@ fn with_lost_epochs(logs: &Arc<LogManager>, last_epoch: i32) -> Arc<Partition> {
     let log = partition.log().unwrap();
     partition.update(&metadata(1, 8, &[0, 1]), WriteMode::default());
     let producers = snapshot::encode(&ProducerStateManager::new());
-    log.run_job(move |log| log.reset(Offset(3), &[], Some(&producers), LeaderEpoch(8)))
-        .unwrap()
-        .unwrap();
+    log.run_job(move |log| {
+        truncation::reset(log, Offset(3), &[], Some(&producers), LeaderEpoch(8))
+    })
+    .unwrap()
+    .unwrap();
     let last_epoch = Some(LeaderEpoch(last_epoch));
     log.set_remote(Some(RemoteRange { last_epoch, ..uploaded_to(3) }));
     partition

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
-use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic};
+use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic, repair};
 
 use super::Partition;
 use crate::fetch_tags::LeaderTags;
@@ -47,7 +47,7 @@ impl Partition {
             log.set_committed(CommitLimit::SoleReplica);
             if log.durable_end() < log.log_end_offset() {
                 // Records that were appended during the last step of a reassignment have no second copy anymore.
-                log.sync_queue().push(log);
+                log.request_sync();
             }
             return;
         }
@@ -234,7 +234,8 @@ impl Partition {
         let is_fsynced = !log.view().are_replicas_in_sync
             && log.config().durability == storage::Durability::Fsync;
         state.set_fsynced_end(is_fsynced.then_some(before.high_watermark));
-        if let Some(follower) = state.follower_to_recopy().filter(|_| !log.is_under_repair()) {
+        if let Some(follower) = state.follower_to_recopy().filter(|_| !repair::is_under_repair(log))
+        {
             state.start_recopy(follower, min_isr);
         }
         if (log.has_failed() || is_damaged && state.has_intact_successor(before))
@@ -284,7 +285,7 @@ impl Partition {
                     partition.update_hwm_and_isr();
                 }
             });
-            log.sync_queue().push(log);
+            log.request_sync();
             if log.durable_end() >= target {
                 state.flushed();
             }

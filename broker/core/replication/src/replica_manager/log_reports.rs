@@ -14,7 +14,7 @@ use controller::command::{LogEnd, LogReport, LogState, ReportLogs};
 use controller::{ControllerError, ControllerHandle};
 use node_common::broker_epoch::BrokerEpoch;
 use protocol_codec::{BrokerId, Offset};
-use storage::RemoteAgreement;
+use storage::{RemoteAgreement, tiering};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -115,7 +115,8 @@ fn log_report(partition: &Partition, all_dirs_online: bool) -> Option<LogReport>
         // A hung log may have deferred its role change, and may still complete an append.
         Some(log) if log.failure().is_none() && !partition.is_hung() => {
             // A leader discards a log that has diverged from tiered storage, so it counts as empty.
-            let agreement = log.remote().and_then(|remote| log.check_remote(&remote).ok());
+            let agreement =
+                log.remote().and_then(|remote| tiering::check_remote(log, &remote).ok());
             let has_diverged = agreement == Some(RemoteAgreement::Diverged);
             let end_offset = if has_diverged { Offset::ZERO } else { log.log_end_offset() };
             let last_epoch = log.epoch_for_offset(end_offset - 1);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker_config::ReplicaSelector;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::fetch_session::{
     CachedPartition, Cursor, FetchPosition, FetchSession, SentOffsets, SessionView,
@@ -11,13 +12,11 @@ use broker_replication::partition::PartitionError;
 use broker_replication::partition_data::PartitionData;
 use broker_replication::purgatory::OffsetKind;
 use broker_replication::{Leadership, Partition};
-use protocol_codec::messages::fetch::Request;
-use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
-
-use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
 use node_common::principal::Principal;
-use storage::{Log, LogManager};
+use protocol_codec::messages::fetch::Request;
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use storage::{Log, LogManager, repair, tiering, truncation};
 
 use super::reader::{FetchReader, Follower};
 use super::replica_selector::RackAwareSelector;
@@ -326,7 +325,8 @@ fn read_for_repair(
 ) -> PartitionRead {
     let log = partition.any_log(None).ok().filter(|(log, _)| !log.is_blocked());
     let is_open = log.is_some();
-    let read = log.and_then(|(log, _)| log.read_checked(offset, max_bytes, Offset::MAX, true).ok());
+    let read = log
+        .and_then(|(log, _)| repair::read_checked(log, offset, max_bytes, Offset::MAX, true).ok());
     let name = (partition.topic_partition(), partition.topic_id());
     let read = read.filter(|slices| !slices.is_empty());
     match read.map_or_else(|| logs.read_intact(name, offset, max_bytes), Ok) {
@@ -351,7 +351,7 @@ pub(super) fn diverging_epoch(
     reader: FetchReader,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
     let Some(last_epoch) = wanted.last_fetched_epoch else { return Ok(None) };
-    if log.is_epoch_end_unknown(last_epoch) {
+    if tiering::is_epoch_end_unknown(log, last_epoch) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
     let end = log.end_offset_for_epoch(last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
@@ -359,7 +359,8 @@ pub(super) fn diverging_epoch(
     // A deletion must not make a diverged position valid, because the follower may have truncated it already.
     if reader.follower().is_some()
         && (end.epoch, end.end_offset) == (last_epoch, wanted.fetch_offset)
-        && log.epoch_before_start(wanted.fetch_offset).is_some_and(|epoch| epoch != last_epoch)
+        && truncation::epoch_before_start(log, wanted.fetch_offset)
+            .is_some_and(|epoch| epoch != last_epoch)
     {
         // An offset below the log start offset makes the follower restart its log.
         return Ok(Some((last_epoch, wanted.fetch_offset - 1)));

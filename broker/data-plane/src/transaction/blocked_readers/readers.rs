@@ -15,7 +15,7 @@ use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_transactions::TransactionState;
 use protocol_codec::{Offset, StrBytes};
-use storage::TopicPartition;
+use storage::{TopicPartition, transactions};
 
 use super::producers::Producers;
 use super::{Coordinators, coordinators, seconds_left, transaction_of};
@@ -182,7 +182,7 @@ pub fn report<'a>(
     for (partition, at) in blocked {
         let key = partition.topic_partition();
         if tracker.on_blocked(key, at, now)
-            && let Some(producer_id) = partition.log().and_then(|log| log.blocking_producer(at))
+            && let Some(producer_id) = partition.log().and_then(|log| transactions::blocking_producer(log, at))
             // The transactions of a mirror topic have their coordinators in the source cluster.
             && context.node.image().mirrors.read_only(&partition.topic_id()).is_none()
         {
@@ -220,7 +220,7 @@ impl BlockedReaderReport {
         let Ok(open) = transaction_of(&self.coordinators, producer_id).await else { return };
         // The coordinator does not report a transaction that has ended during the lookup, which would look hanging.
         blocked.retain(|(partition, at)| {
-            partition.log().is_some_and(|log| log.blocking_producer(*at).is_some())
+            partition.log().is_some_and(|log| transactions::blocking_producer(log, *at).is_some())
         });
         let partitions = blocked.iter().map(|(it, at)| (it.topic_partition().clone(), *at));
         let is_known = |(partition, _): &(TopicPartition, Offset)| {

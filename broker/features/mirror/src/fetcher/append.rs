@@ -11,8 +11,7 @@ use node_common::blocking;
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, split_batches};
-use storage::log::follow::FollowerAppendError;
-use storage::{ReadError, catch_panic, with_group_commit};
+use storage::{FollowerAppendError, ReadError, catch_panic, transactions, with_group_commit};
 use tokio::time::{Instant, sleep};
 
 use super::leader::{Assignment, Leader, Problem, Shared};
@@ -171,7 +170,7 @@ fn check_transactions(leader: &Leader, records: &Bytes) -> Result<(), Problem> {
 fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
     let offsets = &accepted.offsets;
     let now_ms = leader.shared.node.clock.wall_ms();
-    if accepted.skipped > 0 && leader.log.blocking_producer(Offset::MAX).is_some() {
+    if accepted.skipped > 0 && transactions::blocking_producer(&leader.log, Offset::MAX).is_some() {
         abort_deleted_transactions(leader, accepted, now_ms)?;
     }
     if accepted.records.is_empty() {

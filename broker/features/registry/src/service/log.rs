@@ -8,6 +8,7 @@ use bytes::Bytes;
 use protocol_codec::Offset;
 use protocol_codec::records::{RecordView, SplitError, split_batches};
 use serde::{Deserialize, Serialize};
+use storage::repair;
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -48,7 +49,7 @@ impl Chunk {
         let start = from.map_or(log_start, |from| Offset(from.offset));
         let (mut batches, mut length, mut offset) = (Bytes::new(), 0, end.0);
         if start < end {
-            batches = log.read_checked(start, CHUNK_BYTES, end, true)?.to_bytes()?;
+            batches = repair::read_checked(log, start, CHUNK_BYTES, end, true)?.to_bytes()?;
         }
         for batch in split_batches(batches.clone()) {
             match batch {

@@ -4,7 +4,7 @@ use broker_bucket::testing::Fault;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, ProducerId};
-use storage::{EndTransaction, RequiredAcks, TransactionVersion};
+use storage::{EndTransaction, RequiredAcks, TransactionVersion, tiering};
 
 use super::*;
 use crate::testing::TestBroker;
@@ -115,7 +115,7 @@ async fn a_leader_ends_an_uploaded_transaction_with_its_outcome() {
         let log = elect_empty_replica(&broker).await;
         let aborted = log.aborted_transactions(Offset::ZERO, Offset(2)).unwrap();
         assert_eq!((log.log_end_offset(), aborted.is_empty()), (Offset(2), committed));
-        assert!(log.has_uploaded_markers(EPOCH.next()));
+        assert!(tiering::has_uploaded_markers(&log, EPOCH.next()));
     }
 }
 

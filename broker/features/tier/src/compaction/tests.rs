@@ -5,6 +5,7 @@ mod replicas;
 
 use protocol_codec::Offset;
 use storage::remote::{ObjectId, PART_BYTES};
+use storage::retention;
 
 use self::replicas::Replicas;
 
@@ -276,7 +277,7 @@ async fn a_deleted_key_stays_deleted_if_the_policy_changed_to_delete_before_tier
         replicas.put(None, "last", Some("value"));
         replicas.upload().await;
         replicas.advance(CHECKS_MS).await;
-        replicas.log(0).delete_old_segments(replicas.broker.tier.wall_ms()).unwrap();
+        retention::delete_old_segments(&replicas.log(0), replicas.broker.tier.wall_ms()).unwrap();
         assert_eq!(replicas.log(0).local_log_start_offset(), replicas.log(0).log_end_offset());
         replicas.assert_matches_model(&format!("node 1 is a new replica: {is_new_replica}"));
     }

@@ -1,8 +1,8 @@
 //! Offset lookups by timestamp in a log that may have remote segments.
 
 use node_common::blocking;
-use storage::log::timestamps::TimestampLookup;
-use storage::{Log, SegmentError};
+use storage::timestamps::TimestampLookup;
+use storage::{Log, SegmentError, timestamps};
 
 use super::error::RemoteReadError;
 use crate::{PartitionKey, Tier};
@@ -37,8 +37,8 @@ impl TimestampQuery {
     /// A segment cannot be read.
     pub fn run_local(self, log: &Log) -> Result<Option<TimestampLookup>, SegmentError> {
         match self {
-            Self::AtLeast(timestamp_ms) => log.offset_for_timestamp(timestamp_ms),
-            Self::Largest => log.max_timestamp_offset(),
+            Self::AtLeast(timestamp_ms) => timestamps::offset_for_timestamp(log, timestamp_ms),
+            Self::Largest => timestamps::max_timestamp_offset(log),
         }
     }
 

@@ -9,9 +9,9 @@ use controller::features::tier::image::ManifestPointer;
 use node_common::blocking;
 use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
-use storage::log::lag::{NextRecord, is_aborted, unconsumed_timestamp};
-use storage::log::timestamps::TimestampLookup;
+use storage::lag::{NextRecord, is_aborted, unconsumed_timestamp};
 use storage::remote::{Block, find_timestamp};
+use storage::timestamps::TimestampLookup;
 use tokio::time::timeout;
 
 use super::RemoteReader;

@@ -7,7 +7,7 @@ use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Manifest, ObjectKey, ObjectKind, partition_prefix};
-use storage::{Export, Log};
+use storage::{Export, Log, repair, tiering, truncation};
 
 use super::plan;
 use crate::error::TierError;
@@ -50,7 +50,7 @@ impl JobState {
         // Followers of a tiered partition learn the log start offset only from the pointer.
         from > pointer.end_offset
             || pointer.manifest.is_some() && may_be_stale
-            || !log.config().remote_log_copy_disable && log.uploadable_end() > from
+            || !log.config().remote_log_copy_disable && tiering::uploadable_end(log) > from
     }
 
     /// Verifies the next remote segment, or all of them up to `required_end`, if the last attempt could not read the log.
@@ -95,7 +95,7 @@ impl JobState {
             }
         };
         self.first_commit_end = Some((current, end));
-        Ok(Some(end).filter(|end| partition.log.uploadable_end() >= *end))
+        Ok(Some(end).filter(|end| tiering::uploadable_end(&partition.log) >= *end))
     }
 }
 
@@ -168,8 +168,8 @@ pub(super) async fn prepare(
     let mut draft = Draft { manifest, pointer };
 
     // The policy may have changed to `delete` after the replicas were compacted.
-    let is_compacted = log.may_be_compacted();
-    if !log.config().remote_log_copy_disable && log.uploadable_end() > from {
+    let is_compacted = truncation::may_be_compacted(&log);
+    if !log.config().remote_log_copy_disable && tiering::uploadable_end(&log) > from {
         if !is_compacted || old.manifest.is_some() {
             state.verify_after_failure(tier, &writer, from, None).await?;
             draft.add_segment(tier, &writer, None).await?;
@@ -178,7 +178,7 @@ pub(super) async fn prepare(
             draft.add_all(tier, &writer, end).await?;
         }
     }
-    if old.manifest.is_none() && !is_compacted && log.may_be_compacted() {
+    if old.manifest.is_none() && !is_compacted && truncation::may_be_compacted(&log) {
         // A compacted replica has returned during the upload.
         return Ok(None);
     }
@@ -228,7 +228,7 @@ impl Draft {
         let (start, end) = (export.base_offset, export.end_offset);
         let segment = writer.write_segment(export).await.inspect_err(|error| {
             if matches!(error, TierError::Log(_)) {
-                writer.partition().log.suspect(start, end);
+                repair::suspect(&writer.partition().log, start, end);
             }
         })?;
         self.manifest.push(segment, &epochs).map_err(TierError::log)?;
@@ -268,7 +268,7 @@ impl Draft {
         tier.blocking(move || {
             let entries = snapshot::decode(&content).map_err(TierError::log)?;
             let state = ProducerStateManager::from_entries(entries);
-            log.export_after(Some(&state), from, export.end_offset, u64::MAX)
+            tiering::export_after(&log, Some(&state), from, export.end_offset, u64::MAX)
                 .map_err(TierError::log)
         })
         .await
@@ -282,11 +282,12 @@ fn export(
     required_end: Option<Offset>,
     now_ms: i64,
 ) -> Result<Option<Export>, TierError> {
-    let (segments, config) = (log.local_segments().map_err(TierError::log)?, log.config());
-    let end = required_end
-        .unwrap_or_else(|| plan::due_end(&segments, &config, now_ms).min(log.uploadable_end()));
+    let (segments, config) = (tiering::local_segments(log).map_err(TierError::log)?, log.config());
+    let end = required_end.unwrap_or_else(|| {
+        plan::due_end(&segments, &config, now_ms).min(tiering::uploadable_end(log))
+    });
     match plan::segment_end(&segments, from, end, &config) {
-        Some(until) => log.export(from, until, u64::MAX).map_err(TierError::log),
+        Some(until) => tiering::export(log, from, until, u64::MAX).map_err(TierError::log),
         None => Ok(None),
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use broker_bucket::testing::{Fault, Operation, Request};
 use bytes::Bytes;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::CommitLimit;
 use storage::remote::{Footer, PART_BYTES};
+use storage::{CommitLimit, retention, truncation};
 use tokio::time::{Instant, sleep};
 
 use crate::testing::{CommitFault, TestBroker};
@@ -222,7 +222,7 @@ async fn during_an_outage_only_expired_data_is_deleted() {
             broker.append_segment(0, 10, b"never uploaded");
         }
         sleep(28 * SECOND).await;
-        log.delete_old_segments(broker.tier.wall_ms()).unwrap();
+        retention::delete_old_segments(&log, broker.tier.wall_ms()).unwrap();
         offsets.push((log.log_start_offset().0, log.local_log_start_offset().0));
     }
     assert_eq!(offsets, [(0, 10), (0, 10), (0, 10), (10, 10), (20, 20), (30, 30), (30, 30)]);
@@ -274,7 +274,7 @@ async fn lost_local_segments_do_not_delete_the_remote_history() {
     let mut written = broker.append_segment(0, 3, b"value").to_vec();
     broker.wait_until_uploaded(0).await;
     log.become_follower(epoch);
-    log.run_job(move |log| log.reset(Offset(6), &[], None, epoch)).unwrap().unwrap();
+    log.run_job(move |log| truncation::reset(log, Offset(6), &[], None, epoch)).unwrap().unwrap();
     log.become_leader(epoch);
     log.set_committed(CommitLimit::SoleReplica);
     sleep(100 * SECOND).await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::Offset;
+use storage::tiering;
 use tokio::time::Instant;
 
 use super::job::{must_await_followers, next_offset};
@@ -59,7 +60,7 @@ fn cause(
     let log = &partition.log;
     let config = log.config();
     let from = next_offset(log, pointer);
-    if config.remote_log_copy_disable || log.sealed_after(from).0 == 0 {
+    if config.remote_log_copy_disable || tiering::sealed_after(log, from).0 == 0 {
         return None;
     }
     let is_delayed = config.effective_copy_lag_ms() != 0 && config.effective_copy_lag_bytes() != 0;
@@ -69,7 +70,7 @@ fn cause(
         Some(
             "a follower has not fetched from the leader yet. Start its broker, or remove it from the partition",
         )
-    } else if log.uploadable_end() <= from || !(is_busy || is_delayed) {
+    } else if tiering::uploadable_end(log) <= from || !(is_busy || is_delayed) {
         Some("a transaction is open, or the records are not yet replicated and fsynced")
     } else {
         None

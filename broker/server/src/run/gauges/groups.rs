@@ -12,11 +12,11 @@ use broker_coordinator::group::view::PROTOCOLS;
 use broker_coordinator::lag::Finding;
 use broker_coordinator::runtime::budget::StateBudget;
 use broker_coordinator::share::state::NO_OFFSET;
+use broker_data_plane::broker::Broker;
 use broker_metrics::kafka;
 use node_common::prometheus::exposition::Exposition;
 use protocol_codec::{Offset, StrBytes, Uuid};
-
-use broker_data_plane::broker::Broker;
+use storage::lag;
 
 /// A group's offsets in one topic.
 #[derive(Debug)]
@@ -165,7 +165,7 @@ fn lag(
         // Computing the lag may read the log, which would block on a hung disk.
         let log =
             replica.as_ref().filter(|replica| !replica.is_hung()).and_then(|replica| replica.log());
-        let lag = log.map(|log| (log.consumer_lag(Offset(committed_offset)) - done).max(0));
+        let lag = log.map(|log| (lag::consumer_lag(log, Offset(committed_offset)) - done).max(0));
         let offset = kafka::GroupOffset { group, topic, partition, committed_offset, lag };
         offset.collect(out);
         lag_sum = lag_sum.saturating_add(lag.unwrap_or(0));

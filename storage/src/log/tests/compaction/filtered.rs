@@ -1,7 +1,8 @@
 //! Tests of compacting a log with a compaction filter.
 
 use super::*;
-use crate::{Compaction, CompactionFilter, IsObsolete};
+use crate::cleaner::log_summary;
+use crate::{Compaction, CompactionFilter, IsObsolete, retention};
 
 const APPEND_MS: i64 = 1_000;
 const SEGMENT_MS: i64 = 60_000;
@@ -181,11 +182,11 @@ fn an_idle_log_shrinks_to_its_current_records() {
     put_ranked(&log, &[(None, Some(10)); 1_000]);
     mark_obsolete(&log, 1_001, 20);
     for (idle_ms, segments) in [(SEGMENT_MS, 1), (SEGMENT_MS + 1, 2), (9 * SEGMENT_MS, 2)] {
-        log.delete_old_segments(APPEND_MS + idle_ms).unwrap();
+        retention::delete_old_segments(&log, APPEND_MS + idle_ms).unwrap();
         assert_eq!(log.segment_count(), segments);
     }
     log.flush().unwrap();
-    assert!(cleanable(&log.cleaner_summary(NOW_MS).unwrap(), NOW_MS).is_due(0.3));
+    assert!(cleanable(&log_summary::cleaner_summary(&log, NOW_MS).unwrap(), NOW_MS).is_due(0.3));
     clean(&log, NOW_MS);
     assert_eq!(offsets(&log), [0, 1_001]);
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::*;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::fs::replace_file;
-use crate::log::start::file::START_OFFSETS_FILES;
+use crate::log_state::stored_offsets::START_OFFSETS_FILES;
 
 /// Appends one segment for each key. The segments are too large to merge.
 fn append_segments(log: &Arc<Log>, keys: &[&str]) {
@@ -59,7 +59,7 @@ fn first_dirty_offset_replaces_missing_or_corrupt_files() {
         // A topic's cleanup policy is not known yet when its logs are opened.
         let config = Arc::new(LogConfig::default());
         let open = OpenLogParams { config, first_dirty_offset, ..disk.open_log() };
-        assert_eq!(Log::open(disk.context(), &open).unwrap().1.bytes_truncated, 0);
+        assert_eq!(crate::recovery::open(disk.context(), &open).unwrap().1.bytes_truncated, 0);
         disk.mem.crash();
         assert_eq!(batches(&disk.open(), 0), [0, 1, 3, 4]);
     }

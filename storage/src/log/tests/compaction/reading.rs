@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::*;
 use crate::CleanerConfig;
-use crate::cleaner::thread_limits;
+use crate::cleaner::{log_summary, thread_limits};
 
 /// Two threads share the buffer, and each uses half of its share for reading.
 #[test]
@@ -21,7 +21,7 @@ fn read_size_follows_io_buffer_size() {
     for io_buffer_size in [64 << 10, 256 << 10] {
         let limits =
             thread_limits(&CleanerConfig { threads: 2, io_buffer_size, ..Default::default() });
-        let range = cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000);
+        let range = cleanable(&log_summary::cleaner_summary(&log, 10_000).unwrap(), 10_000);
         let first_read = Cell::new(0);
         let pace = |bytes| {
             first_read.set(bytes);

@@ -71,7 +71,7 @@ fn logs_that_fsync_their_own_files_do_not_starve_the_flushes() {
             sender.send(busy[0].recovery_point()).unwrap();
             for (log, batch) in busy.iter().zip(&batches) {
                 log.append_as_leader(batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
-                log.sync_queue().push(log);
+                log.request_sync();
             }
         }
     });
@@ -119,10 +119,11 @@ fn a_failed_log_releases_its_journal_space_and_keeps_its_records() {
     let log = journaled_logs(&manager, 1).remove(0);
     drop(append_acks_all(&log, 1));
     run(&log);
-    let is_dirty = || log.sync_queue().journal().unwrap().is_dirty(log.journal_key().unwrap().0);
+    let is_dirty =
+        || log.context().sync_queue.journal().unwrap().is_dirty(log.journal().unwrap().1);
     assert!(is_dirty());
     log.stop(&crate::Violation::report(&"t-0", format_args!("on purpose")));
-    log.sync_queue().flush_all_dirty();
+    log.context().sync_queue.flush_all_dirty();
     assert!(!is_dirty());
     machine.crash(manager);
     let (manager, _) = machine.start();

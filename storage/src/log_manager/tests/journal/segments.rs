@@ -4,7 +4,7 @@ use super::*;
 
 fn commit(logs: &[Arc<Log>], path: CommitPath) -> Vec<Result<i64, NotDurable>> {
     let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 1)).collect();
-    logs[0].sync_queue().run_pending_by(path);
+    logs[0].context().sync_queue.run_pending_by(path);
     acks.iter().map(|ack| ack.try_recv().unwrap()).collect()
 }
 
@@ -69,7 +69,7 @@ fn threads_use_both_paths_and_lose_nothing() {
         machine.config.sync_threads_per_data_dir = threads;
         let (manager, _) = machine.start();
         let logs: Vec<_> = (0..3).map(|number| log_of(&manager, number)).collect();
-        let journaled_bytes = || logs[0].sync_queue().commit_totals().journaled_bytes;
+        let journaled_bytes = || logs[0].context().sync_queue.commit_totals().journaled_bytes;
         for (records, is_journaled) in [(100, true), (8000, false), (100, true)] {
             let batch = batch(records);
             let append = |log: &Arc<Log>| {

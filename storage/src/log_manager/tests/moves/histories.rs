@@ -9,6 +9,7 @@ use seeded_rng::SeededRng;
 
 use super::*;
 use crate::fs::PowerFailure;
+use crate::retention;
 
 const STEPS: usize = 70;
 
@@ -58,7 +59,7 @@ impl History {
                 log.lead_alone(epoch_of(&log).0 + 1);
                 self.expected.allowed.split_off(&log.log_end_offset().0);
             }
-            9 => _ = log.delete_old_segments(0).unwrap(),
+            9 => _ = retention::delete_old_segments(&log, 0).unwrap(),
             10 => _ = manager.clean_now(&partition(0), &StoppedClock),
             11 if log.high_watermark().0.min(log.durable_end().0) > start + 2 => {
                 log.delete_records_before(Offset(start + 1)).unwrap();

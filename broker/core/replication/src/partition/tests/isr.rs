@@ -32,11 +32,11 @@ async fn a_leader_that_becomes_the_only_replica_fsyncs_its_log() {
     let partition = lead(&logs);
     let log = partition.log().unwrap();
     commit_records(log, 1);
-    log.sync_queue().run_pending();
+    log.context().sync_queue.run_pending();
     assert_eq!(log.durable_end(), Offset::ZERO);
     let alone = PartitionRegistration { replicas: vec![BrokerId(0)], ..metadata(0, 0, &[0]) };
     assert_eq!(partition.update(&alone, WriteMode::default()), None);
-    log.sync_queue().run_pending();
+    log.context().sync_queue.run_pending();
     assert_eq!(log.durable_end(), Offset(1));
 }
 
@@ -106,7 +106,7 @@ async fn only_a_follower_that_copies_into_an_empty_log_waits_for_an_fsync() {
             assert_eq!(partition.lag(), Some(19 - offset));
         }
         assert_eq!(partition.awaits_initial_fsync(), awaits_fsync);
-        log.sync_queue().run_pending();
+        log.context().sync_queue.run_pending();
         assert!(!partition.awaits_initial_fsync());
         receive(&partition, 1, 20, LeaderTags::default());
         assert_eq!((partition.awaits_initial_fsync(), partition.lag()), (false, Some(0)));

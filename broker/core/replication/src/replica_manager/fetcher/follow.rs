@@ -7,8 +7,7 @@ use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::leader_epoch_cache::EpochEndOffset;
-use storage::log::truncate::TruncateError;
-use storage::{CommitLimit, Log, LogJob};
+use storage::{ChangeError, CommitLimit, Log, LogJob, truncation};
 
 use super::session::FollowerPosition;
 use super::{RETRY_BACKOFF, key};
@@ -178,7 +177,8 @@ fn check_tombstones(
         return Some(restart(log, leader, Offset::MAX, &cause));
     }
     let is_empty = log.size() == 0;
-    let inherit = move |log: LogJob<'_>| log.inherit_removal_offset(removal_offset, epoch);
+    let inherit =
+        move |log: LogJob<'_>| truncation::inherit_removal_offset(log, removal_offset, epoch);
     if !run_job(log, "store the leader's removal offset", inherit) {
         return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
     }
@@ -221,7 +221,7 @@ fn restart(log: &Arc<Log>, leader: &LeaderLog, lost_from: Offset, cause: &str) -
         partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
         "Truncating the log fully and starting at offset {offset}: {cause}"
     );
-    let job = move |log: LogJob<'_>| log.restart_copy(offset, lost_from, epoch);
+    let job = move |log: LogJob<'_>| truncation::restart_copy(log, offset, lost_from, epoch);
     if run_job(log, "truncate the log fully", job) {
         return Followup::Advanced;
     }
@@ -248,7 +248,7 @@ fn follow_log_start(log: &Log, leader_start: Option<Offset>) {
 fn run_job(
     log: &Arc<Log>,
     action: &str,
-    job: impl FnOnce(LogJob<'_>) -> Result<(), TruncateError> + Send + 'static,
+    job: impl FnOnce(LogJob<'_>) -> Result<(), ChangeError> + Send + 'static,
 ) -> bool {
     let result = log.run_job(job);
     if let Some(Err(error)) = &result {

@@ -21,11 +21,10 @@ use super::start_reports::StartReports;
 use super::stream::{FetchStream, StreamIds};
 use super::window::FetchWindow;
 use super::{FetcherId, Inbox, Lane, PartitionKey, RETRY_BACKOFF, key};
-use crate::Partition;
-use crate::ReplicaManager;
 use crate::fetch_session::FOLLOWER_FETCHES_MAX;
 use crate::node::NodeContext;
 use crate::remote_log::{Bootstrap, BootstrapStep};
+use crate::{Partition, ReplicaManager};
 
 /// Fetches the partitions of one lane from one leader.
 #[derive(Debug)]
@@ -394,7 +393,7 @@ impl PartitionFetchState {
         });
         if !self.stream.is_open() {
             // The task that has appended the records may be stuck on another disk before it could queue their fsync.
-            log.sync_queue().push(log);
+            log.request_sync();
         }
         log.acknowledgeable_end() == acknowledged
     }

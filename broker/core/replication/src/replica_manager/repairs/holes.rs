@@ -1,7 +1,7 @@
 //! Patches the logs that have failed to open, so that they need not give up the intact batches after their damage.
 
 use node_common::blocking;
-use storage::{AllowedLoss, Hole, Reopening, RepairLogError, TopicPartition};
+use storage::{AllowedLoss, ChangeError, Hole, Reopening, TopicPartition};
 
 use super::segments::{fetch, sources};
 use crate::node::NodeContext;
@@ -24,7 +24,7 @@ async fn patch(
     replicas: &ReplicaManager,
     name: &TopicPartition,
     UnopenedLog { config, mut step }: UnopenedLog,
-) -> Result<(), RepairLogError> {
+) -> Result<(), ChangeError> {
     let Some(partition) = replicas.partition(&name.topic, name.partition) else { return Ok(()) };
     let request = replicas.reopening(name, partition.topic_id(), &config, AllowedLoss::Nothing);
     while !node.is_draining() {
@@ -57,7 +57,7 @@ async fn fill(
     partition: &Partition,
     request: &Reopening,
     hole: Hole,
-) -> Result<PatchStep, RepairLogError> {
+) -> Result<PatchStep, ChangeError> {
     let mut responded = vec![node.node_id];
     for source in sources(node, partition) {
         let Some((_, records)) = fetch(node, partition, source, hole.offset()).await else {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use node_common::blocking;
 use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, Request};
 use protocol_codec::{BrokerId, ErrorCode, Offset};
-use storage::{Log, RepairLogError, TopicPartition, catch_panic};
+use storage::{ChangeError, Log, TopicPartition, catch_panic, repair};
 use tokio::time::{Instant, timeout};
 
 use super::{EXPIRY_INTERVAL, RETRY_INTERVAL, SET_ASIDE_RETENTION_MS, Work};
@@ -61,7 +61,7 @@ pub(super) async fn advance(
         return Some(RETRY_INTERVAL);
     }
     let result = repair(node, replicas, (&partition, log), work).await;
-    work.is_damaged = !log.damaged_offsets().is_empty();
+    work.is_damaged = !repair::damaged_offsets(log).is_empty();
     let health = match work.failures {
         _ if !work.is_damaged => Health::Intact,
         ..FAILURES_MAX => Health::Damaged,
@@ -80,7 +80,7 @@ pub(super) async fn advance(
             work.backoff_until = Instant::now() + delay;
             Some(delay)
         }
-        Ok(None) if log.is_under_repair() => Some(STEP_INTERVAL),
+        Ok(None) if repair::is_under_repair(log) => Some(STEP_INTERVAL),
         Ok(None) => expire_files(node, &partition, log),
     }
 }
@@ -91,25 +91,27 @@ async fn repair(
     replicas: &ReplicaManager,
     (partition, log): (&Arc<Partition>, &Arc<Log>),
     work: &mut Work,
-) -> Result<Option<Outcome>, RepairLogError> {
-    let inspect =
-        || catch_panic(format_args!("inspecting {}", log.topic_partition()), || log.inspect());
-    let repaired = blocking::allow(inspect).unwrap_or(Err(RepairLogError::DiskUnavailable))?;
+) -> Result<Option<Outcome>, ChangeError> {
+    let inspect = || {
+        catch_panic(format_args!("inspecting {}", log.topic_partition()), || repair::inspect(log))
+    };
+    let repaired = blocking::allow(inspect).unwrap_or(Err(ChangeError::DiskUnavailable))?;
     replicas.context().repairs.add(RepairKind::Segment, repaired.segments);
     replicas.context().repairs.add(RepairKind::Index, repaired.indexes);
-    if let Some(end) = log.lost_start_end()
+    if let Some(end) = repair::lost_start_end(log)
         && is_gone(node, partition, log, end).await
     {
         tracing::warn!(
             partition = %log.topic_partition(),
             "The files with the records before offset {end} are missing, so the local log now starts there"
         );
-        let deleted = blocking::allow(|| log.run_job(move |log| log.delete_lost_start(end)));
-        deleted.ok_or(RepairLogError::DiskUnavailable)??;
+        let deleted =
+            blocking::allow(|| log.run_job(move |log| repair::delete_lost_start(log, end)));
+        deleted.ok_or(ChangeError::DiskUnavailable)??;
         return Ok(Some(Outcome::Patched));
     }
     let mut best = None;
-    for offset in log.damaged_offsets() {
+    for offset in repair::damaged_offsets(log) {
         if partition.health() == Health::Intact {
             set_health(replicas, partition, Health::Damaged);
         }
@@ -150,12 +152,13 @@ async fn patch(
     partition: &Partition,
     log: &Arc<Log>,
     offset: Offset,
-) -> Result<Outcome, RepairLogError> {
+) -> Result<Outcome, ChangeError> {
     let mut outcome = Outcome::NoResponse;
     for source in sources(node, partition) {
         let Some((_, records)) = fetch(node, partition, source, offset).await else { continue };
-        let patched = blocking::allow(|| log.run_job(move |log| log.patch(offset, &records)));
-        if patched.unwrap_or(Err(RepairLogError::DiskUnavailable))? {
+        let patched =
+            blocking::allow(|| log.run_job(move |log| repair::patch(log, offset, &records)));
+        if patched.unwrap_or(Err(ChangeError::DiskUnavailable))? {
             return Ok(Outcome::Patched);
         }
         outcome = Outcome::Unusable;
@@ -231,7 +234,8 @@ fn expire_files(node: &NodeContext, partition: &Partition, log: &Arc<Log>) -> Op
     }
     let retention_ms = if log.dir().is_full() { 0 } else { SET_ASIDE_RETENTION_MS };
     let now = node.clock.read();
-    let remains =
-        blocking::allow(|| log.run_job(move |log| log.expire_set_aside(now, retention_ms)));
+    let remains = blocking::allow(|| {
+        log.run_job(move |log| repair::expire_set_aside(log, now, retention_ms))
+    });
     (!matches!(remains, Some(Ok(false)))).then_some(EXPIRY_INTERVAL)
 }

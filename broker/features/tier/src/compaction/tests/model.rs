@@ -10,7 +10,7 @@ use broker_bucket::testing::{Fault, Request};
 use node_common::test_seeds::{first_failure, short_or_long};
 use protocol_codec::records::Compression;
 use seeded_rng::SeededRng;
-use storage::RemoteRange;
+use storage::{RemoteRange, retention};
 
 use super::replicas::Replicas;
 use crate::testing::CommitFault;
@@ -86,7 +86,7 @@ impl History {
             }
             52..62 => replicas.roll(node),
             62..68 => replicas.compact_locally(node),
-            68..72 => drop(replicas.log(node).delete_old_segments(now_ms).unwrap()),
+            68..72 => drop(retention::delete_old_segments(&replicas.log(node), now_ms).unwrap()),
             72..75 => replicas.elect(node),
             75 => {
                 let fault = pick(random, &[CommitFault::LoseRequest, CommitFault::LoseResponse]);

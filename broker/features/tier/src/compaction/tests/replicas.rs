@@ -14,6 +14,7 @@ use storage::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Footer, RemoteSegment};
 use storage::{
     AbortedTxn, CleanerClock, CommitLimit, EndTransaction, Log, RequiredAcks, TransactionVersion,
+    truncation,
 };
 use tokio::time::sleep;
 
@@ -103,9 +104,11 @@ impl Replicas {
             let epoch = self.epoch;
             let epochs = epochs.clone();
             let producers = snapshot::encode(&ProducerStateManager::new());
-            log.run_job(move |log| log.reset(end_offset, &epochs, Some(&producers), epoch))
-                .unwrap()
-                .unwrap();
+            log.run_job(move |log| {
+                truncation::reset(log, end_offset, &epochs, Some(&producers), epoch)
+            })
+            .unwrap()
+            .unwrap();
         }
         self.committed.retain(|offset, _| *offset < end_offset);
         self.elect(1 - self.leader);
@@ -116,7 +119,7 @@ impl Replicas {
         let epoch = self.epoch;
         let follower = self.log(1 - self.leader);
         follower
-            .run_job(move |log| log.restart_copy(Offset::ZERO, Offset::ZERO, epoch))
+            .run_job(move |log| truncation::restart_copy(log, Offset::ZERO, Offset::ZERO, epoch))
             .unwrap()
             .unwrap();
         self.replicate();

@@ -1,0 +1,132 @@
+//! Advances the recovery point of a running log. It also saves a producer snapshot and the active segment's indexes
+//! (see [`crate::segment::index_checkpoint`]), so that recovery scans only later appends.
+//!
+//! A checkpoint first captures a draft of this state. It saves the draft once a flush has passed it, so a log that is
+//! flushed anyway needs no further fsync.
+//!
+//! Invariant: the saved state describes only durable records, and a truncation removes it.
+
+use std::sync::Arc;
+
+use protocol_codec::Offset;
+
+use crate::commit::target::SyncTarget;
+use crate::files::names;
+use crate::log::{Log, Maintenance};
+use crate::log_state::LogState;
+use crate::log_state::checkpoint::CheckpointDraft;
+use crate::log_state::waiters::NotDurable;
+use crate::producer_state::snapshot;
+use crate::producers;
+use crate::producers::SNAPSHOT_SUFFIX;
+use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
+
+/// Minimum number of new bytes for which the indexes are saved again.
+pub(crate) const SAVE_BYTES_MIN: u64 = 1 << 20;
+
+/// The new bytes must also be this fraction (1/n) of the segment, because its whole indexes are rewritten.
+const SAVE_SHARE: u64 = 16;
+
+/// Returns the bytes of the active segment that a recovery would have to scan, or 0 if it is unchanged since
+/// startup.
+pub(crate) fn bytes_since_checkpoint(log: &Log) -> u64 {
+    let (base_offset, size) = active_position(log);
+    let state = log.checkpoint_state().lock();
+    let saved = state.saved.filter(|(base, _)| *base == base_offset).map_or(0, |(_, size)| size);
+    if state.opened == (base_offset, size) { 0 } else { size.saturating_sub(saved) }
+}
+
+fn active_position(log: &Log) -> (Offset, u64) {
+    let segments = log.segment_list();
+    segments.last().map(|active| (active.base_offset(), active.size())).unwrap_or_default()
+}
+
+/// Records the position after recovery. A log that stays there needs no checkpoint.
+pub(crate) fn record_opened_position(log: &Log) {
+    log.checkpoint_state().lock().opened = active_position(log);
+}
+
+/// Works towards a checkpoint without an fsync: drafts one after `interval_bytes`, and saves it once it is durable.
+/// Returns the bytes that were appended after a draft that still waits for a flush.
+pub(crate) fn advance_checkpoint(log: &Log, interval_bytes: u64) -> Option<u64> {
+    let maintenance = Maintenance::begin(log).ok()?;
+    if log.checkpoint_state().lock().draft.is_none() {
+        draft_if_due(log, &maintenance, interval_bytes);
+    }
+    save_draft_if_durable(log, &maintenance);
+    let drafted = log.checkpoint_state().lock().draft.as_ref()?.size;
+    Some(active_position(log).1.saturating_sub(drafted))
+}
+
+/// Flushes the log and saves its recovery state.
+pub(crate) fn checkpoint(log: &Arc<Log>) -> Result<(), NotDurable> {
+    if let Ok(maintenance) = Maintenance::begin(log) {
+        draft_if_due(log, &maintenance, SAVE_BYTES_MIN);
+    }
+    let end = log.log_end_offset();
+
+    // Unlike a full flush, this does not delay the commits of a log that uses the journal.
+    <dyn SyncTarget>::flush_dirty(&**log)?;
+    if log.recovery_point() < end {
+        log.flush()?;
+    }
+    if let Ok(maintenance) = Maintenance::begin(log) {
+        save_draft_if_durable(log, &maintenance);
+    }
+    Ok(())
+}
+
+/// Captures the current state.
+fn draft_if_due(log: &Log, maintenance: &Maintenance<'_>, interval_bytes: u64) {
+    if bytes_since_checkpoint(log) < interval_bytes.max(active_position(log).1 / SAVE_SHARE) {
+        return;
+    }
+    let draft = maintenance.with_state(|LogState { active, next_offset, producers, .. }| {
+        // The segment is empty if it has just been rolled.
+        let indexes = active.encode_index_checkpoint(*next_offset).filter(|_| active.size() > 0)?;
+        Some(Box::new(CheckpointDraft {
+            offset: *next_offset,
+            base_offset: active.base_offset(),
+            size: active.size(),
+            indexes,
+            producers: log
+                .start_offsets()
+                .is_complete(producers)
+                .then(|| snapshot::encode(producers)),
+        }))
+    });
+    if let Ok(Some(draft)) = draft {
+        log.checkpoint_state().lock().draft = Some(draft);
+    }
+}
+
+fn save_draft_if_durable(log: &Log, maintenance: &Maintenance<'_>) {
+    let recovery_point = log.recovery_point();
+    let draft = log.checkpoint_state().lock().draft.take_if(|draft| draft.offset <= recovery_point);
+    let Some(draft) = draft else { return };
+    let fs = log.fs();
+    let snapshot_path = |offset| names::path(log.path(), offset, SNAPSHOT_SUFFIX);
+    let save = |content| producers::write(fs, &snapshot_path(draft.offset), content);
+    let save_producers = || draft.producers.as_deref().map_or(Ok(()), save);
+    // A roll or a shutdown may write a snapshot at the log end offset too, so they must wait for one at that offset.
+    let early = maintenance.with_state(|state| {
+        let is_active = draft.base_offset == state.active.base_offset();
+        is_active.then(|| (state.next_offset == draft.offset).then(save_producers))
+    });
+    let Ok(Some(early)) = early else { return };
+    let path = log.path().join(INDEX_CHECKPOINT_FILE);
+    let written = early.unwrap_or_else(save_producers);
+    if let Err(error) = written.and_then(|()| producers::write(fs, &path, &draft.indexes)) {
+        // This only makes a recovery scan more.
+        tracing::warn!(log = %log.topic_partition(), %error, "Failed to save a checkpoint");
+    }
+    let mut state = log.checkpoint_state().lock();
+    state.saved = Some((draft.base_offset, draft.size));
+    let old = state.snapshot.replace(draft.offset);
+    drop(state);
+    if let Some(old) =
+        old.filter(|old| *old != draft.offset && !log.segment_offsets().contains(old))
+    {
+        producers::remove(fs, &snapshot_path(old));
+    }
+}

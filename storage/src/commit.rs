@@ -1,0 +1,493 @@
+//! Makes the logs of one log directory durable: the queue of logs that need an fsync, and the threads that serve it.
+//!
+//! One thread commits all queued logs together (`group.rs`); the next group accumulates while it waits for the disk.
+//! The other threads fsync files: for the running commit, for logs with too much data for a commit, for all logs if
+//! there is no journal, and for logs that are dirty in the journal. They all see a log only as a [`SyncTarget`].
+//!
+//! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
+//! afterwards, so two threads never contend for one log.
+
+pub(crate) mod deferred_wakes;
+mod finish_queue;
+pub(crate) mod flush_timer;
+mod group;
+mod policy;
+pub(crate) mod scope;
+mod segments;
+pub(crate) mod target;
+mod threads;
+
+pub use policy::CommitPath;
+pub use threads::SyncThreads;
+
+use std::collections::{HashMap, VecDeque};
+use std::fmt::Debug;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use self::deferred_wakes::with_deferred_wakes;
+use self::finish_queue::FinishQueue;
+use self::flush_timer::FlushTimer;
+use self::group::{GroupCommit, commit};
+use self::policy::{CommitPolicy, CommitSummary, FLUSH_STEP_BYTES};
+use self::scope::defer_sync;
+use self::segments::SegmentSyncs;
+use self::target::{CommitOutcome, DirtySync, SyncState, SyncTarget};
+use self::threads::FsyncPool;
+use crate::isolate::isolated;
+use crate::journal::{CommitError, Journal, PartitionKey};
+
+/// The flushes of expired logs are spread over about this many ticks, with at least [`EXPIRED_LOGS_MIN`] in each.
+const EXPIRY_TICKS: usize = 60;
+const EXPIRED_LOGS_MIN: usize = 32;
+
+/// A handle to the sync queue. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct SyncQueue {
+    shared: Arc<QueueShared>,
+}
+
+#[derive(Debug, Default)]
+struct QueueShared {
+    journal: Option<Arc<Journal>>,
+    timer: FlushTimer,
+    unfinished: FinishQueue,
+    queue: Mutex<PendingSyncs>,
+    wake_commit: Condvar,
+    wake_files: Condvar,
+    /// The logs that can become dirty in the journal.
+    logs: Mutex<HashMap<PartitionKey, Weak<dyn SyncTarget>>>,
+}
+
+#[derive(Debug, Default)]
+struct PendingSyncs {
+    /// Logs for the next group commit.
+    to_commit: Vec<Arc<dyn SyncTarget>>,
+    /// Number of fsync requests since the last commit began. A producer causes one per batch.
+    requests: usize,
+    /// The commit thread is woken only from this number of `requests` on.
+    awaited_requests: usize,
+    /// The fsyncs of the running commit.
+    segments: Weak<SegmentSyncs>,
+    /// Logs whose own files must be fsynced.
+    files: VecDeque<Arc<dyn SyncTarget>>,
+    /// Dirty logs to flush in the background.
+    dirty: VecDeque<Arc<dyn SyncTarget>>,
+    /// Number of logs in `dirty`, plus those being flushed.
+    dirty_remaining: usize,
+    /// A log in `files` has overtaken those in `dirty`.
+    is_turn_of_dirty: bool,
+    /// The last of these flushes frees the journal's space at once. Otherwise the next commit does so at no cost.
+    must_reclaim: bool,
+    /// The newest frame at the last call of [`SyncQueue::expire_dirty`].
+    expired_sequence: u64,
+    policy: CommitPolicy,
+    totals: CommitTotals,
+    pool: FsyncPool,
+    stopped: bool,
+    committer_stopped: bool,
+}
+
+/// The totals of the group commits of a log directory since startup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommitTotals {
+    pub commits: u64,
+    /// The time for which the commits waited for the disk.
+    pub duration: Duration,
+    /// The bytes of records in the journal's frames. These are written twice.
+    pub journaled_bytes: u64,
+}
+
+impl CommitTotals {
+    fn add(&mut self, summary: CommitSummary, duration: Duration) {
+        self.commits += u64::from(summary.logs > 0);
+        self.duration += duration;
+        self.journaled_bytes += summary.journaled_bytes;
+    }
+}
+
+/// The facts about a commit that the commit thread needs for the next one.
+struct CommitReport {
+    /// When the logs became durable.
+    end: Instant,
+    summary: CommitSummary,
+    /// All queued logs are busy.
+    is_blocked: bool,
+    /// Number of fsync requests that arrived before the commit notified its waiters.
+    new_requests: usize,
+}
+
+/// A task for a thread that fsyncs files.
+enum SyncTask {
+    Commit(Arc<SegmentSyncs>),
+    Sync(Arc<dyn SyncTarget>),
+    FlushDirty(Arc<dyn SyncTarget>),
+}
+
+impl SyncQueue {
+    /// Creates a queue without a journal. Serve it with [`SyncThreads::start`] or [`SyncQueue::run_pending`].
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Creates a queue that commits through `journal`, if any, and schedules `flush.ms` on `timer`.
+    pub fn with(journal: Option<Arc<Journal>>, timer: FlushTimer) -> Self {
+        let shared = QueueShared { journal, timer, ..QueueShared::default() };
+        Self { shared: Arc::new(shared) }
+    }
+
+    pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
+        self.shared.journal.as_ref()
+    }
+
+    pub(crate) fn commit_totals(&self) -> CommitTotals {
+        self.shared.queue.lock().totals
+    }
+
+    pub(crate) fn timer(&self) -> &FlushTimer {
+        &self.shared.timer
+    }
+
+    /// Registers a log that can become dirty in the journal.
+    pub(crate) fn register(&self, key: PartitionKey, log: Weak<dyn SyncTarget>) {
+        if self.shared.journal.is_some() {
+            self.shared.logs.lock().insert(key, log);
+        }
+    }
+
+    /// Removes `log`, unless a newer log of the same partition has replaced it during a deferred deletion.
+    pub(crate) fn unregister(&self, key: PartitionKey, log: &dyn SyncTarget) {
+        let mut logs = self.shared.logs.lock();
+        if logs.get(&key).is_some_and(|registered| std::ptr::addr_eq(registered.as_ptr(), log)) {
+            logs.remove(&key);
+        }
+    }
+
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
+    /// Requests that everything appended to `log` so far becomes durable.
+    pub(crate) fn push(&self, log: Arc<dyn SyncTarget>) {
+        if let Some(log) = defer_sync(log) {
+            self.push_all([log]);
+        }
+    }
+
+    /// Like `push` for several logs, which the next commit takes together.
+    pub(crate) fn push_all(&self, logs: impl IntoIterator<Item = Arc<dyn SyncTarget>>) {
+        let mut queue = self.shared.queue.lock();
+        for log in logs {
+            queue.requests = queue.requests.saturating_add(1);
+            let mut state = log.queue_state().0.lock();
+            match *state {
+                SyncState::Idle => {
+                    *state = SyncState::Queued;
+                    drop(state);
+                    self.enqueue(&mut queue, log);
+                }
+                SyncState::Syncing => *state = SyncState::SyncingAndRequested,
+                SyncState::Queued | SyncState::SyncingAndRequested => {}
+            }
+        }
+        self.wake_committer(queue);
+    }
+
+    /// Releases the lock first, because the commit thread needs it at once.
+    fn wake_committer(&self, queue: MutexGuard<'_, PendingSyncs>) {
+        let is_due = !queue.to_commit.is_empty() && queue.requests >= queue.awaited_requests;
+        drop(queue);
+        if is_due {
+            self.shared.wake_commit.notify_one();
+        }
+    }
+
+    fn enqueue(&self, queue: &mut PendingSyncs, log: Arc<dyn SyncTarget>) {
+        if self.shared.journal.is_some() && !queue.committer_stopped {
+            queue.to_commit.push(log);
+        } else {
+            queue.files.push_back(log);
+            self.wake_fsync_threads(queue, 1);
+        }
+    }
+
+    /// Runs all queued work on the calling thread, for tests and for use without threads.
+    pub fn run_pending(&self) {
+        self.run_pending_by(CommitPath::Journal);
+    }
+
+    /// Like [`SyncQueue::run_pending`], with the given path for all commits.
+    pub fn run_pending_by(&self, path: CommitPath) {
+        loop {
+            let group = self.shared.queue.lock().take_commit_group();
+            let had_group = !group.is_empty();
+            self.commit(&group, true, path, FLUSH_STEP_BYTES);
+            let work = self.shared.queue.lock().take_task();
+            match work {
+                Some(work) => self.run_task(work),
+                None if !had_group => return,
+                None => {}
+            }
+        }
+    }
+
+    /// Returns whether [`SyncQueue::run_pending`] has work to do.
+    pub fn has_pending(&self) -> bool {
+        let queue = self.shared.queue.lock();
+        !(queue.to_commit.is_empty() && queue.files.is_empty() && queue.dirty.is_empty())
+    }
+
+    /// Drops the queued work, as in a crash. This breaks the reference cycle between the queue and its logs.
+    pub fn abandon(&self) {
+        let mut queue = self.shared.queue.lock();
+        let mut work = std::mem::take(&mut *queue);
+        queue.pool = std::mem::take(&mut work.pool);
+        // Dropping a log may need the lock.
+        drop(queue);
+    }
+
+    /// Flushes all dirty logs on the calling thread, which must hold no log's lock. An error takes the directory
+    /// offline.
+    pub fn flush_all_dirty(&self) {
+        let Some(journal) = self.journal() else { return };
+        self.flush_and_reclaim(&self.dirty_logs(journal));
+    }
+
+    /// Marks the logs that are dirty now for [`SyncQueue::flush_expired`].
+    pub(crate) fn expire_dirty(&self) {
+        let sequence = self.journal().map_or(0, |journal| journal.last_sequence());
+        self.shared.queue.lock().expired_sequence = sequence;
+    }
+
+    /// Like [`SyncQueue::flush_all_dirty`], for one tick's share of the expired logs.
+    pub(crate) fn flush_expired(&self) {
+        let Some(journal) = self.journal() else { return };
+        let sequence = self.shared.queue.lock().expired_sequence;
+        let count = |dirty: usize| (dirty / EXPIRY_TICKS).max(EXPIRED_LOGS_MIN);
+        let expired = self.find_logs(&journal.dirty_since(sequence, count));
+        if !expired.is_empty() {
+            self.flush_and_reclaim(&expired);
+        }
+    }
+
+    fn flush_and_reclaim(&self, logs: &[Arc<dyn SyncTarget>]) {
+        for log in logs {
+            // A deleted log needs no flush.
+            let _ = log.isolated("flushed", || log.flush_dirty());
+        }
+        self.write_to_journal(Journal::reclaim_space);
+    }
+
+    /// Flushes all dirty logs on the calling thread. It advances no recovery point, because the caller may hold a log's
+    /// locks.
+    pub(crate) fn reclaim_journal_space(&self, journal: &Journal) {
+        for log in self.dirty_logs(journal) {
+            if let Ok(DirtySync::NeedsFlush) = log.sync_dirty() {
+                self.push(log);
+            }
+        }
+        self.write_to_journal(Journal::reclaim_space);
+    }
+
+    /// Writes the durable end offsets of the logs that fsynced their own files to the journal.
+    pub fn write_durable_ends(&self) {
+        self.write_to_journal(Journal::write_durable_ends);
+    }
+
+    /// Ignores a full journal, which has been logged. Any other error takes the directory offline.
+    fn write_to_journal(&self, write: impl Fn(&Journal) -> Result<(), CommitError>) {
+        let Some(journal) = self.journal() else { return };
+        if journal.dir().is_offline() {
+            return;
+        }
+        match isolated(|| write(journal)) {
+            Ok(Ok(()) | Err(CommitError::Full)) => {}
+            Ok(Err(error)) => journal.dir().take_offline(&error.to_string()),
+            Err(reason) => journal.dir().take_offline(&format!("a panic in its journal: {reason}")),
+        }
+    }
+
+    pub(crate) fn dirty_logs(&self, journal: &Journal) -> Vec<Arc<dyn SyncTarget>> {
+        self.find_logs(&journal.dirty_partitions())
+    }
+
+    fn find_logs(&self, keys: &[PartitionKey]) -> Vec<Arc<dyn SyncTarget>> {
+        let logs = self.shared.logs.lock();
+        keys.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
+    }
+
+    /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns `None` for an empty group.
+    fn commit(
+        &self,
+        logs: &[Arc<dyn SyncTarget>],
+        wait: bool,
+        path: CommitPath,
+        flush_step: u64,
+    ) -> Option<CommitReport> {
+        let journal = self.journal().filter(|_| !logs.is_empty())?;
+        let committed = self.commit_or_fail(journal, logs, wait, path);
+        let end = Instant::now();
+        let (mut postponed, mut moved) = (Vec::new(), Vec::new());
+        let mut queue = self.shared.queue.lock();
+        for (log, outcome) in committed.outcomes {
+            let log = Arc::clone(log);
+            match outcome {
+                CommitOutcome::Done => moved.extend(self.finish(&mut queue, log)),
+                CommitOutcome::ByFiles => {
+                    *log.queue_state().0.lock() = SyncState::Queued;
+                    queue.files.push_back(log);
+                    self.wake_fsync_threads(&mut queue, 1);
+                }
+                CommitOutcome::Postponed => {
+                    *log.queue_state().0.lock() = SyncState::Queued;
+                    postponed.push(log);
+                }
+            }
+        }
+        let is_blocked = postponed.len() == logs.len() && queue.to_commit.is_empty();
+        let report = CommitReport {
+            summary: committed.summary,
+            end,
+            is_blocked,
+            new_requests: queue.requests,
+        };
+        // These logs come first, so that a full commit does not postpone them again.
+        queue.to_commit.splice(..0, postponed);
+        drop(queue);
+        with_deferred_wakes(|| {
+            committed
+                .notifications
+                .into_iter()
+                .for_each(|(log, published)| published.call(log.partition()));
+        });
+        moved.iter().for_each(|log| log.queue().push(Arc::clone(log)));
+        self.queue_flushes(journal, committed.is_full, flush_step);
+        Some(report)
+    }
+
+    /// Runs [`commit`]. After an error or a panic, all waiters have been failed and all logs count as done.
+    fn commit_or_fail<'a>(
+        &self,
+        journal: &Journal,
+        logs: &'a [Arc<dyn SyncTarget>],
+        wait: bool,
+        path: CommitPath,
+    ) -> GroupCommit<'a> {
+        let share = |syncs: &Arc<SegmentSyncs>, threads| {
+            let mut queue = self.shared.queue.lock();
+            queue.segments = Arc::downgrade(syncs);
+            self.wake_fsync_threads(&mut queue, threads);
+        };
+        match isolated(|| commit(journal, logs, wait, path, &share)) {
+            Ok(Ok(committed)) => return committed,
+            Ok(Err(error)) => {
+                journal.dir().take_offline(&error.to_string());
+                logs.iter().for_each(|log| drop(log.fail(None)));
+            }
+            Err(panic) => logs.iter().for_each(|log| log.panicked("synced", &panic.message)),
+        }
+        let outcomes = logs.iter().map(|log| (log, CommitOutcome::Done)).collect();
+        GroupCommit { outcomes, ..GroupCommit::default() }
+    }
+
+    /// Marks a log as done, or requeues it if another request has arrived. Returns the log instead if it has moved to
+    /// another log directory. The caller then pushes it to its new queue, after releasing this queue's lock.
+    fn finish(
+        &self,
+        queue: &mut PendingSyncs,
+        log: Arc<dyn SyncTarget>,
+    ) -> Option<Arc<dyn SyncTarget>> {
+        let mut state = log.queue_state().0.lock();
+        let is_requested = *state == SyncState::SyncingAndRequested;
+        let is_requeued = is_requested && self.is(log.queue());
+        *state = if is_requeued { SyncState::Queued } else { SyncState::Idle };
+        drop(state);
+        if is_requeued {
+            self.enqueue(queue, log);
+            return None;
+        }
+        is_requested.then_some(log)
+    }
+
+    /// Queues the background flushes that are due, unless earlier ones are still running.
+    fn queue_flushes(&self, journal: &Journal, is_full: bool, step: u64) {
+        if self.shared.queue.lock().dirty_remaining > 0 {
+            return;
+        }
+        let due = if is_full { journal.dirty_partitions() } else { journal.take_due_flushes(step) };
+        let dirty_logs = self.find_logs(&due);
+        let must_reclaim = is_full || journal.is_nearly_full();
+        if must_reclaim && dirty_logs.is_empty() {
+            return self.write_to_journal(Journal::reclaim_space);
+        }
+        let mut queue = self.shared.queue.lock();
+        queue.must_reclaim = must_reclaim;
+        queue.dirty_remaining += dirty_logs.len();
+        let threads = dirty_logs.len().min(queue.pool.flushes_max());
+        queue.dirty.extend(dirty_logs);
+        self.wake_fsync_threads(&mut queue, threads);
+    }
+
+    fn run_task(&self, work: SyncTask) {
+        match work {
+            SyncTask::Commit(syncs) => syncs.run(),
+            SyncTask::Sync(log) => {
+                let flushed = log.isolated("synced", || log.flush_records());
+                if let Some(Err(_)) = flushed {
+                    log.fail(None);
+                }
+                let mut queue = self.shared.queue.lock();
+                let moved = self.finish(&mut queue, Arc::clone(&log));
+                self.wake_committer(queue);
+                if let Some(log) = moved {
+                    log.queue().push(Arc::clone(&log));
+                }
+                if let Some(Ok(end)) = flushed {
+                    self.shared.unfinished.finish(&log, end);
+                }
+            }
+            SyncTask::FlushDirty(log) => {
+                // An error has been logged and has taken the directory offline.
+                let _ = log.isolated("flushed", || log.flush_dirty());
+                let mut queue = self.shared.queue.lock();
+                queue.dirty_remaining -= 1;
+                let must_reclaim = queue.must_reclaim && queue.dirty_remaining == 0;
+                drop(queue);
+                if must_reclaim {
+                    self.write_to_journal(Journal::reclaim_space);
+                }
+            }
+        }
+    }
+}
+
+impl PendingSyncs {
+    fn take_commit_group(&mut self) -> Vec<Arc<dyn SyncTarget>> {
+        let logs = std::mem::take(&mut self.to_commit);
+        for log in &logs {
+            *log.queue_state().0.lock() = SyncState::Syncing;
+        }
+        logs
+    }
+
+    /// Prefers the running commit. The other two kinds take turns: a full journal sends all logs to `files`, and stays
+    /// full until `dirty` is empty.
+    fn take_task(&mut self) -> Option<SyncTask> {
+        if let Some(syncs) = self.segments.upgrade().filter(|syncs| syncs.has_waiting()) {
+            return Some(SyncTask::Commit(syncs));
+        }
+        let flushing = self.dirty_remaining - self.dirty.len();
+        if (self.is_turn_of_dirty || self.files.is_empty())
+            && let Some(log) = self.dirty.pop_front_if(|_| flushing < self.pool.flushes_max())
+        {
+            self.is_turn_of_dirty = false;
+            return Some(SyncTask::FlushDirty(log));
+        }
+        let log = self.files.pop_front()?;
+        *log.queue_state().0.lock() = SyncState::Syncing;
+        self.is_turn_of_dirty = !self.dirty.is_empty();
+        Some(SyncTask::Sync(log))
+    }
+}

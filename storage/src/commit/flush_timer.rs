@@ -1,0 +1,143 @@
+//! The timer for `flush.ms` and its thread.
+//!
+//! A log is scheduled at most once, and only while `flush.ms` is set and it has unflushed records. The thread checks
+//! the clock at least once per second, because the wall clock can jump.
+
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+use std::fmt::Debug;
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use std::{io, thread};
+
+use parking_lot::{Condvar, Mutex};
+
+use super::target::SyncTarget;
+
+const CHECK_INTERVAL_MS: i64 = 1000;
+
+/// A handle to the `flush.ms` timer. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct FlushTimer {
+    shared: Arc<TimerShared>,
+}
+
+#[derive(Debug, Default)]
+struct TimerShared {
+    state: Mutex<TimerState>,
+    wake: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct TimerState {
+    /// Ordered by earliest deadline.
+    due: BinaryHeap<ScheduledFlush>,
+    stopped: bool,
+}
+
+#[derive(Debug)]
+struct ScheduledFlush {
+    due_ms: i64,
+    log: Weak<dyn SyncTarget>,
+}
+
+/// The timer's thread. Dropping this stops and joins it.
+#[derive(Debug)]
+pub struct FlushTimerThread {
+    timer: FlushTimer,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl FlushTimer {
+    pub(crate) fn add(&self, due_ms: i64, log: Weak<dyn SyncTarget>) {
+        let mut state = self.shared.state.lock();
+        let is_first = state.due.peek().is_none_or(|first| due_ms < first.due_ms);
+        state.due.push(ScheduledFlush { due_ms, log });
+        if is_first {
+            self.shared.wake.notify_one();
+        }
+    }
+
+    /// Queues an fsync for the logs that are due at `now_ms`.
+    pub fn fire(&self, now_ms: i64) {
+        while let Some(log) = self.pop_due(now_ms) {
+            let next = log.isolated("checked for flush.ms", || log.flush_if_due(now_ms));
+            if let Some(due_ms) = next.flatten() {
+                self.add(due_ms, Arc::downgrade(&log));
+            }
+        }
+    }
+
+    fn pop_due(&self, now_ms: i64) -> Option<Arc<dyn SyncTarget>> {
+        let mut state = self.shared.state.lock();
+        while state.due.peek()?.due_ms <= now_ms {
+            if let Some(log) = state.due.pop().and_then(|due| due.log.upgrade()) {
+                return Some(log);
+            }
+        }
+        None
+    }
+
+    /// Starts the timer's thread. `clock` returns milliseconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// Fails if the thread cannot be spawned.
+    pub fn start(&self, clock: impl Fn() -> i64 + Send + 'static) -> io::Result<FlushTimerThread> {
+        let timer = self.clone();
+        let run = move || {
+            while timer.wait(&clock) {
+                timer.fire(clock());
+            }
+        };
+        let thread = thread::Builder::new().name("log-flush".to_owned()).spawn(run)?;
+        Ok(FlushTimerThread { timer: self.clone(), thread: Some(thread) })
+    }
+
+    /// Waits until a flush may be due. Returns `false` if the thread must stop.
+    fn wait(&self, clock: &dyn Fn() -> i64) -> bool {
+        let mut state = self.shared.state.lock();
+        if !state.stopped {
+            match state.due.peek().map(|first| first.due_ms.saturating_sub(clock())) {
+                None => self.shared.wake.wait(&mut state),
+                Some(ms) if ms > 0 => {
+                    let ms = ms.min(CHECK_INTERVAL_MS).unsigned_abs();
+                    self.shared.wake.wait_for(&mut state, Duration::from_millis(ms));
+                }
+                Some(_) => {}
+            }
+        }
+        !state.stopped
+    }
+}
+
+impl Drop for FlushTimerThread {
+    fn drop(&mut self) {
+        self.timer.shared.state.lock().stopped = true;
+        self.timer.shared.wake.notify_all();
+        if let Some(thread) = self.thread.take() {
+            // A panic of the thread has already been logged.
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Ord for ScheduledFlush {
+    fn cmp(&self, other: &Self) -> Ordering {
+        other.due_ms.cmp(&self.due_ms)
+    }
+}
+
+impl PartialOrd for ScheduledFlush {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ScheduledFlush {
+    fn eq(&self, other: &Self) -> bool {
+        self.due_ms == other.due_ms
+    }
+}
+
+impl Eq for ScheduledFlush {}

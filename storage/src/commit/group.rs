@@ -1,0 +1,173 @@
+//! Group commit: makes the new bytes of many logs durable together.
+//!
+//! A log takes part if it has few new bytes and its directory entries and `partition.metadata` are durable. Otherwise
+//! another thread flushes it on its own, so that it does not delay the group.
+//!
+//! The new bytes take one of two paths, as `policy.rs` decides. The journal needs one fsync for all logs, but writes
+//! each byte twice. The segments need one fsync each, and these run concurrently (`segments.rs`).
+//!
+//! No log is truncated or closed between planning and publishing. A busy log waits for the next commit instead of delaying the others. Waiters are
+//! notified after all locks are released.
+
+use std::mem;
+use std::sync::Arc;
+
+use super::policy::{CommitPath, CommitSummary, SEGMENTS_MAX};
+use super::segments::SegmentSyncs;
+use super::target::{CommitOutcome, CommitPlan, SyncTarget};
+use crate::fs::read_exact_at;
+use crate::journal::{CommitError, DirtyRange, Frame, Journal};
+use crate::log_state::waiters::Notifications;
+
+/// A log with more new bytes is flushed on its own. Cloud volumes count up to 256 KiB as one operation, so from about
+/// half of that on, a second copy costs more than an fsync.
+const LOG_BYTES_MAX: u64 = 128 << 10;
+
+/// Maximum total size of one commit. A default producer has up to five requests of 1 MiB in flight.
+const GROUP_BYTES_MAX: u64 = 6 << 20;
+
+/// Upper bound for the header of a log's entry in the journal.
+const ENTRY_HEAD_BYTES_MAX: u64 = 320;
+
+/// One log's share of a commit.
+struct CommitPart<'a> {
+    log: &'a Arc<dyn SyncTarget>,
+    plan: CommitPlan<'a>,
+}
+
+/// The result of [`commit`].
+#[derive(Default)]
+pub(crate) struct GroupCommit<'a> {
+    pub(crate) outcomes: Vec<(&'a Arc<dyn SyncTarget>, CommitOutcome)>,
+    /// The journal had no space.
+    pub(crate) is_full: bool,
+    pub(crate) summary: CommitSummary,
+    /// The callbacks that the caller must run.
+    pub(crate) notifications: Vec<(&'a dyn SyncTarget, Notifications)>,
+}
+
+/// Makes the eligible `logs` durable. With `wait`, blocks on busy logs instead of skipping them. `share` offers the
+/// fsyncs of segments to the given number of other threads. An error is permanent for the directory.
+pub(crate) fn commit<'a>(
+    journal: &Journal,
+    logs: &'a [Arc<dyn SyncTarget>],
+    wait: bool,
+    path: CommitPath,
+    share: &dyn Fn(&Arc<SegmentSyncs>, usize),
+) -> Result<GroupCommit<'a>, CommitError> {
+    let mut group = GroupCommit::default();
+    let mut parts = Vec::with_capacity(logs.len());
+    let mut budget = GROUP_BYTES_MAX;
+    let mut admit = |bytes: u64| {
+        if bytes == 0 || bytes > LOG_BYTES_MAX {
+            return Err(CommitOutcome::ByFiles);
+        }
+        budget =
+            budget.checked_sub(bytes + ENTRY_HEAD_BYTES_MAX).ok_or(CommitOutcome::Postponed)?;
+        Ok(())
+    };
+    for log in logs {
+        match log.begin_commit(journal, wait, &mut admit) {
+            Ok(plan) => parts.push(CommitPart { log, plan }),
+            Err(outcome) => group.outcomes.push((log, outcome)),
+        }
+    }
+    group.summary.bytes = parts.iter().map(CommitPart::bytes).sum();
+    group.summary.logs = parts.len();
+    let direct = take_direct(journal, &mut parts, path);
+    if direct.is_empty() {
+        return group.write_frame(journal, parts).map(|()| group);
+    }
+    let syncs = SegmentSyncs::prepare(direct.iter().map(|part| (part.log, &part.plan.active)));
+    share(&syncs, direct.len() - usize::from(parts.is_empty()));
+    let written = group.write_frame(journal, parts);
+    let are_synced = syncs.finish();
+    written?;
+    for part in direct {
+        if are_synced {
+            journal.mark_flushed(part.plan.key, journal.last_sequence());
+            journal.note_durable_end(
+                part.plan.key,
+                &part.log.partition().topic,
+                part.plan.range.end.offset,
+            );
+            group.publish(&part);
+            // If other files must be written first, the next checkpoint advances the recovery point.
+            part.log.finish_flush(part.plan.range.end, false);
+        } else {
+            group.outcomes.push((part.log, CommitOutcome::ByFiles));
+        }
+    }
+    Ok(group)
+}
+
+/// Removes the parts that become durable in their segments. The fsync of a dirty log also writes its journaled bytes,
+/// so only one such log changes its path per commit.
+fn take_direct<'a>(
+    journal: &Journal,
+    parts: &mut Vec<CommitPart<'a>>,
+    path: CommitPath,
+) -> Vec<CommitPart<'a>> {
+    if path == CommitPath::Journal || parts.len() > SEGMENTS_MAX {
+        return Vec::new();
+    }
+    let mut may_flush = true;
+    parts
+        .extract_if(.., |part| !journal.is_dirty(part.plan.key) || mem::take(&mut may_flush))
+        .collect()
+}
+
+impl<'a> GroupCommit<'a> {
+    fn write_frame(
+        &mut self,
+        journal: &Journal,
+        mut parts: Vec<CommitPart<'a>>,
+    ) -> Result<(), CommitError> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let by_files = |part: CommitPart<'a>| (part.log, CommitOutcome::ByFiles);
+        let mut frame = journal.begin_frame();
+        let unreadable = parts.extract_if(.., |part| part.add_to(&mut frame).is_err());
+        self.outcomes.extend(unreadable.map(by_files));
+        match frame.commit() {
+            Ok(()) => {
+                self.summary.journaled_bytes = parts.iter().map(CommitPart::bytes).sum();
+                parts.iter().for_each(|part| self.publish(part));
+            }
+            Err(CommitError::Full) => {
+                self.is_full = true;
+                self.outcomes.extend(parts.into_iter().map(by_files));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, part: &CommitPart<'a>) {
+        self.notifications.push((&**part.log, part.log.end_sync(part.plan.range.end)));
+        self.outcomes.push((part.log, CommitOutcome::Done));
+    }
+}
+
+impl CommitPart<'_> {
+    fn bytes(&self) -> u64 {
+        self.plan.range.end.bytes - self.plan.range.start.bytes
+    }
+
+    /// Copies the new bytes from the segment, where they are in the page cache.
+    fn add_to(&self, frame: &mut Frame<'_>) -> Result<(), std::io::Error> {
+        let dirty = DirtyRange {
+            key: self.plan.key,
+            topic: &self.log.partition().topic,
+            leader_epoch: self.plan.leader_epoch,
+            segment_base: self.plan.active.base_offset(),
+            position: self.plan.range.start.bytes,
+            bytes: self.bytes() as usize,
+            base_offset: self.plan.range.start.offset,
+            end_offset: self.plan.range.end.offset,
+        };
+        let file = self.plan.active.open(self.plan.fs)?;
+        frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, dirty.position))
+    }
+}

@@ -1,0 +1,85 @@
+//! Switches a log to its copy in another log directory.
+//!
+//! The [`Log`] itself stays the same, so its role, producers, high watermark and waiting requests are unaffected. Only
+//! its segments are replaced. Readers keep the file regions that they hold, and retry on the new segments otherwise.
+
+use std::sync::Arc;
+
+use parking_lot::MutexGuard;
+
+use crate::log::Log;
+use crate::log::writer::Writer;
+use crate::log_state::LogState;
+use crate::log_state::checkpoint::CheckpointState;
+use crate::partition_dir::location::{Locations, LogContext, Peer};
+use crate::segment::Segment;
+use crate::segment::lazy_files::SegmentDir;
+
+/// The guards of `sync_lock`, `file_lock` and `maintenance_lock`.
+type Guards<'a> = ([MutexGuard<'a, ()>; 2], MutexGuard<'a, ()>);
+
+/// A log that is locked against all changes. Dropping this unlocks it.
+pub(crate) struct FrozenLog<'a> {
+    log: &'a Log,
+    locations: &'a Arc<Locations>,
+    writer: Writer<'a>,
+    _guards: Guards<'a>,
+}
+
+impl<'a> FrozenLog<'a> {
+    pub(super) fn new(
+        log: &'a Log,
+        contexts: &[Arc<LogContext>],
+        writer: Writer<'a>,
+        guards: Guards<'a>,
+    ) -> Self {
+        let locations = log.location.all(contexts, &log.topic_partition.dir_name());
+        locations.toggle_switch();
+        Self { log, locations, writer, _guards: guards }
+    }
+
+    pub(crate) fn state(&self) -> &LogState {
+        &self.writer
+    }
+
+    /// Treats a hang of the log directory at `index` as a hang of the log. Call it before writing there.
+    pub(crate) fn add_peer(&self, index: usize) -> Peer {
+        Peer::new(self.locations, index)
+    }
+
+    /// Returns the partition directory in the log directory at `index`.
+    pub(crate) fn segment_dir(&self, index: usize) -> Option<&'a Arc<SegmentDir>> {
+        self.locations.get(index).map(|location| &location.segment_dir)
+    }
+
+    /// Makes the log use `segments`, which are durable in the log directory at `destination`. Returns the new peer.
+    pub(crate) fn switch(
+        &mut self,
+        source: usize,
+        destination: usize,
+        segments: Vec<Arc<Segment>>,
+    ) -> Peer {
+        let log = self.log;
+        if let Some((journal, key)) = log.journal() {
+            // Replay skips the entries that remain, because their partition directory no longer exists.
+            journal.remove(key);
+            log.context().sync_queue.unregister(key, log);
+        }
+        let peer = self.add_peer(source);
+        self.locations.switch(destination);
+        if let Some((_, key)) = log.journal() {
+            log.context().sync_queue.register(key, log.this.clone());
+        }
+        self.writer.set_segments(segments).iter().for_each(|old| old.retire());
+        **log.checkpoint.lock() = CheckpointState::default();
+        // Releasing the writer lock then adds the log to the destination's list of changed logs.
+        log.set_changed(false);
+        peer
+    }
+}
+
+impl Drop for FrozenLog<'_> {
+    fn drop(&mut self) {
+        self.locations.toggle_switch();
+    }
+}

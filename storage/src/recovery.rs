@@ -1,0 +1,592 @@
+//! Loading and recovery of an existing log.
+//!
+//! After a clean shutdown only the batches after the active segment's last index entry are read. After an unclean one,
+//! every segment that extends past the recovery point is scanned. The offset of the first corruption decides what
+//! happens, regardless of the data after it:
+//!
+//! - Below [`OpenLogParams::durable_end`], the data was acknowledged as durable. The log fails to open, nothing is
+//!   modified, and the error names the file, position and remedy.
+//! - Otherwise it is a torn write, or a hole that a power failure left in `acks<=1` data. The log is truncated
+//!   there, and the removed bytes are saved and logged.
+//!
+//! Recovered data is made durable before the log is used, because consumers will see it. Whatever was not known to be
+//! durable is written again before the fsync ([`crate::fs::rewrite_at`]).
+//!
+//! | file | contents |
+//! |---|---|
+//! | `scan.rs` | scanning the log after the recovery point |
+//! | `epochs.rs` | comparing the leader epoch checkpoint with the batches |
+//! | `truncate.rs` | truncating at a corruption |
+//! | `leftovers.rs` | completing or undoing interrupted changes |
+//! | `holes.rs` | patching a log that has failed to open, and reading its intact batches |
+//! | `salvage.rs` | opening a damaged log that other replicas will repair |
+//! | `sync.rs` | making the result durable |
+
+mod epochs;
+pub(crate) mod holes;
+mod leftovers;
+pub(crate) mod salvage;
+mod scan;
+mod sync;
+mod truncate;
+
+use std::fmt::Debug;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use protocol_codec::{Offset, TopicPartition};
+use storage_types::LogConfig;
+use thiserror::Error;
+
+use crate::data_dirs::log_dir::LogDir;
+use crate::data_dirs::reserve::retry_with_reserve;
+use crate::files::checkpoint::epochs::read_copy;
+use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
+use crate::files::envelope::FileError;
+use crate::files::names::{LOG_SUFFIX, base_offset};
+use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
+use crate::files::{names, sealed_checksums};
+use crate::fs::{Fs, OpenMode, read_file};
+use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::log::{LoadedLog, Log};
+use crate::log_state::LogState;
+use crate::log_state::durability::DirState;
+use crate::log_state::stored_offsets::{START_OFFSETS_FILES, StoredOffsets};
+use crate::partition_dir::location::{Location, LogContext};
+use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
+use crate::segment::lazy_files::SegmentDir;
+use crate::segment::{Segment, SegmentError};
+use crate::{checkpoint, producers, repair};
+
+/// Larger than any real leader epoch checkpoint.
+pub(crate) const EPOCHS_BYTES_MAX: u64 = 16 << 20;
+
+/// The parameters for opening a log.
+#[derive(Clone, Debug)]
+pub struct OpenLogParams {
+    pub topic_partition: TopicPartition,
+    /// The partition's directory.
+    pub path: PathBuf,
+    pub config: Arc<LogConfig>,
+    /// From `log-start-offset-checkpoint`; 0 if there is none.
+    pub log_start_offset: Offset,
+    /// From `recovery-point-offset-checkpoint`; 0 if there is none.
+    pub recovery_point: Offset,
+    /// Records below this offset are known to have been acknowledged as durable. Those between the recovery point and
+    /// this offset are scanned but must not be truncated.
+    pub durable_end: Offset,
+    /// From `cleaner-offset-checkpoint`. Compaction may have left gaps below it.
+    pub first_dirty_offset: Option<Offset>,
+    /// From `replication-offset-checkpoint`; 0 if there is none.
+    pub high_watermark: Offset,
+    /// The log directory was closed cleanly.
+    pub clean_shutdown: bool,
+    /// Skip the fsyncs, because the caller fsyncs the whole log directory before using the log.
+    pub sync_later: bool,
+    pub now_ms: i64,
+}
+
+/// Statistics of a log's recovery.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogRecovery {
+    /// Number of segments scanned.
+    pub segments_scanned: usize,
+    /// Number of bytes truncated.
+    pub bytes_truncated: u64,
+    /// Number of truncated bytes that were saved in files.
+    pub bytes_saved: u64,
+}
+
+/// An error opening a log.
+#[derive(Debug, Error)]
+pub enum OpenLogError {
+    #[error(transparent)]
+    Segment(#[from] SegmentError),
+    #[error("cannot open {}: {source}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    /// The checkpointed log start offset is beyond the log end after a clean shutdown.
+    #[error(
+        "according to log-start-offset-checkpoint, {} starts at offset {log_start_offset}, but it \
+         ends at offset {end}: if no other replica repairs it, stop the broker and delete that \
+         checkpoint to keep the log",
+        path.display()
+    )]
+    StartBeyondEnd { path: PathBuf, log_start_offset: Offset, end: Offset },
+    /// Data that was acknowledged as durable is corrupt.
+    #[error(
+        "{corruption}; all records before offset {durable_end} were durable, so the log was not \
+         truncated: `barnabas storage repair {} --dry-run` lists the data that can be saved",
+        log_dir.display()
+    )]
+    DurableDataCorrupt { corruption: SegmentError, durable_end: Offset, log_dir: PathBuf },
+    /// All segments are missing, although the log had durable data.
+    #[error(
+        "{} holds no segments, but all records before offset {durable_end} were durable: if no other \
+         replica repairs it, restore its files, or run `barnabas storage repair {}` to restart \
+         the log at offset 0",
+        path.display(),
+        log_dir.display()
+    )]
+    NoSegments { path: PathBuf, durable_end: Offset, log_dir: PathBuf },
+    /// The journal was corrupt after an unclean shutdown.
+    #[error(
+        "{} may lack acknowledged records, because the journal was corrupt: if no other replica \
+         repairs it, run `barnabas storage repair {}` to continue with the data in the segment files",
+        path.display(),
+        log_dir.display()
+    )]
+    JournalLost { path: PathBuf, log_dir: PathBuf },
+    /// A segment has offsets of the next one.
+    #[error(
+        "{} starts before the previous segment ends, so the directory mixes files from different times: if no \
+         other replica repairs it, copy the directory again with `rsync --delete`, or run `barnabas storage repair` \
+         to remove the overlapping segments",
+        path.display()
+    )]
+    Overlap { path: PathBuf },
+    /// A newer release has written the file.
+    #[error(
+        "{} has format version {version}, but this release reads only version {supported}: start the \
+         release that wrote it",
+        path.display()
+    )]
+    NewerFormat { path: PathBuf, version: u32, supported: u32 },
+    /// A `.swap` file whose name is not that of a segment file.
+    #[error("{} is not a valid compaction swap file: move it out of the directory", path.display())]
+    UnfinishedCompaction { path: PathBuf },
+}
+
+/// The state of loading a log, like Kafka's `LogLoader`.
+#[derive(Debug)]
+struct LogLoader<'a> {
+    fs: &'a dyn Fs,
+    log_dir: &'a LogDir,
+    open: &'a OpenLogParams,
+    segment_dir: Arc<SegmentDir>,
+    path: Arc<Path>,
+    segments: Vec<Arc<Segment>>,
+    epochs: LeaderEpochCache,
+    /// The contents of the leader epoch checkpoint.
+    epoch_file: Vec<u8>,
+    epochs_changed: bool,
+    /// The leader epoch checkpoint is missing or corrupt.
+    epochs_lost: bool,
+    /// The offsets of the batches whose leader epoch cannot be right.
+    disputed_epochs: Vec<Offset>,
+    recovery: LogRecovery,
+}
+
+/// Opens and, if necessary, recovers the log in the directory `open.path`, which may be empty.
+///
+/// # Errors
+/// Fails on an I/O error, or if durable data is corrupt or missing.
+pub fn open(
+    context: impl Into<Arc<LogContext>>,
+    open: &OpenLogParams,
+) -> Result<(Arc<Log>, LogRecovery), OpenLogError> {
+    let context: Arc<LogContext> = context.into();
+    let path: Arc<Path> = Arc::from(open.path.as_path());
+    let (fs, log_dir) = (Arc::clone(&context.fs), Arc::clone(&context.dir));
+    let mut loader = LogLoader::new(&*fs, &log_dir, open, context.segment_dir(&path));
+    let names = leftovers::file_names(&*fs, &path)?;
+    // This rejects a newer format, so it precedes every change.
+    let (stored_offsets, needs_rewrite) = load_stored_offsets(&*fs, open, &names)?;
+    let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
+    let checksums = loader.read_checksums(&names);
+    loader.find_segments(&names, &checksums)?;
+    loader.check_no_file_is_lost(&names, &checksums)?;
+    loader.check_no_overlap(&checksums)?;
+    loader.verify_last_indexes(&names)?;
+    loader.read_epochs()?;
+    let next_offset = loader.next_offset(stored_offsets.compacted)?;
+    loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
+    let epochs_written = loader.write_epochs(next_offset, &names)?;
+    loader.check_no_state_is_lost(&checksums)?;
+    let start_offset = loader.segments.first().map_or(Offset::ZERO, |it| it.base_offset());
+
+    let snapshots = producers::snapshot_offsets(&names);
+    let mut producers = producers::load(&*fs, &path, snapshots, &loader.segments, next_offset)?;
+    loader.add_lost_start(&checksums, start_offset)?;
+    let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
+    repair::compare_with_checksums(&segments, &checksums, &names);
+    if recovery.bytes_saved > 0 || names.iter().any(|name| is_set_aside(name)) {
+        log_dir.report_suspect(open.topic_partition.clone());
+    }
+    if context.producer_count.exceeds_max(producers.len()) {
+        producers.evict_stale(open.now_ms.into(), &context.producer_count);
+    }
+    let active = match segments.last() {
+        Some(active) => Arc::clone(active),
+        None => Arc::new(Segment::new(Arc::clone(&segment_dir), start_offset)),
+    };
+    let segments = if segments.is_empty() { vec![Arc::clone(&active)] } else { segments };
+    // Records above the high watermark may still be truncated to match the leader.
+    let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
+    let mut state =
+        LogState::new(active, next_offset, high_watermark.min(next_offset), DirState::Existing);
+    *state.producers = producers;
+    state.epochs = epochs;
+    if !epochs_written {
+        state.durability.mark_epochs_changed();
+        state.durability.lower_recovery_point(open.recovery_point);
+    }
+
+    let loaded = LoadedLog {
+        location: Location { context, segment_dir },
+        topic_partition: open.topic_partition.clone(),
+        config: Arc::clone(&open.config),
+        segments,
+        state,
+        log_start_offset: open.log_start_offset,
+        stored: stored_offsets,
+        needs_rewrite,
+    };
+    let log = start(loaded, open)?;
+    disputed_epochs.into_iter().for_each(|offset| repair::suspect(&log, offset, offset + 1));
+    Ok((log, recovery))
+}
+
+/// Builds the log. After a power failure, the checkpointed log start offset may exceed the log end offset. After a clean
+/// shutdown that is an error, because applying it would delete the log.
+fn start(loaded: LoadedLog, open: &OpenLogParams) -> Result<Arc<Log>, OpenLogError> {
+    let path = open.path.clone();
+    let log_start_offset = open.log_start_offset;
+    let end = loaded.state.next_offset;
+    if log_start_offset > end {
+        if open.clean_shutdown {
+            return Err(OpenLogError::StartBeyondEnd { path, log_start_offset, end });
+        }
+        tracing::warn!(
+            log = %open.topic_partition,
+            log_start_offset = log_start_offset.0,
+            log_end_offset = end.0,
+            "Log ends before its start offset; restarting it there"
+        );
+    }
+    let log = loaded
+        .into_log()
+        .map_err(|error| OpenLogError::Io { path, source: io::Error::other(error) })?;
+    checkpoint::record_opened_position(&log);
+    Ok(log)
+}
+
+/// Returns the offsets of a log that is being opened, and whose directory has the files `names`. The second value is
+/// true if one of the two files is missing, corrupt or outdated.
+fn load_stored_offsets(
+    fs: &dyn Fs,
+    open: &OpenLogParams,
+    names: &[String],
+) -> Result<(StoredOffsets, bool), OpenLogError> {
+    let mut valid = Vec::new();
+    // Kafka compacts a log without writing the files.
+    let first_dirty = open.first_dirty_offset.unwrap_or_default();
+    let mut fallback = StoredOffsets { removal: first_dirty, compacted: first_dirty };
+    for name in names.iter().filter(|name| START_OFFSETS_FILES.contains(&name.as_str())) {
+        let path = open.path.join(name);
+        match StoredOffsets::read(fs, &path) {
+            Ok(stored) => valid.push(stored),
+            Err(FileError::Corrupt(_)) => {
+                tracing::warn!(path = %path.display(), "Replacing a corrupt file of start offsets");
+                fallback.removal = Offset::MAX;
+            }
+            Err(FileError::Newer { version, supported }) => {
+                return Err(OpenLogError::NewerFormat { path, version, supported });
+            }
+            Err(FileError::Io(source)) => {
+                return Err(OpenLogError::Io { path, source });
+            }
+        }
+    }
+    let highest = valid.iter().copied().reduce(|first, second| StoredOffsets {
+        removal: first.removal.max(second.removal),
+        compacted: first.compacted.max(second.compacted),
+    });
+    Ok(match highest {
+        Some(highest) => (highest, valid != [highest; 2]),
+        None => (fallback, fallback != StoredOffsets::NONE),
+    })
+}
+
+impl<'a> LogLoader<'a> {
+    fn new(
+        fs: &'a dyn Fs,
+        log_dir: &'a LogDir,
+        open: &'a OpenLogParams,
+        segment_dir: Arc<SegmentDir>,
+    ) -> Self {
+        Self {
+            fs,
+            log_dir,
+            open,
+            path: Arc::clone(segment_dir.path()),
+            segment_dir,
+            segments: Vec::new(),
+            epochs: LeaderEpochCache::new(),
+            epoch_file: Vec::new(),
+            epochs_changed: false,
+            epochs_lost: false,
+            disputed_epochs: Vec::new(),
+            recovery: LogRecovery::default(),
+        }
+    }
+
+    fn io_error(&self, path: &Path, source: io::Error) -> OpenLogError {
+        OpenLogError::Io { path: path.to_owned(), source }
+    }
+
+    /// Returns the checksums of the sealed files, or none if their file is unreadable. `sealed_checksums::invalidate` logs
+    /// that error.
+    fn read_checksums(&self, names: &[String]) -> SealedChecksums {
+        let exists = names.iter().any(|name| name == SEALED_CHECKSUMS_FILE);
+        exists
+            .then(|| SealedChecksums::read(self.fs, &self.path).ok())
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    /// Opens the segments among the sorted `names`, except the empty files of [`Self::add_lost_start`].
+    fn find_segments(
+        &mut self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
+        for base in names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)) {
+            if let [first] = &self.segments[..]
+                && first.size() == 0
+                && checksums.log_bytes(first.base_offset()) > Some(0)
+            {
+                self.segments.clear();
+            }
+            self.segments.push(self.existing_segment(base)?);
+        }
+        debug_assert!(self.segments.is_sorted_by_key(|segment| segment.base_offset()));
+        Ok(())
+    }
+
+    fn existing_segment(&self, base: Offset) -> Result<Arc<Segment>, OpenLogError> {
+        let segment = Segment::existing(self.fs, Arc::clone(&self.segment_dir), base);
+        segment.map(Arc::new).map_err(|error| self.io_error(&self.path, error))
+    }
+
+    /// Creates an empty file for each recorded segment before `start`, which makes these segments damaged. The log would
+    /// otherwise start after them, and delete them on all replicas when it becomes the leader.
+    fn add_lost_start(
+        &mut self,
+        checksums: &SealedChecksums,
+        start: Offset,
+    ) -> Result<(), OpenLogError> {
+        let lost: Vec<_> = checksums.segments().take_while(|base| *base < start).collect();
+        for base in lost.into_iter().rev() {
+            let path = names::path(&self.path, base, LOG_SUFFIX);
+            let create = || self.fs.open(&path, OpenMode::Create);
+            retry_with_reserve(self.fs, self.log_dir, create)
+                .map_err(|it| self.io_error(&path, it))?;
+            self.segments.insert(0, self.existing_segment(base)?);
+        }
+        Ok(())
+    }
+
+    /// Fails if the journal or a segment after the first one is lost.
+    fn check_no_file_is_lost(
+        &self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
+        if names.iter().any(|name| name == JOURNAL_LOST_FILE) {
+            let path = self.open.path.clone();
+            return Err(OpenLogError::JournalLost { path, log_dir: self.open.log_dir() });
+        }
+        self.check_no_segment_is_lost(names, checksums)?;
+        if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
+            // The last segment becomes active, even if it was sealed.
+            self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the log has a segment that compaction or a truncation has replaced.
+    fn check_no_overlap(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
+        let first = salvage::first_overlap(self.fs, &self.segments, checksums);
+        let next = first.and_then(|index| self.segments.get(index + 1));
+        next.map_or(Ok(()), |next| Err(OpenLogError::Overlap { path: next.path(LOG_SUFFIX) }))
+    }
+
+    /// Fails if the producer state depends on lost batches.
+    fn check_no_state_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
+        let short = salvage::first_lost_state(self.fs, &self.path, &self.segments, checksums);
+        let Some(short) = short.and_then(|index| self.segments.get(index)) else { return Ok(()) };
+        let reason =
+            "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
+        Err(self.durable_data_error(short.corrupt(short.size(), reason)))
+    }
+
+    /// Fails if a sealed segment is missing from the middle of the log.
+    fn check_no_segment_is_lost(
+        &self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
+        let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset()).collect();
+        let size_of = |index: usize| self.segments.get(index).map(|segment| segment.size());
+        let Some(lost) =
+            checksums.find_lost_segment(names, &bases, self.open.log_start_offset, size_of)
+        else {
+            return Ok(());
+        };
+        Err(self.durable_data_error(SegmentError::Corrupt {
+            path: names::path(&self.path, lost.previous, LOG_SUFFIX),
+            position: lost.previous_bytes,
+            reason: lost.to_string(),
+        }))
+    }
+
+    /// Discards damaged indexes of the active segment. After an unclean shutdown, the scan rebuilds them in any case.
+    fn verify_last_indexes(&self, names: &[String]) -> Result<(), SegmentError> {
+        let has_checksums = names.iter().any(|name| name == INDEX_CHECKSUMS_FILE);
+        let last = self.segments.last().filter(|_| self.open.clean_shutdown && has_checksums);
+        last.map_or(Ok(()), |last| {
+            last.verify_last_indexes(self.fs).map_err(|it| last.io_error(it))
+        })
+    }
+
+    /// Reads the leader epochs. If the file is missing or corrupt, the scan rebuilds them from the batches.
+    fn read_epochs(&mut self) -> Result<(), OpenLogError> {
+        let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
+        let decoded = match read_file(self.fs, &path, EPOCHS_BYTES_MAX) {
+            Ok(bytes) => {
+                let differing_copy = read_copy(self.fs, &path).filter(|copy| *copy != bytes);
+                if differing_copy.is_some() {
+                    tracing::warn!(path = %path.display(), "Repairing the leader epoch checkpoint from its copy");
+                    self.epochs_changed = true;
+                }
+                self.epoch_file = differing_copy.unwrap_or(bytes);
+                LeaderEpochCache::decode(&self.epoch_file).map_err(|error| error.to_string())
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.epochs_lost = true;
+                return Ok(());
+            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error.to_string()),
+            Err(error) => return Err(self.io_error(&path, error)),
+        };
+        match decoded {
+            Ok(epochs) if self.covers_start(&epochs) => self.epochs = epochs,
+            Ok(_) => self.discard_epochs(&path, "no epoch covers the log start offset"),
+            Err(error) => self.discard_epochs(&path, &error),
+        }
+        Ok(())
+    }
+
+    fn discard_epochs(&mut self, path: &Path, reason: &str) {
+        tracing::warn!(path = %path.display(), reason, "Leader epoch checkpoint is corrupt");
+        (self.epochs_lost, self.epochs_changed) = (true, true);
+    }
+
+    fn covers_start(&self, epochs: &LeaderEpochCache) -> bool {
+        let Some((first, entry)) = self.segments.first().zip(epochs.entries().first()) else {
+            return true;
+        };
+        let start = first.base_offset().max(self.open.log_start_offset);
+        let is_empty = self.segments.iter().all(|segment| segment.size() == 0);
+        is_empty || entry.start_offset <= start
+    }
+
+    /// Invalidates the checksums of the segments from index `number` on, before they change.
+    fn invalidate_checksums_from(&self, number: usize) -> Result<(), OpenLogError> {
+        let from = self.segments.get(number).map_or(Offset::ZERO, |segment| segment.base_offset());
+        let invalidated = sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from);
+        invalidated.map_err(|error| self.io_error(&self.path.join(SEALED_CHECKSUMS_FILE), error))
+    }
+
+    /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.
+    fn next_offset(&mut self, compacted: Offset) -> Result<Offset, OpenLogError> {
+        if self.segments.is_empty() {
+            return self.check_end(Offset::ZERO).map(|()| Offset::ZERO);
+        }
+        if self.open.clean_shutdown && !self.epochs_lost {
+            let Some(last) = self.segments.last() else { return Ok(Offset::ZERO) };
+            // After a clean shutdown, the whole log was durable.
+            let failed = |error| self.durable_data_error(error);
+            // Once the rebuilt indexes are written, a missing transaction index would count as an empty one.
+            if last.has_rebuilt_indexes(self.fs).map_err(failed)? {
+                let number = self.segments.len() - 1;
+                producers::ensure_txn_index(self.fs, &self.path, &self.segments, number)
+                    .map_err(failed)?;
+            }
+            let next_offset = last.activate(self.fs).map_err(failed)?;
+            self.check_end(next_offset)?;
+            self.check_last_offsets(last, next_offset).map_err(failed)?;
+            if !self.has_outdated_epochs(next_offset) {
+                return Ok(next_offset);
+            }
+            let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
+            self.discard_epochs(&path, "it lacks the epoch of the last batch");
+            self.epochs.clear();
+        }
+        let scan = self.scan(compacted)?;
+        if let Some(corruption) = scan.corruption {
+            self.truncate(corruption, scan.next_offset)?;
+        }
+        self.check_end(scan.next_offset)?;
+        producers::rebuild_stale(self.fs, &self.path, &self.segments)?;
+        self.sync(scan.first)?;
+        Ok(scan.next_offset)
+    }
+
+    /// Fails if a damaged base offset has moved the end of a cleanly closed log beyond its recovery point.
+    fn check_last_offsets(&self, last: &Segment, next_offset: Offset) -> Result<(), SegmentError> {
+        let OpenLogParams { recovery_point, high_watermark, first_dirty_offset, .. } = *self.open;
+        let has_no_gaps = first_dirty_offset.is_none() && recovery_point > last.base_offset();
+        // A follower copies the gaps of a compacted log, but its checkpoints lie at the ends of batches.
+        let is_damage = |previous_end: Offset, end: Offset| {
+            let is_inside = |checkpoint| previous_end < checkpoint && checkpoint < end;
+            has_no_gaps
+                || end == next_offset && (is_inside(recovery_point) || is_inside(high_watermark))
+        };
+        if next_offset > recovery_point
+            && let Some(position) = salvage::find_gap(self.fs, last, is_damage)?
+        {
+            return Err(last.corrupt(position, "the batch does not continue the previous one"));
+        }
+        Ok(())
+    }
+
+    /// Fails if the log ends below its durable end offset.
+    fn check_end(&self, next_offset: Offset) -> Result<(), OpenLogError> {
+        let durable_end = self.open.durable_end();
+        if next_offset >= durable_end {
+            return Ok(());
+        }
+        let log_dir = self.open.log_dir();
+        let Some(last) = self.segments.last() else {
+            let path = self.open.path.clone();
+            return Err(OpenLogError::NoSegments { path, durable_end, log_dir });
+        };
+        let corruption = last.corrupt(last.size(), format!("the log ends at offset {next_offset}"));
+        Err(OpenLogError::DurableDataCorrupt { corruption, durable_end, log_dir })
+    }
+
+    /// Converts a corruption into `DurableDataCorrupt` and passes other errors through.
+    fn durable_data_error(&self, error: SegmentError) -> OpenLogError {
+        match error {
+            corruption @ SegmentError::Corrupt { .. } => {
+                let (durable_end, log_dir) = (self.open.durable_end(), self.open.log_dir());
+                OpenLogError::DurableDataCorrupt { corruption, durable_end, log_dir }
+            }
+            io @ SegmentError::Io { .. } => io.into(),
+        }
+    }
+}
+
+impl OpenLogParams {
+    /// Returns the higher of the durable end offset and the recovery point.
+    fn durable_end(&self) -> Offset {
+        self.durable_end.max(self.recovery_point)
+    }
+
+    /// Returns the log directory that contains the partition.
+    fn log_dir(&self) -> PathBuf {
+        self.path.parent().unwrap_or(&self.path).to_owned()
+    }
+}

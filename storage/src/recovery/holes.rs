@@ -1,0 +1,180 @@
+//! Repairs with files that belong to no open log: the segments of a log that has failed to open, and the bytes that a
+//! repair has set aside. Either can hold the only intact copy of a batch.
+
+use std::fmt::Debug;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use protocol_codec::Offset;
+
+use super::{EPOCHS_BYTES_MAX, OpenLogParams};
+use crate::files::damaged::{JOURNAL_LOST_FILE, is_damaged, remove_bad_blocks};
+use crate::files::names;
+use crate::files::names::{LOG_SUFFIX, base_offset};
+use crate::fs::{FileRegion, Fs, OpenMode, read_file};
+use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::partition_dir::rewrite::overwrite_file;
+use crate::repair::patch::PatchTarget;
+use crate::segment::health::{Damage, DamageKind};
+use crate::segment::intact::IntactBatches;
+
+/// Damaged batches that precede intact ones, in a log that has failed to open.
+#[derive(Clone, Debug)]
+pub struct Hole {
+    path: PathBuf,
+    damage: Damage,
+}
+
+impl Hole {
+    /// Returns the offset of the first missing record.
+    pub fn offset(&self) -> Offset {
+        self.damage.offsets.start
+    }
+
+    /// Returns the first hole in the segments that recovery reads.
+    pub(crate) fn find(fs: &dyn Fs, open: &OpenLogParams) -> io::Result<Option<Self>> {
+        let names = file_names(fs, &open.path)?;
+        // No patch can make such a log open, and every log in its directory would be read.
+        if names.iter().any(|name| name == JOURNAL_LOST_FILE) {
+            return Ok(None);
+        }
+        let bases: Vec<_> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
+        let first = bases.partition_point(|base| *base < open.recovery_point).saturating_sub(1);
+        for (index, base) in bases.iter().enumerate().skip(first) {
+            let path = names::path(&open.path, *base, LOG_SUFFIX);
+            if let Some(damage) = find_damage(fs, &path, *base, bases.get(index + 1).copied())? {
+                return Ok(Some(Self { path, damage }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes the batches among `records` that belong into the hole, and returns whether there were any.
+    pub(crate) fn patch(
+        &self,
+        fs: &dyn Fs,
+        open: &OpenLogParams,
+        records: &Bytes,
+    ) -> io::Result<bool> {
+        let epochs = read_file(fs, &open.path.join(LEADER_EPOCH_CHECKPOINT), EPOCHS_BYTES_MAX);
+        let epochs = epochs.ok().and_then(|bytes| LeaderEpochCache::decode(&bytes).ok());
+        let file = fs.open(&self.path, OpenMode::ReadWrite)?;
+        let target = PatchTarget {
+            file: &*file,
+            damage: &self.damage,
+            epochs: &epochs.unwrap_or_default(),
+            log_start_offset: open.log_start_offset,
+            has_checksum: false,
+            // After the recovery point, the leader epochs may be those from before a truncation.
+            is_ambiguous: open.config.cleanup_policy.compact
+                || open.first_dirty_offset.is_some()
+                || self.offset() >= open.recovery_point,
+        };
+        let patch = match target.select_batches(records) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return remove_bad_blocks(fs, &self.path).map(|()| true);
+            }
+            patch => patch?,
+        };
+        if patch.has_changes {
+            overwrite_file(fs, (&self.path, &*file), self.damage.positions.start, &patch.bytes)?;
+            file.sync_data()?;
+            fs.sync_dir(&open.path)?;
+        }
+        Ok(patch.has_changes)
+    }
+}
+
+/// Returns the first invalid bytes of a segment file, unless they are the end of the log.
+fn find_damage(
+    fs: &dyn Fs,
+    path: &Path,
+    base: Offset,
+    next_base: Option<Offset>,
+) -> io::Result<Option<Damage>> {
+    let size = fs.metadata(path)?.len;
+    let file = fs.open(path, OpenMode::Read)?;
+    let mut batches = IntactBatches::new(file, base, 0..size);
+    let (mut position, mut offset) = (0, base);
+    let end = loop {
+        match batches.next_in_order()? {
+            Some(batch) if batch.position == position => {
+                (position, offset) = (batch.end(), Offset(batch.header.next_offset()));
+            }
+            Some(batch) => break Some((batch.position, Offset(batch.header.base_offset))),
+            None => break next_base.filter(|_| position < size).map(|next| (u64::MAX, next)),
+        }
+    };
+    Ok(end.map(|(end_position, end_offset)| Damage {
+        positions: position..end_position,
+        offsets: offset..end_offset,
+        next: (position, offset),
+        kind: DamageKind::Invalid,
+        has_bad_block: false,
+        reason: "the bytes are not valid batches".to_owned(),
+    }))
+}
+
+/// Returns consecutive intact batches from `offset` on, with at most `max_bytes` unless the first is larger. They are
+/// from the files in `dir` that a repair has set aside, and also from its segments if `reads_segments` is set.
+pub(crate) fn read_intact(
+    fs: &dyn Fs,
+    dir: &Path,
+    reads_segments: bool,
+    (offset, max_bytes): (Offset, usize),
+) -> io::Result<Option<FileRegion>> {
+    let base_of = |name: &str| match name.split_once(LOG_SUFFIX)? {
+        (digits, "") => base_offset(digits, "").filter(|_| reads_segments),
+        (digits, _) => base_offset(digits, "").filter(|_| is_damaged(name)),
+    };
+    let names = file_names(fs, dir)?;
+    let bases = names.iter().filter_map(|name| base_of(name));
+    let Some(base) = bases.filter(|base| *base <= offset).max() else { return Ok(None) };
+    for name in names.iter().filter(|name| base_of(name) == Some(base)) {
+        let path = dir.join(name);
+        let file = fs.open(&path, OpenMode::Read)?;
+        let batches = IntactBatches::new(Arc::clone(&file), base, 0..fs.metadata(&path)?.len);
+        if let Some((position, len)) = find_batches(batches, offset, max_bytes)? {
+            return Ok(Some(FileRegion { file, position, len }));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the position and the size of the consecutive batches from `offset` on.
+fn find_batches(
+    mut batches: IntactBatches,
+    offset: Offset,
+    max_bytes: usize,
+) -> io::Result<Option<(u64, usize)>> {
+    let mut previous_end = None;
+    let first = loop {
+        let Some(batch) = batches.next_in_order()? else { return Ok(None) };
+        if Offset(batch.header.base_offset) >= offset {
+            break batch;
+        }
+        previous_end = Some(batch.end());
+    };
+    // Only a gap between two adjacent batches is the work of compaction.
+    if Offset(first.header.base_offset) > offset && previous_end != Some(first.position) {
+        return Ok(None);
+    }
+    let mut len = first.header.size();
+    while let Some(batch) = batches.next_in_order()?
+        && batch.position == first.position + len as u64
+        && len + batch.header.size() <= max_bytes
+    {
+        len += batch.header.size();
+    }
+    Ok(Some((first.position, len)))
+}
+
+/// Returns the sorted names in `dir`, or none if it is missing.
+fn file_names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
+    let entries = if fs.exists(dir)? { fs.list(dir)? } else { Vec::new() };
+    let mut names: Vec<_> = entries.into_iter().map(|entry| entry.name).collect();
+    names.sort_unstable();
+    Ok(names)
+}

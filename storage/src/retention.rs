@@ -1,0 +1,289 @@
+//! Retention: selects the oldest segments by age, size or log start offset, and asks the log to delete them.
+//!
+//! A tiered log applies `local.retention.*` instead of `retention.*`, and only to uploaded segments. Its total
+//! retention is decided by the leader and arrives as a new log start offset.
+//!
+//! If all disks of a partition are full, its followers cannot fetch the last records, so the high watermark never reaches
+//! the end of their segment. Retention then selects the committed part of that segment.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use protocol_codec::Offset;
+use storage_types::LogConfig;
+
+use crate::clock_reading::ClockReading;
+use crate::delay::Delay;
+use crate::log::{Log, Maintenance};
+use crate::log_segments::LogSegments;
+use crate::segment::{Segment, SegmentError};
+use crate::segment_change::{ChangeError, Deletion, ExpiredPrefix, SegmentChange};
+use crate::tiering;
+use crate::tiering::RemoteAgreement;
+
+/// A timestamp is reported only if it is this far ahead, because records arrive after a retention check has read the clock.
+const FUTURE_WARNING_MS: i64 = 60_000;
+
+/// The rules that select the segments to delete.
+#[derive(Debug)]
+struct RetentionLimits {
+    /// The size of the log that counts against `bytes`.
+    size: u64,
+    /// Segments that end at or before this offset are deleted.
+    start_offset: Offset,
+    /// `bytes` and `ms` apply only to segments that end at or before this offset.
+    end_offset: Offset,
+    /// The maximum size of the log, or -1.
+    bytes: i64,
+    /// The maximum age of a segment, or -1.
+    ms: i64,
+    is_tiered: bool,
+    /// The time by which `ms` applies.
+    now: ClockReading,
+    /// In a tiered log, the offset below which all records are uploaded or deleted.
+    remote_end: Option<Offset>,
+}
+
+/// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
+/// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload, and a
+/// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`. On a full disk, it also deletes the
+/// committed part of the first segment.
+///
+/// Tests and benchmarks call this. The log manager runs its two steps separately, to delete from several logs at a time.
+///
+/// # Errors
+/// Fails on an I/O error or corruption, or if the log is not writable.
+pub fn delete_old_segments(log: &Log, now: impl Into<ClockReading>) -> Result<usize, ChangeError> {
+    let now: ClockReading = now.into();
+    if prepare_retention(log, now)? { apply_retention(log, now) } else { Ok(0) }
+}
+
+/// Runs the part of [`delete_old_segments`] that needs no fsync. Returns whether anything can be deleted.
+pub(crate) fn prepare_retention(log: &Log, now: ClockReading) -> Result<bool, ChangeError> {
+    let config = log.config();
+    if config.remote_storage_enable && !config.remote_log_copy_disable {
+        roll_for_upload(log, &config, now.wall_ms)?;
+    }
+    if config.rolls_when_idle {
+        roll_for_cleaning(log, &config, now.wall_ms)?;
+    }
+    Ok(!deletable(log, now)?.segments.is_empty() || expired_prefix(log, now)?.is_some())
+}
+
+/// Runs the rest of [`delete_old_segments`].
+pub(crate) fn apply_retention(log: &Log, now: ClockReading) -> Result<usize, ChangeError> {
+    if deletable(log, now)?.segments.is_empty() {
+        let Some(prefix) = expired_prefix(log, now)? else { return Ok(0) };
+        return Maintenance::split_first_segment(log, &prefix).map(usize::from);
+    }
+    // A truncation or a compaction could change the selection, so it is made again.
+    let maintenance = Maintenance::begin(log)?;
+    let deletion = deletable(log, now)?;
+    maintenance.apply(SegmentChange::Delete(&deletion))?;
+    let start = log.segment_list().first().map(|first| first.base_offset());
+    Ok(deletion.segments.partition_point(|segment| Some(segment.base_offset()) < start))
+}
+
+/// Ends the postponement for each time limit that `next` lowers, because the operator wants that data deleted.
+/// `jump_ms` is the current [`ClockReading::jumped_to_ms`], so a later jump postpones the deletion again.
+pub fn accept_jump_for_lower_retention(log: &Log, next: &LogConfig, jump_ms: i64) {
+    let config = log.config();
+    // As an unsigned number, -1 is the highest limit.
+    let is_lower =
+        |limit: fn(&LogConfig) -> i64| limit(next).cast_unsigned() < limit(&config).cast_unsigned();
+    log.update_retention_view(|view| {
+        if is_lower(|it| it.retention_ms) {
+            view.accepted_jump_ms = Some(jump_ms);
+        }
+        if is_lower(LogConfig::effective_local_retention_ms) {
+            view.accepted_local_jump_ms = Some(jump_ms);
+        }
+    });
+}
+
+/// Returns the reading by which `retention.ms` applies to this log, or `local.retention.ms` if `is_local` is set. See
+/// [`Log::accept_jump_for_lower_retention`].
+pub fn retention_clock(log: &Log, now: ClockReading, is_local: bool) -> ClockReading {
+    let view = log.update_retention_view(|_| {});
+    let accepted = if is_local { view.accepted_local_jump_ms } else { view.accepted_jump_ms };
+    let is_accepted = accepted == Some(now.jumped_to_ms);
+    if is_accepted { ClockReading { earliest_ms: now.wall_ms, ..now } } else { now }
+}
+
+/// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed
+/// segments are uploaded. Followers roll too, so that they can delete the uploaded records.
+fn roll_for_upload(log: &Log, config: &LogConfig, now_ms: i64) -> Result<(), ChangeError> {
+    let due = log.with_segments(|segments| -> Result<_, SegmentError> {
+        let Some(active) = segments.list().last().filter(|last| last.size() > 0) else {
+            return Ok(false);
+        };
+        // The creation time is lost in a restart, and the first timestamp may be missing or in the future.
+        let first_ms = active.first_batch_timestamp(segments.fs())?.filter(|first| *first >= 0);
+        let since_ms = active.created_ms(now_ms).min(first_ms.unwrap_or(i64::MAX));
+        Ok((0..now_ms.saturating_sub(since_ms)).contains(&config.tier_max_lag_ms)
+            || config.effective_local_retention_bytes() == 0
+            || is_too_old(log, active, &retention_limits(log, config, now_ms.into())?)?)
+    })?;
+    if due {
+        log.roll()?;
+    }
+    Ok(())
+}
+
+/// Rolls the active segment if it is older than `segment.ms`, because the cleaner reads only sealed segments.
+fn roll_for_cleaning(log: &Log, config: &LogConfig, now_ms: i64) -> Result<(), ChangeError> {
+    let first_ms = log.with_segments(|segments| match segments.list().last() {
+        Some(active) if active.size() > 0 => active.first_batch_timestamp(segments.fs()),
+        _ => Ok(None),
+    })?;
+    if first_ms.is_some_and(|first_ms| now_ms.saturating_sub(first_ms) > config.segment_ms) {
+        log.roll()?;
+    }
+    Ok(())
+}
+
+/// Selects the oldest segments that may be deleted. Kafka checks start offset, size and age in separate passes, with the
+/// same result.
+pub(crate) fn deletable(log: &Log, now: ClockReading) -> Result<Deletion, SegmentError> {
+    let config = log.config();
+    let limits = retention_limits(log, &config, now)?;
+    let delay = Delay::new(now.wall_ms, config.file_delete_delay_ms);
+    log.with_segments(|segments| deletable_of(log, segments, &limits, delay))
+}
+
+fn deletable_of(
+    log: &Log,
+    segments: LogSegments<'_>,
+    limits: &RetentionLimits,
+    delay: Delay,
+) -> Result<Deletion, SegmentError> {
+    let end = segments.end();
+    let high_watermark = log.high_watermark();
+    let limit = u64::try_from(limits.bytes).ok();
+    let mut excess = limit.and_then(|limit| limits.size.checked_sub(limit));
+    let mut deletable = Deletion {
+        segments: Vec::new(),
+        end_offset: Offset::ZERO,
+        remote_end: limits.remote_end,
+        delay,
+    };
+    for (segment, next_base) in segments.iter_from(0) {
+        let end_offset = next_base.unwrap_or(end.offset);
+        let is_empty_active = next_base.is_none() && segment.size() == 0;
+        if end_offset > high_watermark || is_empty_active {
+            break;
+        }
+        // The total retention of a tiered log expires the active segment through the start offset. On a full
+        // disk, no append would ever roll that segment.
+        let before_start = (next_base.is_some() || limits.is_tiered || log.dir().is_full())
+            && end_offset <= limits.start_offset;
+        let left = excess.and_then(|excess| excess.checked_sub(segment.size()));
+        let is_deletable = before_start
+            || end_offset <= limits.end_offset
+                && (left.is_some() || is_too_old(log, segment, limits)?);
+        if !is_deletable {
+            break;
+        }
+        excess = left;
+        deletable.end_offset = end_offset;
+        deletable.segments.push(Arc::clone(segment));
+    }
+    Ok(deletable)
+}
+
+/// On a full disk, selects the committed part of the first segment if it may be deleted and the rest is uncommitted.
+fn expired_prefix(log: &Log, now: ClockReading) -> Result<Option<ExpiredPrefix>, SegmentError> {
+    if !log.dir().is_full() || log.high_watermark() == log.log_end_offset() {
+        return Ok(None);
+    }
+    let truncations = log.with_state(|state| state.durability.truncations());
+    let high_watermark = log.high_watermark();
+    let limits = retention_limits(log, &log.config(), now)?;
+    log.with_segments(|segments| {
+        let Some(segment) = segments.list().first().filter(|first| first.size() > 0) else {
+            return Ok(None);
+        };
+        let kept = segment.find_offset(segments.fs(), high_watermark, segment.size())?;
+        let Some(kept) = kept.filter(|batch| batch.position > 0) else { return Ok(None) };
+        let end_offset = high_watermark.min(Offset(kept.header.base_offset));
+        let is_excess = u64::try_from(limits.bytes)
+            .is_ok_and(|limit| limits.size.saturating_sub(limit) >= kept.position);
+        let is_deletable = end_offset <= limits.start_offset
+            || end_offset <= limits.end_offset && (is_excess || is_too_old(log, segment, &limits)?);
+        let segment = Arc::clone(segment);
+        Ok(is_deletable.then_some(ExpiredPrefix {
+            segment,
+            end_offset,
+            position: kept.position,
+            truncations,
+            remote_end: limits.remote_end,
+        }))
+    })
+}
+
+fn retention_limits(
+    log: &Log,
+    config: &LogConfig,
+    now: ClockReading,
+) -> Result<RetentionLimits, SegmentError> {
+    let remote = log.remote().filter(|range| range.has_records());
+    if !config.remote_storage_enable && remote.is_none() {
+        let limit = |limit| if config.cleanup_policy.delete { limit } else { -1 };
+        return Ok(RetentionLimits {
+            size: log.size(),
+            start_offset: log.log_start_offset(),
+            end_offset: Offset::MAX,
+            bytes: limit(config.retention_bytes),
+            ms: limit(config.retention_ms),
+            is_tiered: false,
+            now: retention_clock(log, now, false),
+            remote_end: None,
+        });
+    }
+    let log_start = log.log_start_offset();
+    let mut limits = RetentionLimits {
+        size: log.size(),
+        start_offset: log_start,
+        end_offset: Offset::ZERO,
+        bytes: config.effective_local_retention_bytes(),
+        ms: config.effective_local_retention_ms(),
+        is_tiered: true,
+        now: retention_clock(log, now, true),
+        remote_end: Some(remote.map_or(log_start, |range| range.end_offset)),
+    };
+    if let Some(range) = remote
+        && log.context().is_bucket_verified.load(Ordering::Relaxed)
+        && !log.update_retention_view(|_| {}).is_upload_missing
+        && tiering::check_remote(log, &range)? == RemoteAgreement::Agrees
+    {
+        limits.start_offset = limits.start_offset.max(log.start_offsets().min_local_offset(&range));
+        limits.end_offset = range.end_offset;
+    }
+    Ok(limits)
+}
+
+/// Compares the largest record timestamp with the time limit. A future timestamp delays the deletion, except in a tiered
+/// log, where the age of the file counts instead.
+fn is_too_old(
+    log: &Log,
+    segment: &Segment,
+    limits: &RetentionLimits,
+) -> Result<bool, SegmentError> {
+    if limits.ms < 0 {
+        return Ok(false);
+    }
+    let fs = log.fs();
+    let mut newest_ms = segment.largest_timestamp(fs)?;
+    if newest_ms > limits.now.wall_ms && limits.is_tiered {
+        newest_ms = segment.modified_ms(fs)?;
+    } else if newest_ms > limits.now.wall_ms.saturating_add(FUTURE_WARNING_MS) {
+        tracing::warn!(
+            log = %log.topic_partition(),
+            %segment,
+            newest_ms,
+            "Segment has timestamps in the future, which delay its deletion"
+        );
+    }
+    Ok(limits.now.age_ms(newest_ms) > limits.ms)
+}

@@ -1,0 +1,128 @@
+//! Truncates a follower's log that has diverged from the leader's, or restarts it at another offset.
+//!
+//! A truncation below the high watermark removes committed records, which means that the leader has lost data. It is logged
+//! and counted, and the removed bytes are kept in `*.log.cut-*` files.
+
+use protocol_codec::{LeaderEpoch, Offset};
+
+use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
+use crate::leader_epoch_cache::EpochEntry;
+use crate::log::{Log, LogJob, Maintenance};
+use crate::log_state::stored_offsets::StoredOffsets;
+use crate::producer_state::{ProducerStateManager, snapshot};
+use crate::segment_change::{ChangeError, InheritedState, Restart, SegmentChange};
+
+/// Removes all records from `offset` on, including the whole batch that contains it. Returns whether any were removed.
+///
+/// The log then ends at that batch's base offset, whereas Kafka's ends at `offset` until a restart. Only a follower
+/// truncates, so no waiter is affected.
+///
+/// # Errors
+/// Fails if this is not a follower in `leader_epoch`, or on an I/O error or a full disk.
+pub fn truncate_to(
+    log: LogJob<'_>,
+    offset: Offset,
+    leader_epoch: LeaderEpoch,
+) -> Result<bool, ChangeError> {
+    let maintenance = Maintenance::begin(&log)?;
+    if log.segment_list().first().is_none_or(|first| first.base_offset() > offset) {
+        drop(maintenance);
+        return restart_copy(log, offset, offset, leader_epoch).map(|()| true);
+    }
+    let checkpointed = log.first_dirty_offset().max(Some(log.stored_start_offset()));
+    let is_truncated = maintenance.apply(SegmentChange::Truncate { offset, leader_epoch })?;
+    let end = log.log_end_offset();
+    if is_truncated && checkpointed > Some(end.min(offset)) {
+        lower_checkpoints(&log, end.min(offset))?;
+    }
+    Ok(is_truncated)
+}
+
+/// Deletes all records and restarts the log at `offset`. It keeps the old segments in `*.log.cut-*` files if they have
+/// a committed record at or after `lost_from`. Pass [`Offset::MAX`] if the leader has all records.
+///
+/// # Errors
+/// The errors of [`truncate_to`].
+pub fn restart_copy(
+    log: LogJob<'_>,
+    offset: Offset,
+    lost_from: Offset,
+    leader_epoch: LeaderEpoch,
+) -> Result<(), ChangeError> {
+    let restart = Restart { offset, lost_from, leader_epoch: Some(leader_epoch), inherited: None };
+    Maintenance::begin(&log)?.apply(SegmentChange::Restart(restart))?;
+    lower_checkpoints(&log, offset)
+}
+
+/// Deletes all local records and restarts the log at `offset`, with the `epochs` and the producer snapshot of the
+/// records before it. The result is durable. A leader must become a follower for this call.
+///
+/// # Errors
+/// The errors of [`truncate_to`], and `Snapshot` if the snapshot is corrupt.
+pub fn reset(
+    log: LogJob<'_>,
+    offset: Offset,
+    epochs: &[EpochEntry],
+    producer_snapshot: Option<&[u8]>,
+    leader_epoch: LeaderEpoch,
+) -> Result<(), ChangeError> {
+    let entries = producer_snapshot.map(snapshot::decode).transpose()?;
+    let unknown = || ProducerStateManager::starting_at(offset);
+    let state = InheritedState {
+        epochs: epochs.iter().filter(|entry| entry.start_offset < offset).copied().collect(),
+        producers: entries.map_or_else(unknown, ProducerStateManager::from_entries),
+    };
+    let restart = Restart {
+        offset,
+        lost_from: offset,
+        leader_epoch: Some(leader_epoch),
+        inherited: Some(state),
+    };
+    Maintenance::begin(&log)?.apply(SegmentChange::Restart(restart)).map(drop)
+}
+
+/// Durably raises the removal offset to that of the leader whose log this one is about to copy.
+///
+/// # Errors
+/// Fails if this is not a follower in `leader_epoch`, or on an I/O error or a full disk.
+pub fn inherit_removal_offset(
+    log: LogJob<'_>,
+    offset: Offset,
+    leader_epoch: LeaderEpoch,
+) -> Result<(), ChangeError> {
+    Maintenance::begin(&log)?
+        .apply(SegmentChange::RaiseRemovalOffset { offset, leader_epoch })
+        .map(drop)
+}
+
+/// Returns whether the log is compacted, or whether it or another replica may have been in the past.
+pub fn may_be_compacted(log: &Log) -> bool {
+    log.first_dirty_offset().is_some()
+        || log.start_offsets().stored() != StoredOffsets::NONE
+        || log.config().cleanup_policy.compact
+}
+
+/// Returns the epoch of the last deleted record. Returns `None` if `start` is not the log start offset, or if the
+/// record was deleted before the log was opened.
+pub fn epoch_before_start(log: &Log, start: Offset) -> Option<LeaderEpoch> {
+    if start != log.log_start_offset() {
+        return None;
+    }
+    log.with_state(|state| state.last_dropped)
+        .filter(|(last, _)| *last == start - 1)
+        .map(|(_, epoch)| epoch)
+}
+
+/// After a crash, entries above `offset` would hide the records that follow a truncation, or declare them compacted.
+fn lower_checkpoints(log: &Log, offset: Offset) -> Result<(), ChangeError> {
+    for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
+        log.dir().write_checkpoint(log.fs(), name, |current| {
+            let mut offsets = current.clone();
+            if let Some(entry) = offsets.get_mut(log.topic_partition()) {
+                entry.offset = offset.min(entry.offset);
+            }
+            offsets
+        });
+    }
+    log.failure().map_or(Ok(()), |error| Err(error.into()))
+}
