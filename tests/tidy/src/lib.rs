@@ -11,6 +11,7 @@ mod hooks;
 mod ignored;
 mod lexer;
 mod line_endings;
+mod log;
 mod modules;
 mod partition;
 mod profiles;
