@@ -127,8 +127,8 @@ fn mutated_scram_proof_never_authenticates() {
             SingleUser(ScramKeys::from_password(mechanism, "secret", b"salt".to_vec(), rounds));
         let server = || ScramServer::new(mechanism, Arc::new(users.clone()), "theirs".to_owned());
         let login = |password: &str| {
-            let (client, mut server) =
-                (ScramClient::new(mechanism, "a", password, "mine"), server());
+            let client = ScramClient::new(mechanism, "a", password, "mine");
+            let mut server = server();
             let Ok(SaslStep::Challenge(challenge)) = server.step(&client.first(), 0) else {
                 panic!()
             };

@@ -132,7 +132,8 @@ impl BootstrapNode {
             for (other, theirs) in members {
                 self.check_cluster_id(other.from.node_id, theirs)?;
                 if other.is_from_other_cluster_than(first) {
-                    let (first, second) = (first.from.node_id, other.from.node_id);
+                    let first = first.from.node_id;
+                    let second = other.from.node_id;
                     return Err(BootstrapError::TwoClusters { first, second });
                 }
             }

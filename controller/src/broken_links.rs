@@ -73,7 +73,8 @@ impl BrokenLinks {
         if self.unconfirmed.iter().any(|id| !self.demoted.contains(id)) {
             return None;
         }
-        (self.is_debouncing, self.due_ms) = (false, now_ms + REPEAT_MS);
+        self.is_debouncing = false;
+        self.due_ms = now_ms + REPEAT_MS;
         let waits = self.reports.iter().filter(|(_, report)| report.waits_for_followers);
         Some(BypassLinks {
             links: self.links.iter().copied().collect(),

@@ -99,7 +99,8 @@ impl MetadataDelta {
     }
 
     fn add_changed_mirrors(&mut self, previous: &MetadataImage, image: &MetadataImage) {
-        let (old, new) = (&previous.mirrors, &image.mirrors);
+        let old = &previous.mirrors;
+        let new = &image.mirrors;
         self.mirrors_changed = old != new;
         for item in old.topics.diff(&new.topics) {
             let (DiffItem::Add(id, _)

@@ -151,7 +151,8 @@ impl ControllerHandle {
         deadline: Instant,
     ) -> Result<ForwardResponse, ControllerError> {
         let encoded = Bytes::from(encode(&command)?);
-        let (bytes, max) = (encoded.len(), FORWARDED_BYTES_MAX);
+        let bytes = encoded.len();
+        let max = FORWARDED_BYTES_MAX;
         if bytes > max && command.flags().is_size_limited {
             return Err(ControllerError::TooLarge { bytes, max });
         }
@@ -195,8 +196,10 @@ impl ControllerHandle {
     pub(crate) async fn maintain_membership(self, endpoint: Option<ControllerEndpoint>) {
         let join =
             AnyCommand::VoterChange(VoterChange::Join { voter: self.local_voter(), endpoint });
-        let (mut leader, mut state) = (self.watch_leader(), self.state());
-        let (mut logged_error, mut removed) = (None, false);
+        let mut leader = self.watch_leader();
+        let mut state = self.state();
+        let mut logged_error = None;
+        let mut removed = false;
         loop {
             // Always send the request, because the local image may be stale or empty.
             let deadline = Instant::now() + FORWARD_TIMEOUT;

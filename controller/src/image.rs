@@ -162,8 +162,8 @@ impl MetadataImage {
     /// Returns the position of a backup of this image. It excludes an announcement that directly follows the announced
     /// position, because otherwise each backup would make another one necessary.
     pub fn backup_position(&self) -> BackupPosition {
-        let (LogPosition { term, index }, announced) =
-            (self.last_applied, self.tier.announced_backup);
+        let LogPosition { term, index } = self.last_applied;
+        let announced = self.tier.announced_backup;
         if index == announced.index + 1 { announced } else { BackupPosition { term, index } }
     }
 
@@ -200,7 +200,8 @@ impl MetadataImage {
         }
         for (resource, configs) in self.configs.iter() {
             for (name, value) in configs {
-                let (name, value) = (name.clone(), Some(value.clone()));
+                let name = name.clone();
+                let value = Some(value.clone());
                 write(MetadataRecord::Config { resource: resource.clone(), name, value });
             }
         }
@@ -221,7 +222,8 @@ impl MetadataImage {
             write(MetadataRecord::UserScramCredential((**credential).clone()));
         }
         for (user, mechanism) in self.scram.removed() {
-            let (user, mechanism) = (user.clone(), *mechanism);
+            let user = user.clone();
+            let mechanism = *mechanism;
             write(MetadataRecord::RemoveUserScramCredential { user, mechanism });
         }
         for token in self.delegation_tokens.iter() {
@@ -229,7 +231,8 @@ impl MetadataImage {
         }
         for (entity, quotas) in self.client_quotas.iter() {
             for (key, value) in quotas {
-                let (entity, key) = (entity.clone(), key.clone());
+                let entity = entity.clone();
+                let key = key.clone();
                 write(MetadataRecord::ClientQuota { entity, key, value: Some(*value) });
             }
         }

@@ -239,7 +239,8 @@ impl MembershipView {
     /// A learner that replaces a voter or that an operator added is promoted immediately. Others are promoted only if
     /// that increases fault tolerance or completes the desired set: a quorum of two stops when either voter fails.
     fn promote(&self) -> Option<VoterSet> {
-        let (members, desired) = (&self.members, self.desired_voters());
+        let members = &self.members;
+        let desired = self.desired_voters();
         let is_ready = |learner: &&Voter| {
             desired.contains(&learner.node_id) && self.caught_up.contains(learner)
         };

@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn counts_entries_by_role_and_times_only_own_commits() {
-        let (mut recorder, start) = (RaftMetricsRecorder::default(), Instant::now());
+        let mut recorder = RaftMetricsRecorder::default();
+        let start = Instant::now();
         for (role, log_end_offset, high_watermark, ms) in [
             ("follower", 10, 10, 0),
             ("follower", 14, 12, 10),

@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn exhausted_quota_rejects_until_refilled() {
-        let (mut buckets, alice) = (MutationBuckets::default(), client("alice", true));
+        let mut buckets = MutationBuckets::default();
+        let alice = client("alice", true);
         // The bucket holds 22 tokens. A mutation of any size is allowed while some remain.
         assert_eq!(create(&mut buckets, &alice, &[20, 10, 1], 0), (vec![false, false, true], 4000));
         assert_eq!(create(&mut buckets, &alice, &[1], 3999), (vec![true], 1));

@@ -186,7 +186,8 @@ impl Observer {
             && features::is_bootstrapped(&self.image);
         self.is_current |= becomes_current;
         self.shared.set_quorum(self.status(response.leader_id, response.leader_epoch, applied + 1));
-        let (end, now) = (applied + 1, Instant::now());
+        let end = applied + 1;
+        let now = Instant::now();
         let position =
             RaftPosition { role: RaftPosition::OBSERVER, vote: None, log_end_offset: end };
         self.shared.metrics.lock().record(position, end, now, now);

@@ -105,7 +105,8 @@ impl BrokerSessions {
         self.by_broker.retain(|id, _| brokers.get(*id).is_some_and(|broker| !broker.fenced));
         let mut expired = Vec::new();
         for broker in brokers.unfenced() {
-            let (broker_id, broker_epoch) = (broker.id, broker.epoch);
+            let broker_id = broker.id;
+            let broker_epoch = broker.epoch;
             let started = BrokerSession { broker_epoch, last_contact_ms: now_ms, applied: 0 };
             let session = self.by_broker.entry(broker_id).or_insert(started);
             if session.broker_epoch < broker_epoch {

@@ -32,8 +32,8 @@ impl ControllerNode {
         peers: Arc<dyn Peers>,
     ) -> Result<ControllerHandle, StartError> {
         let local = config.local;
-        let (is_configured_voter, endpoint) =
-            (config.configured_voters.contains(&local.node_id), config.endpoint.clone());
+        let is_configured_voter = config.configured_voters.contains(&local.node_id);
+        let endpoint = config.endpoint.clone();
         let (handle, receiver) = ControllerHandle::new(&config, peers.clone())?;
         let node = RaftNode::new(config.clone(), store, rules)?;
         // The local metadata may be stale: another member may have replaced this node.

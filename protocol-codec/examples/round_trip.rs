@@ -15,7 +15,8 @@ const FRAME_BYTES_MAX: usize = 1024;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let request = heartbeat::Request { group_id: "castle".into(), ..Default::default() };
-    let (version, correlation_id) = (heartbeat::Request::MAX_VERSION, 1);
+    let version = heartbeat::Request::MAX_VERSION;
+    let correlation_id = 1;
     let mut bytes =
         encode_request(BytesMut::new(), version, correlation_id, Some("example"), &request)?.buf;
     println!("{bytes:x}");

@@ -22,7 +22,8 @@ fn main() {
     let count = args.next().and_then(|arg| arg.parse().ok()).expect("a number");
     let mut manager = None;
     for (epoch, step) in (0..).zip(args) {
-        let (before, started) = (cpu(), Instant::now());
+        let before = cpu();
+        let started = Instant::now();
         match step.as_str() {
             "open" => manager = Some(open(&dir)),
             "write" => write(manager.as_ref().expect("open"), count, epoch, RequiredAcks::Leader),
@@ -31,7 +32,8 @@ fn main() {
             "kill" => std::process::abort(),
             _ => panic!("unknown step {step}"),
         }
-        let (elapsed, cpu) = (started.elapsed().as_secs_f64(), (cpu() - before).as_secs_f64());
+        let elapsed = started.elapsed().as_secs_f64();
+        let cpu = (cpu() - before).as_secs_f64();
         println!("{step}: {elapsed:.2} s, {cpu:.2} s of CPU");
     }
 }

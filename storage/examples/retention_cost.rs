@@ -82,7 +82,8 @@ fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         let appends = scope.spawn(|| {
-            let (mut slowest, mut sequence) = (Duration::ZERO, 0);
+            let mut slowest = Duration::ZERO;
+            let mut sequence = 0;
             while !is_done.load(Ordering::Relaxed) {
                 let start = Instant::now();
                 append(&log, Some(1), sequence, OLD_MS);

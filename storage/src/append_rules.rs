@@ -172,7 +172,8 @@ impl LogState {
             self.check_marker(end)?;
             return Ok(None);
         }
-        let (producers, verifications) = (&self.producers, &mut self.verifications);
+        let producers = &self.producers;
+        let verifications = &mut self.verifications;
         match admit(producers, verifications, producer, origin.kind, origin.admission, charge)? {
             AppendDecision::Append => Ok(None),
             AppendDecision::Duplicate(original) => Ok(Some(original)),

@@ -329,7 +329,8 @@ impl SyncQueue {
         let journal = self.journal().filter(|_| !logs.is_empty())?;
         let committed = self.commit_or_fail(journal, logs, wait, path);
         let end = Instant::now();
-        let (mut postponed, mut moved) = (Vec::new(), Vec::new());
+        let mut postponed = Vec::new();
+        let mut moved = Vec::new();
         let mut queue = self.shared.queue.lock();
         for (log, outcome) in committed.outcomes {
             let log = Arc::clone(log);

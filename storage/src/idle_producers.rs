@@ -56,7 +56,8 @@ pub(crate) fn evict_longest_idle(logs: &[Arc<Log>], count: usize, target: usize)
     let mut excess = count - target + target / 16;
     let mut cutoff = u16::MAX;
     for (checks, producers) in histogram.into_iter().rev() {
-        (cutoff, excess) = (checks, excess.saturating_sub(producers));
+        cutoff = checks;
+        excess = excess.saturating_sub(producers);
         if excess == 0 {
             break;
         }

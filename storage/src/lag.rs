@@ -105,7 +105,8 @@ pub fn consumer_lag(log: &Log, committed: Offset) -> i64 {
 fn has_only_markers(log: &Log, from: Offset, to: Offset) -> bool {
     let read = log.read(from, MARKER_BYTES_MAX, to, false);
     let Some(bytes) = read.ok().and_then(|slices| slices.to_bytes().ok()) else { return false };
-    let (mut rest, mut next) = (&*bytes, from);
+    let mut rest = &*bytes;
+    let mut next = from;
     while next < to {
         match BatchHeader::read(rest) {
             Ok(header) if header.attributes.is_control() => {

@@ -131,7 +131,8 @@ impl SegmentCopy {
             Some(file) => file,
             None => future.open(&path, !self.progress.is_created)?,
         };
-        (self.progress.is_created, self.progress.unsynced) = (true, Some(Arc::clone(&file)));
+        self.progress.is_created = true;
+        self.progress.unsynced = Some(Arc::clone(&file));
         let position = self.progress.bytes;
         let bytes = self.size.saturating_sub(position).min(max_bytes).min(CHUNK_BYTES);
         if bytes > 0 {
@@ -252,7 +253,8 @@ impl LogCopy {
                 copy.progress = old.remove().progress;
             }
         }
-        (self.pass, self.next) = (pass, 0);
+        self.pass = pass;
+        self.next = 0;
         self.skip_complete();
         previous.into_keys().try_for_each(|base_offset| self.future.remove_segment(base_offset))
     }

@@ -205,7 +205,8 @@ impl<'a> LogSegments<'a> {
             slices.next_offset = (offset >= bound).then_some(offset);
             return Ok((slices, None));
         }
-        let (mut read_end, mut is_damaged) = (None, false);
+        let mut read_end = None;
+        let mut is_damaged = false;
 
         // Retention may have deleted the segment since the check above.
         let start = self.index_of(offset).ok_or_else(|| self.unreadable(offset))?;
@@ -322,8 +323,8 @@ impl<'a> LogSegments<'a> {
         let is_active = end.segment_base == segment.base_offset();
         if is_active && offset >= end.last_batch_offset {
             // A tailing reader needs no index lookup.
-            let (position, first_batch) =
-                (end.last_batch_position, end.position - end.last_batch_position);
+            let position = end.last_batch_position;
+            let first_batch = end.position - end.last_batch_position;
             let available = limit.saturating_sub(position);
             return Ok((available > 0).then_some(ReadableRange {
                 position,

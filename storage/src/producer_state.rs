@@ -307,7 +307,8 @@ impl ProducerStateManager {
     ) -> Result<(), ProducerStateError> {
         let producer_id = marker.producer_id;
         let Some(entry) = self.producers.get(&producer_id) else { return Ok(()) };
-        let (epoch, current_epoch) = (marker.producer_epoch, entry.producer_epoch());
+        let epoch = marker.producer_epoch;
+        let current_epoch = entry.producer_epoch();
         let is_repeated = epoch == current_epoch
             && (entry.current_txn_first_offset().is_none() || epoch == i16::MAX);
         let is_newer = epoch > current_epoch
@@ -319,7 +320,8 @@ impl ProducerStateManager {
                 current_epoch,
             });
         }
-        let (epoch, current_epoch) = (marker.coordinator_epoch, entry.coordinator_epoch());
+        let epoch = marker.coordinator_epoch;
+        let current_epoch = entry.coordinator_epoch();
         if epoch < current_epoch {
             return Err(ProducerStateError::TransactionCoordinatorFenced {
                 producer_id,

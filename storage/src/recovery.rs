@@ -187,7 +187,8 @@ pub fn open(
 ) -> Result<(Arc<Log>, LogRecovery), OpenLogError> {
     let context: Arc<LogContext> = context.into();
     let path: Arc<Path> = Arc::from(open.path.as_path());
-    let (fs, log_dir) = (Arc::clone(&context.fs), Arc::clone(&context.dir));
+    let fs = Arc::clone(&context.fs);
+    let log_dir = Arc::clone(&context.dir);
     let mut loader = LogLoader::new(&*fs, &log_dir, open, context.segment_dir(&path));
     let names = leftovers::file_names(&*fs, &path)?;
     // This rejects a newer format, so it precedes every change.
@@ -480,7 +481,8 @@ impl<'a> LogLoader<'a> {
 
     fn discard_epochs(&mut self, path: &Path, reason: &str) {
         tracing::warn!(path = %path.display(), reason, "Leader epoch checkpoint is corrupt");
-        (self.epochs_lost, self.epochs_changed) = (true, true);
+        self.epochs_lost = true;
+        self.epochs_changed = true;
     }
 
     fn covers_start(&self, epochs: &LeaderEpochCache) -> bool {
@@ -571,7 +573,8 @@ impl<'a> LogLoader<'a> {
     fn durable_data_error(&self, error: SegmentError) -> OpenLogError {
         match error {
             corruption @ SegmentError::Corrupt { .. } => {
-                let (durable_end, log_dir) = (self.open.durable_end(), self.open.log_dir());
+                let durable_end = self.open.durable_end();
+                let log_dir = self.open.log_dir();
                 OpenLogError::DurableDataCorrupt { corruption, durable_end, log_dir }
             }
             io @ SegmentError::Io { .. } => io.into(),

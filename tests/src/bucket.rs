@@ -86,18 +86,21 @@ impl TestBucket {
             properties.push(("barnabas.tier.ca.file", ca.pem().display().to_string()));
             root.ca_file = Some(ca.pem());
         }
-        let (id, secret) = (Secret::new(ACCOUNT), Secret::new(SECRET));
+        let id = Secret::new(ACCOUNT);
+        let secret = Secret::new(SECRET);
         if scheme == "s3" {
             properties.push(("barnabas.tier.region", REGION.into()));
             properties.push(("barnabas.tier.s3.access.key.id", ACCOUNT.into()));
             properties.push(("barnabas.tier.s3.secret.access.key", SECRET.into()));
-            let (region, access_key) = (Some(REGION.into()), Some((id, secret)));
+            let region = Some(REGION.into());
+            let access_key = Some((id, secret));
             root.store = Store::S3(S3Config { region, access_key, ..S3Config::default() });
         } else {
             endpoint = format!("{endpoint}/{ACCOUNT}");
             properties.push(("barnabas.tier.azure.account.name", ACCOUNT.into()));
             properties.push(("barnabas.tier.azure.account.key", SECRET.into()));
-            let (account_name, account_key) = (Some(ACCOUNT.into()), Some(secret));
+            let account_name = Some(ACCOUNT.into());
+            let account_key = Some(secret);
             root.store = Store::Azure(AzureConfig { account_name, account_key, sas_token: None });
         }
         properties.push(("barnabas.tier.endpoint", endpoint.clone()));

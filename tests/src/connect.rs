@@ -93,7 +93,8 @@ impl Connect {
 
     fn put(&self, path: &str, body: &str) -> Option<String> {
         let mut stream = TcpStream::connect(&self.address).ok()?;
-        let (host, length) = (&self.address, body.len());
+        let host = &self.address;
+        let length = body.len();
         let head = format!("PUT {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n");
         let head =
             head + &format!("Content-Type: application/json\r\nContent-Length: {length}\r\n");

@@ -193,7 +193,8 @@ impl StoppedKafka {
         let mut cp = Command::new("cp");
         cp.arg("-a").arg(self.directory().join(".")).arg(directory.path());
         assert!(cp.status().expect("cp is installed").success(), "cannot copy Kafka's data");
-        let (port, quorum_port) = (free_port(), free_port());
+        let port = free_port();
+        let quorum_port = free_port();
         let file = directory.path().join("server.properties");
         let text = std::fs::read_to_string(&file).expect("it was copied");
         let old = text.lines().find_map(|line| line.strip_prefix("controller.quorum.voters=1@"));

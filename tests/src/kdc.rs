@@ -27,7 +27,8 @@ impl Kdc {
     #[must_use]
     pub fn start(principals: &[&str], ticket_lifetime: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (path, address) = (directory.path(), format!("127.0.0.1:{}", free_port()));
+        let path = directory.path();
+        let address = format!("127.0.0.1:{}", free_port());
         let config = format!(
             "[libdefaults]\ndefault_realm = TEST\ndns_canonicalize_hostname = false\n\
              qualify_shortname = \"\"\ndns_lookup_kdc = false\nudp_preference_limit = 1\n\
@@ -77,7 +78,8 @@ impl Kdc {
     /// Fills the ticket cache `name` with a ticket-granting ticket and a ticket for `service`, and returns its path.
     #[must_use]
     pub fn ticket_cache(&self, name: &str, principal: &str, service: &str) -> String {
-        let (directory, cache) = (self.directory.path(), self.file(name));
+        let directory = self.directory.path();
+        let cache = self.file(name);
         run(directory, "kinit", &["-c", &cache, "-kt", &self.keytab(principal), principal]);
         run(directory, "kvno", &["-c", &cache, service]);
         cache

@@ -73,7 +73,8 @@ impl Mirror {
     /// Runs a subcommand with its options, such as `create --acls`, and inserts the mirror's name.
     #[must_use]
     pub fn try_run(&self, args: &str) -> ToolOutput {
-        let (mut command, mut args) = (Command::new(barnabas_binary()), args.split_whitespace());
+        let mut command = Command::new(barnabas_binary());
+        let mut args = args.split_whitespace();
         command.arg("mirror").args(args.next()).arg(&self.name).args(args);
         if let Some(file) = &self.command_config {
             command.arg("--command-config").arg(file);
@@ -178,7 +179,8 @@ fn read_from(
             fetch_offset = header.base_offset + i64::from(header.last_offset_delta) + 1;
             batches.push(batch.bytes().clone());
         }
-        let (high_watermark, last_stable_offset) = (data.high_watermark, data.last_stable_offset);
+        let high_watermark = data.high_watermark;
+        let last_stable_offset = data.last_stable_offset;
         if fetch_offset >= high_watermark {
             return Some(PartitionLog { high_watermark, last_stable_offset, batches });
         }
@@ -195,7 +197,8 @@ pub fn committed_offset(bootstrap: &str, group: &str, (topic, index): (&str, i32
         name: topic.into(),
         partition_indexes: vec![index],
     };
-    let (group_id, topics) = (group.into(), Some(vec![topic]));
+    let group_id = group.into();
+    let topics = Some(vec![topic]);
     let request = offset_fetch::Request { group_id, topics, ..Default::default() };
     bootstrap.split(',').find_map(|node| {
         let mut response = call_once(node, 7, &request).filter(|it| it.error_code == 0)?;

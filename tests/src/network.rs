@@ -105,7 +105,9 @@ impl Network {
     /// If the address has no port.
     pub fn block_listener(&self, from: i32, address: &str) {
         let (to, port) = address.rsplit_once(':').expect("host:port");
-        let (gateway, unused_mac, table) = (host(BLACK_HOLE), mac(BLACK_HOLE), BLACK_HOLE_TABLE);
+        let gateway = host(BLACK_HOLE);
+        let unused_mac = mac(BLACK_HOLE);
+        let table = BLACK_HOLE_TABLE;
         let node = self.node(from);
         node.run(&format!("ip neigh replace {gateway} lladdr {unused_mac} dev eth0 nud permanent"));
         node.run(&format!("ip route replace default via {gateway} table {table}"));

@@ -184,7 +184,8 @@ impl Connection {
         let mut next = || lines.next().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
         let status = next()?.split(' ').nth(1).and_then(|code| code.parse().ok());
         let status = status.ok_or(io::ErrorKind::InvalidData)?;
-        let (mut length, mut content_type) = (0, String::new());
+        let mut length = 0;
+        let mut content_type = String::new();
         while let Some((name, value)) = next()?.split_once(": ") {
             if name.eq_ignore_ascii_case("content-length") {
                 length = value.parse::<usize>().map_err(io::Error::other)?;

@@ -55,7 +55,8 @@ impl Relay {
         thread::spawn(move || {
             let is_running = |_: &_| !shared.is_stopped.load(Relaxed);
             for client in listener.incoming().take_while(is_running).flatten() {
-                let (state, upstream) = (Arc::clone(&shared), upstream.clone());
+                let state = Arc::clone(&shared);
+                let upstream = upstream.clone();
                 // An error closes the client's connection, as an unreachable listener would.
                 thread::spawn(move || state.connect(&client, &upstream));
             }

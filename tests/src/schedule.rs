@@ -305,7 +305,8 @@ impl PartitionClient {
 
     /// Reads until a record matches `is_last`. Returns all records that were read, which may include later ones.
     pub fn read_until(&mut self, mut is_last: impl FnMut(&Delivered) -> bool) -> Vec<Delivered> {
-        let (deadline, mut all) = (Instant::now() + TEST_TIMEOUT, Vec::new());
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        let mut all = Vec::new();
         loop {
             let records = self.poll();
             let is_done = records.iter().any(&mut is_last);
@@ -313,7 +314,8 @@ impl PartitionClient {
             if is_done {
                 return all;
             }
-            let (count, last) = (all.len(), all.last());
+            let count = all.len();
+            let last = all.last();
             assert!(Instant::now() < deadline, "timed out after {count} records, at {last:?}");
         }
     }

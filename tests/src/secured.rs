@@ -170,7 +170,8 @@ impl Secured {
     #[must_use]
     pub fn node(&self) -> Node {
         let node = Node::new().with("process.roles", "broker,controller");
-        let (address, quorum) = (node.bootstrap(), format!("127.0.0.1:{}", free_port()));
+        let address = node.bootstrap();
+        let quorum = format!("127.0.0.1:{}", free_port());
         self.properties().into_iter().fold(node, |node, (key, value)| {
             node.with(key, &value.replace("{address}", &address).replace("{quorum}", &quorum))
         })

@@ -66,7 +66,8 @@ impl SlowS3 {
     pub fn start(first_byte: Duration, bytes_per_second: f64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let endpoint = format!("http://{}", listener.local_addr().expect("a bound socket"));
-        let (state, resumed) = (Mutex::default(), Condvar::new());
+        let state = Mutex::default();
+        let resumed = Condvar::new();
         let store = Arc::new(Store { state, resumed, first_byte, bytes_per_second });
         let shared = store.clone();
         spawn(move || {
@@ -148,7 +149,9 @@ impl Store {
         body: &mut io::Take<impl Read>,
         socket: &TcpStream,
     ) -> io::Result<()> {
-        let (started, size, mut file) = (Instant::now(), body.limit(), NamedTempFile::new()?);
+        let started = Instant::now();
+        let size = body.limit();
+        let mut file = NamedTempFile::new()?;
         let mut output = io::BufWriter::with_capacity(STEP_BYTES as usize, file.as_file_mut());
         if io::copy(body, &mut output)? < size {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -171,9 +174,11 @@ impl Store {
             drop(state);
             return respond(socket, "404 Not Found", "<Error><Code>NoSuchKey</Code></Error>");
         };
-        let (file, size) = (File::open(path)?, *size);
+        let file = File::open(path)?;
+        let size = *size;
         let Range { start, end } = request.range.clone().unwrap_or(0..size);
-        let (start, end) = (start.min(size), end.min(size));
+        let start = start.min(size);
+        let end = end.min(size);
         state.requests.get_bytes += end - start;
         drop(state);
         let status = match request.range {
@@ -183,7 +188,8 @@ impl Store {
             None => "200 OK".to_owned(),
         };
         socket.write_all(head(&status, end - start).as_bytes())?;
-        let (started, mut buffer) = (Instant::now(), vec![0; STEP_BYTES as usize]);
+        let started = Instant::now();
+        let mut buffer = vec![0; STEP_BYTES as usize];
         for position in (start..end).step_by(buffer.len()) {
             let step = &mut buffer[..STEP_BYTES.min(end - position) as usize];
             file.read_exact_at(step, position)?;
@@ -219,7 +225,8 @@ fn read_request(input: &mut impl BufRead) -> io::Result<Option<Request>> {
     let mut lines = input.lines();
     let Some(first) = lines.next().transpose()? else { return Ok(None) };
     let mut words = first.split(' ');
-    let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let method = words.next().unwrap_or_default();
+    let target = words.next().unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let key = path.splitn(3, '/').nth(2).unwrap_or_default();
     let mut request = Request {

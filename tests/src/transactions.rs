@@ -77,7 +77,8 @@ impl Producer {
         if response.error_code != 0 {
             return Err(response.error_code);
         }
-        let (id, epoch) = (response.producer_id, response.producer_epoch);
+        let id = response.producer_id;
+        let epoch = response.producer_epoch;
         Ok(Self { transactional_id: self.transactional_id.clone(), id, epoch, sequence: 0 })
     }
 
@@ -213,7 +214,8 @@ impl Producer {
         };
         let response = client.call(version, &request);
         if response.error_code == 0 && version >= VERSION_BUMPS {
-            (self.id, self.epoch) = (response.producer_id, response.producer_epoch);
+            self.id = response.producer_id;
+            self.epoch = response.producer_epoch;
             self.sequence = 0;
         }
         response.error_code

@@ -71,7 +71,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn fixed_backoff_repeats_until_the_deadline() {
-        let (mut backoff, deadline) = (Backoff::fixed(30 * MS), Instant::now() + 110 * MS);
+        let mut backoff = Backoff::fixed(30 * MS);
+        let deadline = Instant::now() + 110 * MS;
         let mut delays = Vec::new();
         while backoff.ends_by(deadline) {
             delays.push(wait_ms(&mut backoff).await);

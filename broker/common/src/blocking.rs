@@ -100,7 +100,8 @@ struct DiskPermit;
 
 impl DiskPermit {
     fn acquire() -> Option<Self> {
-        let (permits, mut deadline) = (PERMITS.get(), None);
+        let permits = PERMITS.get();
+        let mut deadline = None;
         loop {
             let take = |free: usize| free.checked_sub(1);
             if permits.disk.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {

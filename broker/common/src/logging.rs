@@ -254,7 +254,8 @@ impl LevelState {
         let mut nearest = ("", "INFO");
         for directive in filter.split(',') {
             let (target, level) = directive.split_once('=').unwrap_or(("", directive));
-            let (target, level) = (target.trim(), level.trim());
+            let target = target.trim();
+            let level = level.trim();
             let applies = target.is_empty()
                 || logger.strip_prefix(target).is_some_and(|r| r.is_empty() || r.starts_with("::"));
             let shown = LEVELS.iter().find(|(_, ours)| ours.eq_ignore_ascii_case(level));

@@ -73,7 +73,8 @@ impl Drop for Entered {
 impl Registration {
     /// Registers a task. `on_abandon` runs on the disk monitor's thread and must not block.
     pub fn new(on_abandon: impl FnOnce() + Send + 'static) -> Self {
-        let (id, task) = (NEXT_ID.fetch_add(1, Ordering::Relaxed), Task::default());
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let task = Task::default();
         let on_abandon = Box::new(on_abandon);
         let runtime = Handle::try_current().ok().map(|handle| handle.id());
         TASKS
@@ -187,7 +188,8 @@ mod tests {
     #[test]
     fn an_idle_task_that_responds_is_never_abandoned() {
         let registration = Registration::new(|| panic!("the task responds"));
-        let (task, idle) = (registration.task(), pin!(pending::<()>()));
+        let task = registration.task();
+        let idle = pin!(pending::<()>());
         let mut running = pin!(task.run(idle));
         for _ in 0..10 {
             assert!(running.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
@@ -209,7 +211,8 @@ mod tests {
             pending::<()>().await;
         });
         let task = registration.task();
-        let (mut running, mut cx) = (pin!(task.run(stuck)), Context::from_waker(Waker::noop()));
+        let mut running = pin!(task.run(stuck));
+        let mut cx = Context::from_waker(Waker::noop());
         assert!(running.as_mut().poll(&mut cx).is_pending());
         abandoned.try_recv().unwrap();
         assert_eq!(running.as_mut().poll(&mut cx), Poll::Ready(None));

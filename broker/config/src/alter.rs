@@ -48,7 +48,8 @@ impl BrokerConfig {
         }
         schedule::validate(configs).map_err(InvalidConfig)?;
         let log = self.log_config(configs.iter().map(|(name, text)| (*name, *text)));
-        let (min, max) = (log.min_compaction_lag_ms, log.max_compaction_lag_ms);
+        let min = log.min_compaction_lag_ms;
+        let max = log.max_compaction_lag_ms;
         if min > max {
             return Err(InvalidConfig(format!(
                 "conflict topic config setting min.compaction.lag.ms ({min}) > \

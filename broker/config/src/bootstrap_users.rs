@@ -115,8 +115,11 @@ pub fn decode_credential(word: &str) -> Option<ScramCredential> {
 
 impl BootstrapUser {
     fn parse(mechanism: ScramMechanism, settings: &str) -> Result<Self, ParseError> {
-        let (mut name, mut password, mut salted) = (None, None, None);
-        let (mut salt, mut iterations) = (None, *ITERATIONS.start());
+        let mut name = None;
+        let mut password = None;
+        let mut salted = None;
+        let mut salt = None;
+        let mut iterations = *ITERATIONS.start();
         let bytes = |key, text| BASE64_STANDARD.decode(text).map_err(|_| ParseError::Base64(key));
         for setting in settings.split(',') {
             let (key, value) = setting.split_once('=').ok_or(ParseError::NotKeyValue)?;
@@ -225,7 +228,8 @@ mod tests {
         let iterations = NonZeroU32::new(8192).unwrap();
         let keys = ScramKeys::from_password(ScramMechanism::Sha512, "d e", bob.salt, iterations);
         assert_eq!((bob.server_key, bob.stored_key), (keys.server_key, keys.stored_key));
-        let (first, other) = (users[0].credential(), users[0].credential());
+        let first = users[0].credential();
+        let other = users[0].credential();
         assert_ne!(first.salt, other.salt);
         assert!(users[0].has_password_of(&first) && users[0].has_password_of(&other));
         let changed = parse("SCRAM-SHA-256=[name=alice,password=new]").unwrap();

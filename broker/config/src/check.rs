@@ -284,7 +284,8 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
 
 /// Returns the node ID from `node.id` or its legacy name `broker.id`. The default is 1.
 pub(super) fn node_id(layers: &Layers) -> Result<BrokerId, ConfigError> {
-    let (new, old) = (number(layers, "node.id")?, number(layers, "broker.id")?);
+    let new = number(layers, "node.id")?;
+    let old = number(layers, "broker.id")?;
     let old_given = layers.get("broker.id");
     let new_given = layers.get("node.id");
     let id = match (new_given.and(new), old_given.and(old)) {

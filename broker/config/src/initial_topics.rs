@@ -72,7 +72,8 @@ fn parse(entry: &str) -> Result<NewTopic, String> {
             format!("the number of {label} is {text:?}, but must be from 1 to {}", i16::MAX)
         }),
     };
-    let (partitions, replication_factor) = (count("partitions")?, count("replicas")?);
+    let partitions = count("partitions")?;
+    let replication_factor = count("replicas")?;
     let policy = fields.next().filter(|policy| !policy.is_empty());
     if let Some(policy) = policy
         && !policy.split(',').all(|part| POLICIES.contains(&part))

@@ -184,7 +184,8 @@ impl Merged {
             .map_err(|source| ConfigError::Syntax { path: path.to_owned(), source })?;
         for property in properties {
             if meant_as_utf8(&property.value) {
-                let (key, line) = (&property.key, property.line);
+                let key = &property.key;
+                let line = property.line;
                 self.warnings.push(format!(
                     "{name}:{line}: the value of {key} looks like UTF-8 but is read as \
                      ISO-8859-1, as in Kafka; write non-ASCII characters as \\uXXXX"
@@ -195,7 +196,8 @@ impl Merged {
                 Setting { value: java_text::trim_end(&property.value).to_owned(), origin };
             let earlier = self.settings.insert(property.key.clone(), setting);
             if let Some(Setting { origin: Origin::File { line, .. }, .. }) = earlier {
-                let (key, last) = (property.key, property.line);
+                let key = property.key;
+                let last = property.line;
                 self.warnings.push(format!(
                     "{name}:{last}: {key} is also set on line {line}; the last value is used"
                 ));

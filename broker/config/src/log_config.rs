@@ -183,7 +183,8 @@ mod tests {
     /// Returns the first field of `config` that differs from the default, and the number of other such fields.
     fn changed(config: &LogConfig) -> (String, usize) {
         let text = |config: &LogConfig| format!("{config:?}").replace("LogConfig { ", "");
-        let (config, default) = (text(config), text(&LogConfig::default()));
+        let config = text(config);
+        let default = text(&LogConfig::default());
         let fields = config.split(", ").zip(default.split(", "));
         let mut changed = fields.filter(|(field, default)| field != default);
         let first = changed.next().and_then(|(field, _)| field.split_once(':'));

@@ -311,7 +311,8 @@ impl<'a> Reader<'a> {
     /// which protects a coordinator that runs the assignor on its own thread.
     fn assignment(&self, protocol: &str) -> AssignmentInterval {
         let key = |bound: &str| format!("group.{protocol}.{bound}assignment.interval.ms");
-        let (ms_min, ms_max) = (self.int(&key("min.")), self.int(&key("max.")));
+        let ms_min = self.int(&key("min."));
+        let ms_max = self.int(&key("max."));
         let ms = self.layers.get(&key("")).map_or(ms_min, |_| self.int(&key("")));
         AssignmentInterval { ms, ms_min, ms_max }
     }

@@ -67,8 +67,8 @@ impl ValidationConfig {
                 }
             })
         };
-        let (key, value) =
-            (strategy(KEY_ENABLE, KEY_STRATEGY), strategy(VALUE_ENABLE, VALUE_STRATEGY));
+        let key = strategy(KEY_ENABLE, KEY_STRATEGY);
+        let value = strategy(VALUE_ENABLE, VALUE_STRATEGY);
         let mode = match text(MODE) {
             "full" => ValidationMode::Full,
             "count" => ValidationMode::Count,

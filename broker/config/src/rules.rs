@@ -243,7 +243,8 @@ impl LiveConfig {
         let resolved = resolve_change(image, change, self)?;
         let proposed =
             changed_or_known(ConfigResourceType::Broker, &resolved.proposed, &resolved.existing);
-        let (config, per_broker) = (self.load(), !change.resource.name.is_empty());
+        let config = self.load();
+        let per_broker = !change.resource.name.is_empty();
         let checked = if limits_threads {
             config.validate_broker_configs(per_broker, &proposed)
         } else {

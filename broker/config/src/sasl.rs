@@ -376,7 +376,8 @@ impl SaslReader<'_> {
                  authenticate to other nodes"
             )));
         };
-        let (user, password) = (user.to_owned(), password.to_owned());
+        let user = user.to_owned();
+        let password = password.to_owned();
         Ok(SaslIdentity {
             mechanism,
             user,

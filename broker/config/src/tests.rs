@@ -406,7 +406,8 @@ fn variables_override_image_defaults() {
         (config.listeners.bound[0].to_string(), advertised, log_dir)
     };
     let expected = |a: &str, b: &str, c: &str| (a.to_owned(), b.to_owned(), c.to_owned());
-    let (all, local) = ("PLAINTEXT://:9092", "PLAINTEXT://localhost:9092");
+    let all = "PLAINTEXT://:9092";
+    let local = "PLAINTEXT://localhost:9092";
     let data = "/var/lib/barnabas/data";
     assert_eq!(effective(("KAFKA_NUM_PARTITIONS", "2")), expected(all, local, data));
     assert_eq!(effective(("KAFKA_LOG_DIR", "/mine")), expected(all, local, "/mine"));
@@ -415,7 +416,8 @@ fn variables_override_image_defaults() {
         effective(("KAFKA_LISTENERS", port)),
         expected(port, "PLAINTEXT://HOST:19092", data)
     );
-    let (any, remote) = ("PLAINTEXT://0.0.0.0:1", "PLAINTEXT://there:1");
+    let any = "PLAINTEXT://0.0.0.0:1";
+    let remote = "PLAINTEXT://there:1";
     assert_eq!(effective(("KAFKA_ADVERTISED_LISTENERS", remote)), expected(any, remote, data));
     let error = load(("KAFKA_LISTENERS", "A://:1")).unwrap_err();
     assert!(error.starts_with("environment variable KAFKA_LISTENERS: "), "{error}");

@@ -76,7 +76,8 @@ pub enum ClientAuth {
 impl TlsConfig {
     /// Returns a warning if `ssl.client.auth` is set but does not apply to this listener.
     pub(super) fn warning(&self) -> Option<String> {
-        let (listener, prefix) = (&self.listener, self.listener.to_lowercase());
+        let listener = &self.listener;
+        let prefix = self.listener.to_lowercase();
         (self.client_auth == ClientAuth::IgnoredForSasl).then(|| {
             format!(
                 "ssl.client.auth applies only to SSL listeners, not to the SASL listener \
@@ -164,8 +165,8 @@ impl ListenerKeys<'_> {
     fn keystore(&self) -> Result<Option<StoreConfig>, ConfigError> {
         let key_password = self.secret("ssl.key.password")?;
         let password = self.secret("ssl.keystore.password")?;
-        let (key, chain) =
-            (self.secret("ssl.keystore.key")?, self.secret("ssl.keystore.certificate.chain")?);
+        let key = self.secret("ssl.keystore.key")?;
+        let chain = self.secret("ssl.keystore.certificate.chain")?;
         let source = match (key, chain) {
             (Some(key), Some(chain)) => {
                 let pem = Secret(format!("{}\n{}", key.0, chain.0));

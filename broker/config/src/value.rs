@@ -230,7 +230,8 @@ pub(super) fn duration_ms(text: &str) -> Option<i64> {
 
 /// Sums numbers with unit suffixes, which must be in the order of `units`. Only seconds may have a fraction.
 fn duration_fields(mut text: &str, units: &[(char, f64)]) -> Option<f64> {
-    let (mut sum, mut next_unit) = (0.0, 0);
+    let mut sum = 0.0;
+    let mut next_unit = 0;
     while !text.is_empty() {
         let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let (number, tail) = text.split_at(digits);

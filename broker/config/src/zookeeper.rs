@@ -71,7 +71,8 @@ fn take_endpoint(
     default_port: u16,
 ) -> Result<Option<Setting>, ConfigError> {
     let mut take = |key| settings.remove(key).filter(|setting| !setting.value.trim().is_empty());
-    let (host, port) = (take(host_key), take(port_key));
+    let host = take(host_key);
+    let port = take(port_key);
     let Some(origin) = host.as_ref().or(port.as_ref()).map(|setting| setting.origin.clone()) else {
         return Ok(None);
     };

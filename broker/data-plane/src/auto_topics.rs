@@ -175,7 +175,9 @@ fn schemas_topic(config: &BrokerConfig, brokers: usize) -> NewTopic {
 /// Builds the request for one topic. An internal topic's replication factor is capped at the number of registered
 /// brokers, and grows when more join.
 pub fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic {
-    let (offsets, transactions, share) = (&config.offsets, &config.transactions, &config.share);
+    let offsets = &config.offsets;
+    let transactions = &config.transactions;
+    let share = &config.share;
     let mut configs = vec![("cleanup.policy", "compact".to_owned())];
     let (num_partitions, replication_factor) = match &*name {
         OFFSETS_TOPIC => {

@@ -79,7 +79,8 @@ pub async fn serve(
     auth_deadline: AuthDeadline,
 ) -> Option<Transport> {
     let net = broker.net();
-    let (idle, needs_auth) = (net.settings().idle_max, info.is_unauthenticated());
+    let idle = net.settings().idle_max;
+    let needs_auth = info.is_unauthenticated();
     let (budget, frame_bytes_max) = if needs_auth {
         let bytes_max = broker.config().sasl.listener(&info.listener).map(|it| it.max_receive_size);
         (&net.unauth_budget, bytes_max.unwrap_or(0))

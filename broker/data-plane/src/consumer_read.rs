@@ -112,7 +112,8 @@ impl ConsumerRead {
                 Poll::Pending => return Ok((data, Source::Pending)),
                 Poll::Ready(RemoteRead::Records(records)) => {
                     let source = Source::Remote { held_bytes: records.held_bytes };
-                    let (slices, mut aborted) = (records.slices, records.aborted);
+                    let slices = records.slices;
+                    let mut aborted = records.aborted;
                     if read_committed {
                         image.tier.add_aborted(
                             fetch.partition,
@@ -126,8 +127,8 @@ impl ConsumerRead {
                     offset = next.min(log.log_end_offset())
                 }
                 Poll::Ready(RemoteRead::Deleted) => {
-                    let (log_start_offset, log_end_offset) =
-                        (pointer.start_offset, log.log_end_offset());
+                    let log_start_offset = pointer.start_offset;
+                    let log_end_offset = log.log_end_offset();
                     return Err(ReadError::OffsetOutOfRange {
                         offset,
                         log_start_offset,

@@ -110,7 +110,8 @@ impl ReplicaLog {
             return Err(AppendError::NotReplicated.into());
         }
         let acks = partition.coordinator_acks(log);
-        let (epoch, now_ms) = (leadership.epoch, self.clock.wall_ms());
+        let epoch = leadership.epoch;
+        let now_ms = self.clock.wall_ms();
         let appended = match write {
             Write::Batch(batch) => {
                 let batch = ValidatedBatch::internal(batch)

@@ -71,7 +71,8 @@ pub(crate) fn start<'a>(
     let mut reader = Reader::new(frame);
     let header =
         RequestHeader::decode(&mut reader).map_err(|error| header_fault(error, &mut reader))?;
-    let (api, version) = (header.api_key, header.api_version);
+    let api = header.api_key;
+    let version = header.api_version;
     let is_served =
         |row: &&Api| row.versions.contains(&version) && row.serves.is_reachable_by(connection);
     let Some((row, handler)) = find(api).filter(is_served).zip(handler_of(broker, api)) else {
@@ -155,7 +156,8 @@ fn start_raw_sasl_token<'a>(
         received: Instant::now(),
         response_bytes_max: usize::MAX,
     };
-    let (trace, request_bytes) = (running::RequestTrace::new(&context), frame.len());
+    let trace = running::RequestTrace::new(&context);
+    let request_bytes = frame.len();
     let future =
         Box::pin(
             async move { handlers::sasl_authenticate::raw_token(broker, &context, &frame).await },
@@ -355,7 +357,8 @@ fn decode(
     reader: &mut Reader,
     request: &mut dyn RequestBody,
 ) -> Result<(), Fault> {
-    let (api, version) = (context.api_key, context.api_version);
+    let api = context.api_key;
+    let version = context.api_version;
     request.read(reader, version).map_err(|error| Fault::Decode {
         client: logged_id(context.client_id.as_deref()),
         api,

@@ -191,10 +191,13 @@ impl LagMeter {
     ) -> (Vec<LagResult>, Vec<RemoteSearch>) {
         let now_ms = self.node.clock.wall_ms();
         self.cache.lock().expire(now_ms);
-        let (mut partitions, mut remote) = (Vec::new(), Vec::new());
+        let mut partitions = Vec::new();
+        let mut remote = Vec::new();
         let held = self.transactions.held_back.readers().held(std::time::Instant::now());
         for query in &request.partitions {
-            let (mut lags, mut log, mut clients) = (Vec::new(), None, Vec::new());
+            let mut lags = Vec::new();
+            let mut log = None;
+            let mut clients = Vec::new();
             if let Some(led) = self.led_log(query, now_ms) {
                 for &offset in &query.offsets {
                     let from = Offset(offset).max(led.start);
@@ -242,7 +245,8 @@ impl LagMeter {
         }
         let throttling = self.transactions.metrics.clients.throttling(&client.client_id, address);
         if let Some(throttling) = throttling.filter(|it| it.fraction >= THROTTLED_FRACTION_MIN) {
-            (state.quota, state.principal) = (throttling.quota.into(), throttling.principal.into());
+            state.quota = throttling.quota.into();
+            state.principal = throttling.principal.into();
         }
         state
     }
@@ -304,7 +308,9 @@ impl LagMeter {
     }
 
     async fn search_remote(&self, search: &RemoteSearch, deadline: Instant) -> Option<NextRecord> {
-        let (tier, led, from) = (self.tier.as_ref()?, &search.led, search.from);
+        let tier = self.tier.as_ref()?;
+        let led = &search.led;
+        let from = search.from;
         let partition = (led.version.topic_id, led.version.partition);
         loop {
             let next = match blocking::allow(|| self.search_local(led, from, deadline)) {
@@ -325,7 +331,8 @@ impl LagMeter {
 impl LedLog {
     /// Like [`lag`], and compares the lag with the retention.
     fn lag(&self, from: Offset, found: Option<NextRecord>, now_ms: i64) -> OffsetLag {
-        let (lag, config) = (lag(from, self.end, found, now_ms), self.log.config());
+        let lag = lag(from, self.end, found, now_ms);
+        let config = self.log.config();
         let part = |used: f64, limit: i64| if limit > 0 { used / limit as f64 } else { 0.0 };
         let mut used = part(lag.time_ms as f64, config.retention_ms);
         if config.retention_bytes > 0 {
@@ -395,8 +402,10 @@ mod tests {
     fn cache_keeps_only_the_entries_in_use() {
         let version =
             LogVersion { partition: 0, topic_id: Uuid::ZERO, leader_epoch: 0, expiry_period: 0 };
-        let (used, unused) = ((Offset(1), version), (Offset(2), version));
-        let (mut cache, found) = (Cache::default(), NextRecord::Timestamp(7));
+        let used = (Offset(1), version);
+        let unused = (Offset(2), version);
+        let mut cache = Cache::default();
+        let found = NextRecord::Timestamp(7);
         cache.insert(used, found);
         cache.insert(unused, found);
         for generation in 1..=2 {

@@ -97,7 +97,8 @@ impl Readiness {
         if *controller.state().borrow() != ControllerState::Ready {
             return Err(NotReady::MetadataBehind);
         }
-        let (image, local) = (node.image(), controller.local_voter());
+        let image = node.image();
+        let local = controller.local_voter();
         // The quorum still counts the previous directory, so it cannot lose another voter.
         let voters = &image.voters.voters;
         if node.config().roles.is_controller()
@@ -141,7 +142,9 @@ impl Readiness {
         if let Err(reason) = &*self.rejoined.lock() {
             tracing::info!("The readiness probe fails for now, because {}", reason.with_example());
         }
-        let (readiness, node, replicas) = (self.clone(), node.clone(), replicas.clone());
+        let readiness = self.clone();
+        let node = node.clone();
+        let replicas = replicas.clone();
         spawn(async move {
             while !readiness.update(&mut pending, &node, &replicas) {
                 tokio::time::sleep(CHECK_INTERVAL).await;
@@ -165,7 +168,8 @@ impl Readiness {
         }
         let pending =
             pending.get_or_insert_with(|| replicas.topics().partitions().cloned().collect());
-        let (mut remaining, mut example) = (0, None);
+        let mut remaining = 0;
+        let mut example = None;
         pending.retain(|partition| {
             let state = isr_state(&image, partition, node.node_id);
             if state == IsrState::CatchingUp {

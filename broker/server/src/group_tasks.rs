@@ -52,7 +52,8 @@ pub(crate) async fn run(
                 continue;
             }
             // A task's cost is bounded by its group's size, and each group has at most one task.
-            let (authorizer, cpu) = (authorizer.clone(), cpu.clone());
+            let authorizer = authorizer.clone();
+            let cpu = cpu.clone();
             let subscriber = match &scheduled.task.spec {
                 TaskSpec::Topics { expressions, .. } => {
                     expressions.first().map(|(_, subscriber)| subscriber.0.connection.clone())
@@ -84,7 +85,8 @@ async fn initialize_share_state(
     let new = update.partitions.into_iter().map(|request| (request, false));
     let repairs = update.repairs.into_iter().map(|request| (request, true));
     for ((topic_id, partition, request), is_repair) in new.chain(repairs) {
-        let (context, key) = (Arc::clone(context), ShareKey::new(group, topic_id, partition));
+        let context = Arc::clone(context);
+        let key = ShareKey::new(group, topic_id, partition);
         requests.spawn(async move {
             let initializing = initialize_partition(&context, &key, &request, is_repair);
             let error = match timeout(INITIALIZE_TIMEOUT, initializing).await {

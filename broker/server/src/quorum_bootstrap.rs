@@ -64,7 +64,8 @@ async fn serve_handshakes(
         tokio::select! {
             accepted = Listener::accept_any(listeners), if connections.len() < CONNECTIONS_MAX => match accepted {
                 Ok((stream, acceptor)) => {
-                    let (identity, authorizer) = (identity.clone(), authorizer.clone());
+                    let identity = identity.clone();
+                    let authorizer = authorizer.clone();
                     connections.spawn(async move {
                         let served = serve_connection(stream, &acceptor, &identity, &*authorizer);
                         if let Err(error) = served.await {
@@ -116,7 +117,8 @@ async fn serve_connection(
                 };
             let mut reader = Reader::new(frame);
             let header = RequestHeader::decode(&mut reader).map_err(|e| invalid(&e))?;
-            let (id, into) = (header.correlation_id, BytesMut::new());
+            let id = header.correlation_id;
+            let into = BytesMut::new();
             let encoded = match (header.api_key, header.api_version) {
                 // Quorum details are not revealed on client listeners.
                 (ApiKey::QuorumHello, 0) if acceptor.info.kind == ListenerKind::Controller => {
@@ -163,7 +165,8 @@ fn handshake_response(
         received: Instant::now().into_std(),
         response_bytes_max: FRAME_BYTES_MAX,
     };
-    let (operation, cluster) = (Operation::ClusterAction, Resource::Cluster);
+    let operation = Operation::ClusterAction;
+    let cluster = Resource::Cluster;
     match authorizer.authorize(&request, operation, cluster, Purpose::Act) {
         Decision::Allowed => quorum_hello::Response {
             sender: handshake::local_hello(identity),

@@ -80,7 +80,8 @@ fn load_or_create_ca(
     directory: &Path,
     now: Duration,
 ) -> Result<(PathBuf, Issuer<'static, KeyPair>), String> {
-    let (file, key_file) = (directory.join(CA_FILE), directory.join(CA_KEY_FILE));
+    let file = directory.join(CA_FILE);
+    let key_file = directory.join(CA_KEY_FILE);
     let invalid = |file: &Path, error: rcgen::Error| format!("{}: {error}", file.display());
     if file.exists() || key_file.exists() {
         let key = KeyPair::from_pem(&read(&key_file)?).map_err(|e| invalid(&key_file, e))?;
@@ -176,7 +177,8 @@ mod tests {
         };
         let summary = create("node.pem", &["localhost", "127.0.0.1"]).unwrap();
         assert!(summary.contains("CN=node, for localhost, 127.0.0.1, valid until "), "{summary}");
-        let (ca, first) = (read(&file("ca.pem")).unwrap(), read(&file("node.pem")).unwrap());
+        let ca = read(&file("ca.pem")).unwrap();
+        let first = read(&file("node.pem")).unwrap();
         create("node.pem", &["localhost"]).unwrap();
         create("alice.pem", &[]).unwrap();
         assert_eq!(read(&file("ca.pem")).unwrap(), ca);

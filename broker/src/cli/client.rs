@@ -90,7 +90,8 @@ impl ClientCommand {
             print_stderr(&format!("to limit the first client on each broker, run {command}"));
         }
         for missing in &listing.list.missing_brokers {
-            let (broker, error) = (missing.broker, &missing.error);
+            let broker = missing.broker;
+            let error = &missing.error;
             print_stderr(&format!("the list omits the clients of broker {broker}: {error}"));
         }
         Ok(())

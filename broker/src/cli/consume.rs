@@ -192,7 +192,8 @@ impl ConsumeArgs {
                     Some(AckType::Release) => Acknowledgement::Release,
                     Some(AckType::Reject) => Acknowledgement::Reject,
                 };
-                let (member, output) = ((group, &subscription), (&mut printer, &delivery));
+                let member = (group, &subscription);
+                let output = (&mut printer, &delivery);
                 return share_member::consume(&cluster, member, outcome, output, stop).await;
             }
             let reader = TopicReader {
@@ -261,7 +262,8 @@ impl TopicReader<'_> {
     ) -> Result<(), Failure> {
         let Self { subscription, partitions, group, range } = *self;
         if let Some(group) = group {
-            let (member, output) = ((group, subscription), (printer, delivery));
+            let member = (group, subscription);
+            let output = (printer, delivery);
             return group_member::consume(cluster, member, range, output, stop).await;
         }
         let start_positions = |topic: &Topic| -> Vec<(i32, Position)> {

@@ -171,7 +171,8 @@ impl DoctorArgs {
                 "--map and --via-bootstrap replace the advertised addresses",
             );
         }
-        let (cluster, timeout) = (self.cluster.connect().await?, self.cluster.timeout());
+        let cluster = self.cluster.connect().await?;
+        let timeout = self.cluster.timeout();
         report.merge(doctor::check_brokers(&cluster, timeout).await);
         Ok(match self.production {
             true => ClusterConfigs::read(&cluster, view, timeout).await,

@@ -150,7 +150,8 @@ fn plan(
             };
             return Err(Failure::new(format!("feature {name} does not exist; {fix}")));
         };
-        let (from, to) = (feature.level, level.unwrap_or(feature.supported_max));
+        let from = feature.level;
+        let to = level.unwrap_or(feature.supported_max);
         let other = match direction {
             Direction::Downgrade if level.is_none() => {
                 return Err(Failure::usage(format!("a downgrade needs a level, as in {name}=0")));

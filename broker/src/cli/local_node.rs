@@ -152,7 +152,8 @@ fn is_at(endpoint: &Endpoint, address: &str) -> bool {
     const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
     const ALL: [&str; 3] = ["", "0.0.0.0", "::"];
     let Some((host, port)) = address.rsplit_once(':') else { return false };
-    let (host, own) = (host.trim_matches(['[', ']']), &*endpoint.host);
+    let host = host.trim_matches(['[', ']']);
+    let own = &*endpoint.host;
     let is_own = host == own || HERE.contains(&host) && (HERE.contains(&own) || ALL.contains(&own));
     is_own && port.parse() == Ok(endpoint.port)
 }

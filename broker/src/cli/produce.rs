@@ -151,8 +151,8 @@ impl ProduceArgs {
         time: Option<Header<'_>>,
     ) -> Result<(), Failure> {
         let mut target = TargetTopic::find(cluster, &self.topic, config).await?;
-        let (is_interactive, is_terminal) =
-            (self.files.is_empty() && io::stdin().is_terminal(), io::stderr().is_terminal());
+        let is_interactive = self.files.is_empty() && io::stdin().is_terminal();
+        let is_terminal = io::stderr().is_terminal();
         if is_interactive {
             let record = if self.whole {
                 "the whole input becomes one record"

@@ -58,7 +58,8 @@ impl RestoreArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         // The first connection detects an unreachable cluster within the ordinary timeout.
         self.cluster.run(async |_| {
-            let (reach, timeout) = (self.cluster.reach(), self.cluster.timeout());
+            let reach = self.cluster.reach();
+            let timeout = self.cluster.timeout();
             let targets = reach.nodes().find().map_err(Failure::new)?;
             let cluster = reach.connect(&targets, timeout.max(RESTORE_TIMEOUT)).await?;
             if self.abort { self.abort(&cluster).await } else { self.restore(&cluster).await }
@@ -203,7 +204,8 @@ impl Printable for RestoreReport {
 }
 
 fn topic_row(topic: &TopicReport) -> Vec<String> {
-    let (now, before) = (topic.replication_factor, topic.previous_replication_factor);
+    let now = topic.replication_factor;
+    let before = topic.previous_replication_factor;
     let replicas = if now == before {
         now.to_string()
     } else {

@@ -183,7 +183,8 @@ impl Printable for Zoned<Pending> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["DELIVERY TIME", "PARTITION", "OFFSET", "KEY"])];
         rows.extend(self.value.records.iter().map(|record| {
-            let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
+            let partition = record.partition.to_string();
+            let offset = record.offset.to_string();
             vec![self.zone.show(record.delivery_ms), partition, offset, key_text(record)]
         }));
         let mut out = String::new();

@@ -245,7 +245,8 @@ impl FileArgs {
         let path = format!("subjects/{}/versions", escape(subject));
         let response = self.common.call("POST", &path, &self.body()?)?;
         print_warning(&response);
-        let (id, version) = (&response["id"], &response["version"]);
+        let id = &response["id"];
+        let version = &response["version"];
         self.common.output.show(&Shown {
             json: json!({"subject": subject, "version": version, "id": id}),
             text: format!("The schema is version {version} of {subject} and has ID {id}."),
@@ -304,7 +305,8 @@ impl DeleteArgs {
                     "{subject} has no version {version}; its versions are {versions}"
                 )));
             }
-            (path, versions) = (format!("{path}/versions/{version}"), json!([version]));
+            path = format!("{path}/versions/{version}");
+            versions = json!([version]);
         }
         let effect = if *permanent { "become unreadable" } else { "stay readable" };
         let plan = Shown {

@@ -89,7 +89,8 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
 impl JsonApis {
     /// Waits until the node responds, and checks that it can parse every seed.
     pub(super) fn connect(address: SocketAddr) -> Self {
-        let (apis, start) = (Self(address), Instant::now());
+        let apis = Self(address);
+        let start = Instant::now();
         for seed in seeds() {
             let response = loop {
                 match apis.send(&seed, TIMEOUT) {

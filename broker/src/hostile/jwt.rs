@@ -33,7 +33,9 @@ fn base64(bytes: &[u8]) -> String {
 }
 
 fn key_set() -> String {
-    let (x, n, c) = (base64(KEY.public_key().as_ref()), base64(&[0xc5; 256]), base64(&[3; 32]));
+    let x = base64(KEY.public_key().as_ref());
+    let n = base64(&[0xc5; 256]);
+    let c = base64(&[3; 32]);
     format!(
         r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"ed","use":"sig","x":"{x}"}},
         {{"kty":"RSA","alg":"RS256","n":"{n}","e":"AQAB"}},{{"kty":"EC","crv":"P-256","x":"{c}","y":"{c}"}}]}}"#

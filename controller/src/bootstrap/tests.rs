@@ -309,7 +309,8 @@ fn outdated_or_foreign_peer_reveals_no_second_cluster() {
         nodes.start(node_id);
     }
     nodes.wipe(1);
-    let (local, cluster_id) = (nodes.by_id[&1].from, Some("new-of-1".into()));
+    let local = nodes.by_id[&1].from;
+    let cluster_id = Some("new-of-1".into());
     let voters = Arc::new(VoterSet::new(vec![local]));
     let image = MetadataImage { cluster_id, voters, ..MetadataImage::default() };
     let peer = PeerInfo { cluster_id: image.cluster_id.clone(), ..nodes.by_id[&2].clone() };

@@ -194,7 +194,8 @@ fn commit(image: &MetadataImage, owner: BucketOwner, request: &PointerCommit) ->
     }
     let pointer = new.starting_at(old.start_offset);
     if pointer.end_offset < old.end_offset {
-        let (old, new) = (old.end_offset, pointer.end_offset);
+        let old = old.end_offset;
+        let new = pointer.end_offset;
         return Err(invalid(format!("The end offset cannot decrease from {old} to {new}.")));
     }
     Ok(Some(TierRecord::Pointer { partition, pointer }))

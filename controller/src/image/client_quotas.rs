@@ -117,13 +117,15 @@ impl ClientQuotasImage {
         let has_client_id = !client_id.is_empty();
         let applies =
             |entity: &QuotaEntity| has_client_id || entity.iter().all(|(kind, _)| **kind == *USER);
-        let (user, client_id) = (Arc::<str>::from(user), Arc::<str>::from(client_id));
+        let user = Arc::<str>::from(user);
+        let client_id = Arc::<str>::from(client_id);
         let user_part = |name: Option<&Arc<str>>| (Arc::from(USER), name.cloned());
         let client_part = |name: Option<&Arc<str>>| (Arc::from(CLIENT_ID), name.cloned());
         let both = || QuotaScope { user: user.clone(), client_id: client_id.clone() };
         let user_scope = || QuotaScope { user: user.clone(), ..QuotaScope::default() };
         let client_scope = || QuotaScope { client_id: client_id.clone(), ..QuotaScope::default() };
-        let (user, client_id) = (Some(&user), Some(&client_id));
+        let user = Some(&user);
+        let client_id = Some(&client_id);
         let by_precedence: [(QuotaEntity, &dyn Fn() -> QuotaScope); 8] = [
             (vec![client_part(client_id), user_part(user)], &both),
             (vec![client_part(None), user_part(user)], &both),

@@ -87,7 +87,8 @@ proptest! {
         prop_assume!(!old.topics.iter().any(is_renamed));
         let delta = MetadataDelta::between(&old, &new);
 
-        let (old_topics, new_topics) = (topics(&old), topics(&new));
+        let old_topics = topics(&old);
+        let new_topics = topics(&new);
         prop_assert_eq!(&delta.topics_created, &(&new_topics - &old_topics));
         let deleted: BTreeSet<Uuid> = delta.topics_deleted.keys().copied().collect();
         prop_assert_eq!(deleted, &old_topics - &new_topics);

@@ -118,7 +118,8 @@ impl PartitionRegistration {
 
     /// Returns the replica whose fsync a reassignment waits for, because it will be the only ISR member afterwards.
     pub fn last_remaining_replica(&self) -> Option<BrokerId> {
-        let (adding, removing) = (&self.adding_replicas, &self.removing_replicas);
+        let adding = &self.adding_replicas;
+        let removing = &self.removing_replicas;
         let incomplete = &self.incomplete_replicas;
         match isr_after_reassignment(&self.replicas, &self.isr, adding, removing, incomplete)?[..] {
             [last] if !removing.is_empty() => Some(last),
@@ -407,7 +408,8 @@ mod tests {
 
     #[test]
     fn equal_registrations_share_memory_and_change_independently() {
-        let (mut topics, topic_id) = (TopicsImage::default(), Uuid::ONE);
+        let mut topics = TopicsImage::default();
+        let topic_id = Uuid::ONE;
         topics.add_topic(&"orders".into(), topic_id).unwrap();
         for partition_id in 0..4 {
             let replicas = vec![BrokerId(partition_id % 2)];

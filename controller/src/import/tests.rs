@@ -267,7 +267,8 @@ fn finds_each_import_blocker() {
     let tiered = ImportBlocker::Tiered { topic: "t".into() };
     assert_eq!(with(config("remote.storage.enable", Some("true"))), [tiered]);
 
-    let (topic, partition_id) = (Arc::<str>::from("t"), 0);
+    let topic = Arc::<str>::from("t");
+    let partition_id = 0;
     let partition_with = |change: fn(&mut kafka::PartitionRecord)| {
         let mut record = partition();
         change(&mut record);

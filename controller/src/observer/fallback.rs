@@ -38,7 +38,8 @@ pub(crate) async fn run(
     publications: PublicationSender,
 ) {
     let last_index = || handle.shared().keepalive.lock().last_index;
-    let (mut last_stall, mut stalled_index) = (Duration::ZERO, 0);
+    let mut last_stall = Duration::ZERO;
+    let mut stalled_index = 0;
     while !handle.state().borrow().is_terminated() {
         // The thread of a sole voter sleeps while it has no commands.
         let applied = handle.image().last_applied.index;
@@ -46,7 +47,8 @@ pub(crate) async fn run(
             let _stopped = handle.wait_for_applied(applied + 1).await;
             continue;
         }
-        let (index, rounds) = (last_index(), handle.shared().rounds());
+        let index = last_index();
+        let rounds = handle.shared().rounds();
         sleep(CHECK_INTERVAL).await;
         if !is_blocked(&handle, rounds) {
             if index != stalled_index {

@@ -62,8 +62,8 @@ impl RaftNode {
         let applied = |sessions: &crate::sessions::BrokerSessions| {
             sessions.applied_by_all(&self.image.brokers, node_id)
         };
-        let (applied, now_ms) =
-            (self.sessions.as_ref().map_or(u64::MAX, applied), self.contacts.now_ms());
+        let applied = self.sessions.as_ref().map_or(u64::MAX, applied);
+        let now_ms = self.contacts.now_ms();
         let is_ready =
             |delayed: &mut DelayedReply| delayed.index <= applied || delayed.deadline_ms <= now_ms;
         let ready = self.access_propagation.waiting.extract_if(.., is_ready);

@@ -221,7 +221,8 @@ impl RaftDriver {
         self.node.process(now_ms())?;
         self.shared.count_round();
         self.send();
-        let (status, position) = (self.node.quorum_status(), self.node.position());
+        let status = self.node.quorum_status();
+        let position = self.node.position();
         self.shared.metrics.lock().record(position, status.high_watermark, started, Instant::now());
         self.shared.set_quorum(status);
         self.shared.was_restored.store(self.node.was_restored(), Ordering::Release);

@@ -71,7 +71,8 @@ fn copy_store(from: &Path, to: &Path) -> Result<(), InspectError> {
     let mut remaining = COPY_BYTES_MAX;
     let mut folders = vec![PathBuf::from(METADATA_DIR)];
     while let Some(folder) = folders.pop() {
-        let (source_dir, target_dir) = (from.join(&folder), to.join(&folder));
+        let source_dir = from.join(&folder);
+        let target_dir = to.join(&folder);
         fs::create_dir(&target_dir).map_err(files::io("create", &target_dir))?;
         for entry in fs::read_dir(&source_dir).map_err(files::io("list", &source_dir))? {
             let entry = entry.map_err(files::io("list", &source_dir))?;
@@ -170,7 +171,8 @@ mod tests {
             fs::write(path.join("copy"), "credentials").unwrap();
             path
         };
-        let (abandoned, used) = (folder("barnabas-inspect-1-0"), folder("barnabas-inspect-2-0"));
+        let abandoned = folder("barnabas-inspect-1-0");
+        let used = folder("barnabas-inspect-2-0");
         let other = folder("someone-elses");
         let lock = lock(&used).unwrap();
         remove_abandoned(temporary.path());

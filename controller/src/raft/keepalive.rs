@@ -17,7 +17,8 @@ use crate::shared::Keepalive;
 impl RaftNode {
     /// Returns the messages to send if the next [`RaftNode::process`] blocks.
     pub(super) fn keepalive(&self) -> Keepalive {
-        let (raft, members) = (&self.raw.raft, &self.image.voters);
+        let raft = &self.raw.raft;
+        let members = &self.image.voters;
         let addressed = |msg_type: MessageType, to: u64| {
             let node_id: BrokerId = self.contacts.node_id(to, members).filter(|_| to != raft.id)?;
             let empty =

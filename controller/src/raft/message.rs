@@ -78,7 +78,8 @@ pub(crate) fn decode(message: RaftMessage) -> Result<Message, MessageError> {
     };
     let entries: Result<Vec<_>, _> = message.entries.into_iter().map(decode_entry).collect();
     decoded.set_entries(entries?.into());
-    let (entries, term) = (decoded.entries.len(), decoded.term);
+    let entries = decoded.entries.len();
+    let term = decoded.term;
     if kind == MessageType::MsgReadIndex && (entries, term) != (1, 0) {
         return Err(MessageError::ReadIndex { entries, term });
     }
@@ -97,7 +98,8 @@ fn decode_entry(entry: RaftEntry) -> Result<Entry, MessageError> {
         2 => (EntryType::EntryConfChangeV2, Bytes::new(), entry.context),
         other => return Err(MessageError::EntryKind(other)),
     };
-    let (term, index) = (entry.term.cast_unsigned(), entry.index.cast_unsigned());
+    let term = entry.term.cast_unsigned();
+    let index = entry.index.cast_unsigned();
     Ok(Entry { entry_type, term, index, data, context, ..Entry::default() })
 }
 

@@ -173,7 +173,8 @@ impl RaftNode {
         if self.voters_to_probe().contains(&from)
             && let RecoveryPhase::Probing(responses) = &mut self.recovery.phase
         {
-            let (term, index) = (message.log_term.cast_unsigned(), message.index.cast_unsigned());
+            let term = message.log_term.cast_unsigned();
+            let index = message.index.cast_unsigned();
             let state = PeerState {
                 term: message.term.cast_unsigned(),
                 log_end: RaftLogEnd { term, index },
@@ -185,7 +186,8 @@ impl RaftNode {
     }
 
     fn respond_to_probe(&mut self, node_id: BrokerId, raft_id: u64) {
-        let (log_end, raft) = (self.own_log_end(), &mut self.raw.raft);
+        let log_end = self.own_log_end();
+        let raft = &mut self.raw.raft;
         if raft_id != raft.id
             && let Some(progress) = raft.mut_prs().get_mut(raft_id)
         {

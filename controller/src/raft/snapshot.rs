@@ -82,7 +82,8 @@ pub fn check(bytes: &[u8]) -> Result<LogPosition, SnapshotError> {
     if !body.starts_with(MAGIC) {
         return Err(SnapshotError::NotASnapshot);
     }
-    let (stored, computed) = (u32::from_le_bytes(*stored), checksum(body));
+    let stored = u32::from_le_bytes(*stored);
+    let computed = checksum(body);
     if stored != computed {
         return Err(SnapshotError::Checksum { stored, computed });
     }

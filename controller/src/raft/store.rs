@@ -228,8 +228,10 @@ impl RaftStorage {
 
     fn recent_entries(&self, low: u64, high: u64, bytes_max: u64) -> Option<Vec<Entry>> {
         let first = self.recent.front()?.index;
-        let (start, end) = (low.checked_sub(first)?, high.checked_sub(first)?);
-        let (start, end) = (usize::try_from(start).ok()?, usize::try_from(end).ok()?);
+        let start = low.checked_sub(first)?;
+        let end = high.checked_sub(first)?;
+        let start = usize::try_from(start).ok()?;
+        let end = usize::try_from(end).ok()?;
         if end > self.recent.len() || start >= end {
             return None;
         }

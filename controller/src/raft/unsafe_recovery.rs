@@ -142,7 +142,8 @@ impl UnsafeRecovery {
 
     /// Cancels the pending resyncs. They may have completed, and would then remove the records written since.
     fn cancelled_truncations(&self) -> Vec<MetadataRecord> {
-        let (mirrors, mut records) = (&self.image.mirrors, Vec::new());
+        let mirrors = &self.image.mirrors;
+        let mut records = Vec::new();
         for (id, topic) in mirrors.topics.iter().filter(|(_, it)| it.state.is_copying()) {
             let pending = mirrors.partitions_of(*id).map(|(index, _)| (*id, index));
             records.extend(pending.map(|it| MirrorRecord::Partition(it, Default::default())));

@@ -252,7 +252,8 @@ mod tests {
         };
         let nothing = AclBindingFilter { principal: Some("User:bob".into()), ..any.clone() };
         let removed = |filter: &AclBindingFilter, count| {
-            let (filters, mut out) = (Vec::from_iter(repeat_n(filter.clone(), count)), Vec::new());
+            let filters = Vec::from_iter(repeat_n(filter.clone(), count));
+            let mut out = Vec::new();
             let results = delete(&image, &filters, &mut out);
             assert_eq!(results.len(), count);
             results[0].as_ref().map(|_| out.len()).map_err(|error| error.to_string())

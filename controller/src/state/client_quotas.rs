@@ -95,7 +95,8 @@ fn alter(
             check_value(entity, key, value)?;
         }
         if current.and_then(|quotas| quotas.get(key)).copied() != value {
-            let (entity, key) = (entity.clone(), key.clone());
+            let entity = entity.clone();
+            let key = key.clone();
             records.push(MetadataRecord::ClientQuota { entity, key, value });
         }
     }

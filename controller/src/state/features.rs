@@ -118,7 +118,8 @@ impl Decide for Bootstrap {
         if !is_bootstrapped(image) {
             out.push(MetadataRecord::ClusterId { cluster_id: cluster_id.clone() });
             for feature in SUPPORTED {
-                let (name, level) = (feature.name.into(), feature.max);
+                let name = feature.name.into();
+                let level = feature.max;
                 out.push(MetadataRecord::FeatureLevel { name, level });
             }
         } else if image.features.level(BARNABAS_VERSION) == 0 {

@@ -64,7 +64,8 @@ fn lossy_configs(configs: &ConfigMap) -> impl Iterator<Item = &'static str> {
     let is = |key: &str, expected: &str| {
         configs.get(key).is_some_and(|value| java_text::trim(value).eq_ignore_ascii_case(expected))
     };
-    let (policy, tiering) = ("cleanup.policy", "remote.storage.enable");
+    let policy = "cleanup.policy";
+    let tiering = "remote.storage.enable";
     let deletes = (!is(policy, "compact")).then_some(policy);
     deletes.into_iter().chain(is(tiering, "true").then_some(tiering))
 }

@@ -56,7 +56,8 @@ impl<'a> MetadataUsage<'a> {
     /// # Errors
     /// Returns `POLICY_VIOLATION` and adds nothing if the records increase a total beyond its limit.
     pub(crate) fn try_add(&mut self, records: &[MetadataRecord]) -> Result<(), ApiError> {
-        let (old, new) = (self.totals, self.totals_with(records));
+        let old = self.totals;
+        let new = self.totals_with(records);
         let replicas = count_replicas(records.iter().filter_map(|record| match record {
             MetadataRecord::Partition { registration, .. } => Some(registration),
             _ => None,
@@ -86,7 +87,8 @@ impl<'a> MetadataUsage<'a> {
 
     /// Rejects `new` replicas that would take a broker beyond the limit.
     fn check_replicas(&mut self, new: &ReplicaCounts) -> Result<(), ApiError> {
-        let (image, limit) = (self.image, self.limits.partitions_per_broker);
+        let image = self.image;
+        let limit = self.limits.partitions_per_broker;
         let existing = self.existing_replicas.get_or_insert_with(|| {
             count_replicas(image.topics.iter().flat_map(|topic| topic.partitions()).map(|it| &**it))
         });

@@ -331,7 +331,9 @@ mod tests {
             (ids(&[2]), ids(&[]), None, "may be removed only"),
         ] {
             let mut update = PartitionUpdate::new(&current, config, &|_| true);
-            (update.replicas, update.isr, update.leader) = (replicas, isr, leader.map(BrokerId));
+            update.replicas = replicas;
+            update.isr = isr;
+            update.leader = leader.map(BrokerId);
             let message = update.check(Uuid::ONE, 0).unwrap_err().to_string();
             assert!(message.contains(expected), "{message}");
         }

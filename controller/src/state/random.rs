@@ -30,7 +30,8 @@ impl SeededRandom {
     /// option.
     pub(crate) fn topic_id(&mut self) -> Uuid {
         loop {
-            let (high, low) = (self.lanes[0].next_u64(), self.lanes[1].next_u64());
+            let high = self.lanes[0].next_u64();
+            let low = self.lanes[1].next_u64();
             let high = high & 0xFFFF_FFFF_FFFF_0FFF | 0x4000;
             let low = low & 0x3FFF_FFFF_FFFF_FFFF | 0x8000_0000_0000_0000;
             let value = u128::from(high) << 64 | u128::from(low);

@@ -205,8 +205,9 @@ impl ScenarioCluster {
             AnyCommand::BrokerHeartbeat(it) => self.log_reports.disks.record(&self.image, it),
             _ => {}
         }
-        let (rules, log_reports, budget) =
-            (&self.rules, &self.log_reports, MutationBudget::default());
+        let rules = &self.rules;
+        let log_reports = &self.log_reports;
+        let budget = MutationBudget::default();
         let context = DecisionContext {
             rules,
             features: crate::features::ALL,

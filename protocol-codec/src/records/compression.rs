@@ -193,7 +193,8 @@ impl<'a> Decompressor<'a> {
             return Err(DecompressError::TooLarge { limit: self.limit });
         }
         self.produced += produced;
-        (self.start, self.end) = (0, produced);
+        self.start = 0;
+        self.end = produced;
         match &mut self.copy {
             Some(copy) if self.produced > COPY_BYTES_MAX => copy.clear(),
             Some(copy) => {

@@ -482,7 +482,8 @@ mod tests {
         assert_eq!(increment_sequence(i32::MAX - 1, 3), 1);
         assert_eq!(increment_sequence(5, 3), 8);
         let mut wrapped = header();
-        (wrapped.base_sequence, wrapped.last_offset_delta) = (i32::MAX, 2);
+        wrapped.base_sequence = i32::MAX;
+        wrapped.last_offset_delta = 2;
         assert_eq!(wrapped.last_sequence(), 1);
         wrapped.base_sequence = NO_SEQUENCE;
         assert_eq!(wrapped.last_sequence(), NO_SEQUENCE);

@@ -82,7 +82,9 @@ pub fn convert(records: Bytes, leader_epoch: i32) -> Result<Bytes, LegacyError> 
     if !contains_legacy(&records) {
         return Ok(records);
     }
-    let (mut rest, mut output, mut plain_bytes) = (&records[..], Vec::new(), 0);
+    let mut rest = &records[..];
+    let mut output = Vec::new();
+    let mut plain_bytes = 0;
     while plain_bytes < OUTPUT_BYTES_MAX
         && let Some((offset, entry)) = take_entry(&mut rest)
     {
@@ -147,7 +149,8 @@ impl<'a> Message<'a> {
             Ok(length) => body.split_off(..length).map(Some),
             Err(_) => Some(None),
         };
-        let (key, value) = (nullable()?, nullable()?);
+        let key = nullable()?;
+        let value = nullable()?;
         Some(Self { offset, crc, magic, attributes, timestamp_ms, key, value })
     }
 

@@ -139,7 +139,8 @@ impl<'a> BatchView<'a> {
 
     fn walk(&self, mut each: impl FnMut(RecordMeta) -> ControlFlow<()>) -> Result<(), ReadError> {
         let limits = DecompressLimits { total: usize::MAX, record: usize::MAX };
-        let (kind, count) = (self.compression()?, self.header().records_count);
+        let kind = self.compression()?;
+        let count = self.header().records_count;
         walk(self.payload(), kind, count, limits, None, |shape| Ok::<_, ReadError>(each(shape)))?;
         Ok(())
     }

@@ -242,7 +242,8 @@ impl RecordError {
             }
             Self::Rejected { total, records, .. } => {
                 let named = records.iter().take(3).map(|record| {
-                    let (index, message) = (record.batch_index, record.message(partition));
+                    let index = record.batch_index;
+                    let message = record.message(partition);
                     format!("RecordError(batchIndex={index}, message='{message}')")
                 });
                 let named = named.collect::<Vec<_>>().join(", ");
@@ -375,12 +376,14 @@ fn check_header(view: &BatchView<'_>, rules: &ProduceRules) -> Result<(), Record
     if header.base_offset != 0 {
         return Err(RecordError::BaseOffset(header.base_offset));
     }
-    let (size, max) = (header.size(), rules.max_message_bytes);
+    let size = header.size();
+    let max = rules.max_message_bytes;
     if size > max {
         return Err(RecordError::TooLarge { size, max });
     }
     view.verify_checksum().map_err(RecordError::Corrupt)?;
-    let (last_offset_delta, count) = (header.last_offset_delta, header.records_count);
+    let last_offset_delta = header.last_offset_delta;
+    let count = header.records_count;
     if count <= 0 || last_offset_delta != count - 1 {
         return Err(RecordError::Count { last_offset_delta, count });
     }
@@ -388,7 +391,8 @@ fn check_header(view: &BatchView<'_>, rules: &ProduceRules) -> Result<(), Record
         return Err(RecordError::Control);
     }
     if header.has_producer_id() && header.base_sequence < 0 {
-        let (sequence, producer_id) = (header.base_sequence, header.producer_id);
+        let sequence = header.base_sequence;
+        let producer_id = header.producer_id;
         return Err(RecordError::Sequence { sequence, producer_id });
     }
     Ok(())

@@ -33,11 +33,15 @@ impl LogState {
         leader_epoch: LeaderEpoch,
     ) -> Result<Option<Bytes>, FollowerAppendError> {
         let mut expected = self.epochs.latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
-        let (mut end, mut bridging) = (self.next_offset, 0);
+        let mut end = self.next_offset;
+        let mut bridging = 0;
         // `adapted` replaces the first `replaced` bytes of `records`.
-        let (mut adapted, mut replaced, mut next_position) = (Vec::new(), 0, 0_usize);
+        let mut adapted = Vec::new();
+        let mut replaced = 0;
+        let mut next_position = 0_usize;
         for FetchedBatch { header, info, .. } in batches {
-            let (position, offset) = (next_position, info.base_offset);
+            let position = next_position;
+            let offset = info.base_offset;
             next_position += header.size();
             if info.last_offset < end {
                 continue;
@@ -65,7 +69,8 @@ impl LogState {
                 adapted.extend_from_slice(&header.to_bytes());
                 replaced = position + BATCH_OVERHEAD;
             }
-            (expected, end) = (epoch, info.last_offset + 1);
+            expected = epoch;
+            end = info.last_offset + 1;
         }
         if adapted.is_empty() {
             return Ok(None);

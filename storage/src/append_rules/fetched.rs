@@ -74,7 +74,8 @@ pub(crate) fn parse(
             Err(SplitError::Torn { .. }) => break,
             batch => batch?,
         };
-        let (header, view) = (*batch.header(), batch.view());
+        let header = *batch.header();
+        let view = batch.view();
         if header.partition_leader_epoch > leader_epoch.0 {
             break;
         }

@@ -269,7 +269,8 @@ impl BatchFilter {
             result.records_read += 1;
             let is_control = header.attributes.is_control();
             let offset = Offset(header.offset_of(record.offset_delta));
-            let (mut key, mut is_obsolete) = (record.key, false);
+            let mut key = record.key;
+            let mut is_obsolete = false;
             if let Some(custom) = self.custom.as_mut().filter(|_| !is_control) {
                 is_obsolete = custom.is_obsolete(header, &record);
                 if key.is_none() {

@@ -227,7 +227,8 @@ impl StreamFilter {
         };
         let mut output = FilteredBatches::default();
         for_each_batch(batches, |batch| {
-            let (header, out) = (batch.header(), &mut output.batches);
+            let header = batch.header();
+            let out = &mut output.batches;
             let is_retriable =
                 !header.attributes.is_transactional() && !header.attributes.is_control();
             rules.last_records = if is_retriable { &self.last_records } else { &no_records };

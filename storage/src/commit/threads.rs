@@ -72,7 +72,8 @@ impl SyncQueue {
             }
             let group = queue.take_commit_group();
             let requests = std::mem::take(&mut queue.requests);
-            let (path, flush_step) = (queue.policy.path(), queue.policy.flush_step());
+            let path = queue.policy.path();
+            let flush_step = queue.policy.flush_step();
             drop(queue);
             let start = Instant::now();
             let report = self.commit(&group, false, path, flush_step);

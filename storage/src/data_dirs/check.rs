@@ -89,7 +89,8 @@ pub(super) fn check_contents(
             MetadataLocation::Remote => partition.filter(|_| has_kafka_metadata),
         };
         if let Some(found) = found {
-            let (dir, found) = (entry.dir.clone(), found.to_owned());
+            let dir = entry.dir.clone();
+            let found = found.to_owned();
             let metadata_dir = metadata_dir.to_owned();
             return Err(if has_kafka_metadata {
                 DataDirsError::TopicsWithoutMetadata { dir, found, metadata_dir }

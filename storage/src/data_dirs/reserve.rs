@@ -155,7 +155,8 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
 /// Marks the directory as full or as having space, and releases or creates the reserve accordingly.
 pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let path = dir.path().join(RESERVE_FILE);
-    let (space, has_reserve) = (fs.space(dir.path())?, fs.exists(&path)?);
+    let space = fs.space(dir.path())?;
+    let has_reserve = fs.exists(&path)?;
     let low = (DEFERRABLE_HEADROOMS * headroom(space)).max(DEFERRABLE_FREE_BYTES_MIN);
     dir.space_budget().set_low(space.usable < low);
     // The margin keeps a new reserve from filling the disk again.

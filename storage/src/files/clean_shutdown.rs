@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn writes_reads_and_removes_marker() {
-        let (fs, dir) = (MemFs::new(), Path::new("/logs"));
+        let fs = MemFs::new();
+        let dir = Path::new("/logs");
         fs.create_dir_all(dir).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
         assert_eq!(read(&fs, dir).unwrap(), None);

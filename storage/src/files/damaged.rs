@@ -45,7 +45,8 @@ pub(crate) fn remove_bad_blocks(fs: &dyn Fs, path: &Path) -> io::Result<()> {
         }
         checked => return checked.map(drop),
     }
-    let (dir, temporary) = (path.parent().unwrap_or(path), with_suffix(path, ".tmp"));
+    let dir = path.parent().unwrap_or(path);
+    let temporary = with_suffix(path, ".tmp");
     let original = fs.open(path, OpenMode::Read)?;
     let len = original.len()?;
     if len > fs.space(dir)?.usable / 2 {

@@ -183,7 +183,8 @@ mod tests {
 
     #[test]
     fn survives_power_failure() {
-        let (fs, dir) = (MemFs::new(), Path::new("/logs"));
+        let fs = MemFs::new();
+        let dir = Path::new("/logs");
         fs.create_dir_all(dir).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
         assert!(MetaProperties::read(&fs, dir).unwrap().is_none());

@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn matches_kafka_format() {
-        let (fs, dir) = (MemFs::new(), Path::new("/logs/t-0"));
+        let fs = MemFs::new();
+        let dir = Path::new("/logs/t-0");
         fs.create_dir_all(dir).unwrap();
         assert!(read(&fs, dir).unwrap().is_none());
         let id = decode(KAFKA_FILE.as_bytes()).unwrap();

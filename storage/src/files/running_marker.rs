@@ -226,7 +226,8 @@ mod tests {
     #[test]
     fn a_restored_segment_is_found_in_the_share_of_any_thread() {
         let root = tempfile::tempdir().unwrap();
-        let (dir, marker) = (root.path(), fs::metadata(root.path()).unwrap());
+        let dir = root.path();
+        let marker = fs::metadata(root.path()).unwrap();
         for number in 0..=PARTITIONS_PER_THREAD_MIN {
             fs::create_dir(dir.join(format!("t-{number}"))).unwrap();
         }

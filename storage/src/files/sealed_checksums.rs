@@ -392,7 +392,8 @@ mod tests {
 
     #[test]
     fn invalidation_is_durable() {
-        let (fs, dir) = (MemFs::new(), Path::new("/t-0"));
+        let fs = MemFs::new();
+        let dir = Path::new("/t-0");
         fs.create_dir_all(dir).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
         let sealed = SealedFiles::default();

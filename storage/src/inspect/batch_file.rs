@@ -92,7 +92,8 @@ mod tests {
     }
 
     fn dir_with(files: &[(&str, &[u8])]) -> (MemFs, PathBuf) {
-        let (fs, dir) = (MemFs::new(), PathBuf::from("/logs/t-0"));
+        let fs = MemFs::new();
+        let dir = PathBuf::from("/logs/t-0");
         fs.create_dir_all(&dir).unwrap();
         for (name, bytes) in files {
             let file = fs.open(&dir.join(name), OpenMode::Create).unwrap();
@@ -112,7 +113,8 @@ mod tests {
 
     #[test]
     fn segments_are_read_in_order_and_other_files_are_not() {
-        let (one, two) = (batch(b"a"), [batch(b"b"), batch(b"c")].concat());
+        let one = batch(b"a");
+        let two = [batch(b"b"), batch(b"c")].concat();
         let (fs, dir) = dir_with(&[
             ("00000000000000000010.log", &two),
             ("00000000000000000000.log", &one),

@@ -75,7 +75,8 @@ impl KafkaMetadataLog {
     /// # Errors
     /// Fails if the log is empty, unreadable or corrupt, or has a gap.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, KafkaMetadataError> {
-        let (snapshots, segments) = (snapshots(fs, dir)?, segments(fs, dir)?);
+        let snapshots = snapshots(fs, dir)?;
+        let segments = segments(fs, dir)?;
         let mut log = Self::default();
         let mut has_snapshot = false;
         for (end_offset, epoch, path) in snapshots.into_iter().rev() {
@@ -134,9 +135,11 @@ impl KafkaMetadataLog {
             if Offset(header.last_offset()) < self.end_offset {
                 return Ok(());
             }
-            let (end, start) = (self.end_offset, Offset(header.base_offset));
+            let end = self.end_offset;
+            let start = Offset(header.base_offset);
             if start > end {
-                let (dir, next) = (dir.to_owned(), path.to_owned());
+                let dir = dir.to_owned();
+                let next = path.to_owned();
                 return Err(KafkaMetadataError::Gap { dir, end, next, start });
             }
             for (offset, record) in records_of(path, position, batch)? {

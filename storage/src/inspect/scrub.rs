@@ -67,7 +67,8 @@ impl Scrubber {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start(manager: &Arc<LogManager>, config: ScrubConfig) -> io::Result<Self> {
-        let (manager, mut thread) = (Arc::downgrade(manager), ThreadGroup::default());
+        let manager = Arc::downgrade(manager);
+        let mut thread = ThreadGroup::default();
         thread.spawn("scrub", move |stop| ScrubWorker { manager, stop, config }.run())?;
         Ok(Self { _thread: thread })
     }
@@ -194,7 +195,8 @@ impl ScrubWorker {
     }
 
     fn throttled(&self, log: &Log) -> ThrottledFs {
-        let (stop, config) = (Arc::clone(&self.stop), self.config);
+        let stop = Arc::clone(&self.stop);
+        let config = self.config;
         ThrottledFs::new(Arc::clone(&log.context().fs), move |bytes| {
             if !stop.wait(config.delay_after(bytes)) {
                 return Err(io::Error::other("the scrubber was stopped"));
@@ -278,7 +280,8 @@ type SegmentChecksums = (Arc<Segment>, u32, io::Result<Vec<(String, FileChecksum
 
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
-    let (fs, dir) = (Arc::clone(&log.context().fs), log.path());
+    let fs = Arc::clone(&log.context().fs);
+    let dir = log.path();
     let _guard = log.dir().sealed().lock();
     // If the log has moved to another log directory, the lock may be the wrong one.
     if !computed.iter().any(|(segment, ..)| repair::is_sealed(log, segment)) {

@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn reads_open_transactions_from_newest_snapshot() {
-        let (fs, dir) = (MemFs::new(), Path::new("/d/t-0"));
+        let fs = MemFs::new();
+        let dir = Path::new("/d/t-0");
         fs.create_dir_all(dir).unwrap();
         assert_eq!(open_transactions(&fs, dir).unwrap(), []);
         write(&fs, "/d/t-0/00000000000000000009.snapshot", &snapshot_with(5));

@@ -89,7 +89,8 @@ impl DirtyTable {
     ) -> Self {
         let mut table = Self::new(ring);
         table.removed = removed.iter().map(|(sequence, note)| (note.key, *sequence)).collect();
-        (table.recorded_tail, table.next_sequence) = (tail, next);
+        table.recorded_tail = tail;
+        table.next_sequence = next;
         for (sequence, note) in ends {
             table.entry(note.key, &note.topic).durable_end = note.durable_end;
             table.mention(note.key, *sequence);
@@ -183,7 +184,8 @@ impl DirtyTable {
         let entry = self.entry(key, topic);
         entry.dirty_bytes += bytes;
         let dirty_bytes = entry.dirty_bytes;
-        (entry.durable_end, entry.held) = (durable_end, sequence);
+        entry.durable_end = durable_end;
+        entry.held = sequence;
         if entry.needed.is_none() {
             entry.needed = Some(sequence);
             self.needs.insert((sequence, key));
@@ -282,7 +284,8 @@ impl DirtyTable {
         self.mentions.clear();
         self.removed.clear();
         for (key, entry) in &mut self.partitions {
-            (entry.mentioned, entry.held) = (0, 0);
+            entry.mentioned = 0;
+            entry.held = 0;
             self.unwritten.insert(*key);
         }
     }

@@ -261,7 +261,8 @@ fn decode_entry<'a>(reader: &mut &'a [u8]) -> Option<Entry<'a>> {
     let topic_id = Uuid::from_bytes(reader.try_get_u128().ok()?.to_be_bytes());
     let leader_epoch = LeaderEpoch::from_wire(reader.try_get_i32().ok()?);
     let bytes = reader.try_get_u32().ok()? as usize;
-    let (segment_base, position) = (Offset(reader.try_get_i64().ok()?), reader.try_get_u64().ok()?);
+    let segment_base = Offset(reader.try_get_i64().ok()?);
+    let position = reader.try_get_u64().ok()?;
     let base_offset = Offset(reader.try_get_i64().ok()?);
     let end_offset = Offset(reader.try_get_i64().ok()?);
     let topic = std::str::from_utf8(reader.split_off(..usize::from(topic_bytes))?).ok()?;

@@ -118,7 +118,8 @@ impl ReplayedFs {
     fn segment(&self, path: &Path) -> io::Result<Option<ReplayedFile>> {
         let Some(pieces) = self.segments.get(path) else { return Ok(None) };
         let inner = self.inner.open(path, OpenMode::Read)?;
-        let (journal, pieces) = (Arc::clone(&self.journal), Arc::clone(pieces));
+        let journal = Arc::clone(&self.journal);
+        let pieces = Arc::clone(pieces);
         Ok(Some(ReplayedFile { inner, journal, pieces }))
     }
 
@@ -199,7 +200,8 @@ impl ReplayedFile {
     /// # Errors
     /// Fails if the segment or the journal cannot be read.
     pub fn lacks(&self, bytes: Range<u64>) -> io::Result<bool> {
-        let (mut wanted, mut actual) = (Vec::new(), Vec::new());
+        let mut wanted = Vec::new();
+        let mut actual = Vec::new();
         for piece in self.pieces.iter() {
             let Some((from, size)) = piece.within(&bytes) else { continue };
             wanted.resize(size, 0);
@@ -221,7 +223,8 @@ impl JournaledRange {
 
     /// Returns the start and size of the intersection with `range`, if it is not empty.
     fn within(&self, range: &Range<u64>) -> Option<(u64, usize)> {
-        let (from, to) = (self.position.max(range.start), self.end().min(range.end));
+        let from = self.position.max(range.start);
+        let to = self.end().min(range.end);
         (from < to).then(|| (from, (to - from) as usize))
     }
 }

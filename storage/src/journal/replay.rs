@@ -401,7 +401,8 @@ impl<'a> JournalReader<'a> {
             }
             Err(error) => return Err(error),
         };
-        let (mut expected_bytes, mut existing) = (Vec::new(), Vec::new());
+        let mut expected_bytes = Vec::new();
+        let mut existing = Vec::new();
         let mut written = 0;
         for piece in pieces {
             expected_bytes.resize(piece.bytes, 0);

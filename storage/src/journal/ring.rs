@@ -89,7 +89,8 @@ impl FrameRing {
         let prefers_growth = 2 * (self.used + bytes + self.reserve()) > self.filled;
         let slot = self.fit(self.head, tail, self.filled, bytes, prefers_growth)?;
         if spare > 0 {
-            let (head, tail) = (slot.position + bytes, tail.unwrap_or(slot.position));
+            let head = slot.position + bytes;
+            let tail = tail.unwrap_or(slot.position);
             self.fit(head, Some(tail), slot.filled, spare, false)?;
         }
         Some(slot)
@@ -152,7 +153,8 @@ impl FrameRing {
 
     /// Releases all frames.
     pub(super) fn clear(&mut self) {
-        (self.head, self.used) = (0, 0);
+        self.head = 0;
+        self.used = 0;
         self.frames.clear();
     }
 
@@ -182,10 +184,12 @@ mod tests {
             let mut ring = FrameRing::new(40 * UNIT, filled * UNIT);
             let mut live: VecDeque<(u64, u64, u64)> = VecDeque::new();
             for (sequence, (units, released, is_disk_full)) in (1..).zip(steps) {
-                let (bytes, spare) = (units * UNIT, 2 * UNIT);
+                let bytes = units * UNIT;
+                let spare = 2 * UNIT;
                 let at_start = ring.allocate_at_start(bytes, spare).filter(|_| is_disk_full);
                 if let Some(slot) = at_start.or(ring.allocate(bytes, spare)) {
-                    let (start, end) = (slot.position, slot.position + bytes);
+                    let start = slot.position;
+                    let end = slot.position + bytes;
                     prop_assert!(end <= 40 * UNIT);
                     for (_, from, to) in &live {
                         prop_assert!(end <= *from || *to <= start, "{start}..{end} in {from}..{to}");
@@ -209,7 +213,9 @@ mod tests {
     /// Writes 100,000 frames of `bytes`, and returns the final file size and the number of flushes. A flush starts after
     /// every `checkpoint_frames` frames and when the ring is nearly full, and it takes as long as 50 frames.
     fn fill(bytes: u64, checkpoint_frames: u64) -> (u64, usize) {
-        let (mut ring, mut flush_started, mut flushes) = (FrameRing::new(64 << 20, 0), None, 0);
+        let mut ring = FrameRing::new(64 << 20, 0);
+        let mut flush_started = None;
+        let mut flushes = 0;
         for sequence in 1..=100_000 {
             let slot = ring.allocate(bytes, ring.reserve()).expect("the ring is never full");
             ring.push(sequence, slot, bytes);

@@ -16,7 +16,8 @@ use fixture::{JournalFixture, TestPartition};
 #[test]
 fn committed_bytes_survive_power_failure() {
     let mut fixture = JournalFixture::new();
-    let (mut a, mut b) = (fixture.partition(1, 0), fixture.partition(1, 1));
+    let mut a = fixture.partition(1, 0);
+    let mut b = fixture.partition(1, 1);
     fixture.append(&mut a, 100);
     fixture.append(&mut b, 5000);
     fixture.commit(&mut [&mut a, &mut b]).unwrap();
@@ -57,7 +58,8 @@ fn a_commit_costs_one_write_and_one_sync() {
 #[test]
 fn flushing_dirty_partitions_frees_full_journal() {
     let mut fixture = JournalFixture::new();
-    let (mut a, mut b) = (fixture.partition(1, 0), fixture.partition(1, 1));
+    let mut a = fixture.partition(1, 0);
+    let mut b = fixture.partition(1, 1);
     fixture.append(&mut b, 10);
     fixture.commit(&mut [&mut b]).unwrap();
     for _ in 0..500 {
@@ -118,7 +120,8 @@ fn does_not_recreate_deleted_segment() {
 fn does_not_replay_invalidated_bytes() {
     for is_truncated in [true, false] {
         let mut fixture = JournalFixture::new();
-        let (mut a, mut pin) = (fixture.partition(1, 0), fixture.partition(1, 1));
+        let mut a = fixture.partition(1, 0);
+        let mut pin = fixture.partition(1, 1);
         fixture.append(&mut pin, 10);
         fixture.append(&mut a, 300);
         fixture.commit(&mut [&mut pin, &mut a]).unwrap();
@@ -357,7 +360,8 @@ fn interrupted_replay_can_be_repeated() {
         [Op::Write, Op::SyncData].into_iter().flat_map(|op| (0..8).map(move |n| (op, n)))
     {
         let mut fixture = JournalFixture::new();
-        let (mut a, mut b) = (fixture.partition(1, 0), fixture.partition(1, 1));
+        let mut a = fixture.partition(1, 0);
+        let mut b = fixture.partition(1, 1);
         for _ in 0..2 {
             fixture.append(&mut a, 100);
             fixture.append(&mut b, 100);
@@ -395,7 +399,8 @@ fn replay_fails_on_unreadable_partition_metadata_but_skips_an_invalid_file() {
     // The first file is malformed, and the second one is too large to be read.
     for len in [10, 10_000] {
         let mut fixture = JournalFixture::new();
-        let (mut a, mut b) = (fixture.partition(1, 0), fixture.partition(1, 1));
+        let mut a = fixture.partition(1, 0);
+        let mut b = fixture.partition(1, 1);
         fixture.append(&mut a, 100);
         fixture.append(&mut b, 100);
         fixture.commit(&mut [&mut a, &mut b]).unwrap();
@@ -412,7 +417,8 @@ fn replay_fails_on_unreadable_partition_metadata_but_skips_an_invalid_file() {
 
 #[test]
 fn neither_the_header_nor_a_partial_block_is_space_for_frames() {
-    let (fs, path) = (MemFs::new(), Path::new("/journal"));
+    let fs = MemFs::new();
+    let path = Path::new("/journal");
     for (len, filled) in [(1, 0), (4096, 0), (8191, 0), (8192, 4096), (8193, 4096)] {
         replace_file(&fs, path, &vec![0; len]).unwrap();
         assert_eq!(replay::filled_bytes(&fs, path), filled, "{len}");

@@ -50,7 +50,8 @@ pub(super) struct JournalFile {
 
 impl JournalFile {
     pub(super) fn new(generation: u64, is_open: bool) -> Self {
-        let (file, buffer) = (None, Vec::new());
+        let file = None;
+        let buffer = Vec::new();
         Self { file, generation, is_open, is_closed: false, filled: 0, buffer }
     }
 }
@@ -278,7 +279,8 @@ impl Frame<'_> {
         for DurableEndNote { key, topic, durable_end } in &draft.notes {
             self.add_head(EntryHead::new(EntryKind::DurableEnd, *key, topic, *durable_end));
         }
-        let (entries, generation) = (self.entries, self.file.generation);
+        let entries = self.entries;
+        let generation = self.file.generation;
         finish_frame(&mut self.file.buffer, entries, generation, draft.sequence, draft.tail);
         let bytes = self.file.buffer.len() as u64;
         let mut slot = self.allocate(FrameRing::allocate, bytes).ok_or(CommitError::Full)?;
@@ -287,7 +289,8 @@ impl Frame<'_> {
             && self.file.filled < slot.filled
             && let Some(at_start) = self.allocate(FrameRing::allocate_at_start, bytes)
         {
-            (slot, written) = (at_start, self.write(at_start));
+            slot = at_start;
+            written = self.write(at_start);
         }
         match written {
             Ok(()) => {}

@@ -331,7 +331,8 @@ fn store_copied_gap<'a>(
     if !writer.is_on_disk(&log.segments.load()) {
         return Ok(writer);
     }
-    let (role, end) = (writer.commit.role(), writer.next_offset);
+    let role = writer.commit.role();
+    let end = writer.next_offset;
     drop(writer);
     log.flush().map_err(AppendError::from)?;
     let _maintenance = log.maintenance_lock.lock();

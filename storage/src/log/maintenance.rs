@@ -194,7 +194,8 @@ impl<'a> Maintenance<'a> {
     /// Deletes the first `count` segments of `deletion`. The name of the next segment records the new start, and its
     /// producer snapshot replaces the deleted records, so both are made durable first.
     fn delete_oldest(&self, deletion: &Deletion, count: usize) -> Result<bool, ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         let old = deletion.segments.split_at(count).0;
         let Some(next) = self.ensure_successor(deletion, count)? else { return Ok(false) };
         self.persist_remote_epochs()?;
@@ -304,7 +305,8 @@ impl<'a> Maintenance<'a> {
     }
 
     fn split(&self, prefix: &ExpiredPrefix) -> Result<bool, ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         let old = slice::from_ref(&prefix.segment);
         let truncations = self.with_state(|state| state.durability.truncations())?;
         if truncations != prefix.truncations || index_of(&log.segments.load(), old) != Some(0) {
@@ -329,7 +331,8 @@ impl<'a> Maintenance<'a> {
     }
 
     fn replace(&self, replacement: Replacement<'_>) -> Result<bool, ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         let Replacement { old, cleaned, .. } = replacement;
         // Invalidate the old checksums first. The new segment is checksummed later.
         let is_old = |base| old.iter().any(|segment| segment.base_offset() == base);
@@ -355,7 +358,8 @@ impl<'a> Maintenance<'a> {
         &self,
         Replacement { old, cleaned, truncations, .. }: Replacement<'_>,
     ) -> Result<bool, ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         // A truncation may have removed the records that superseded the discarded ones.
         let is_current = self.with_state(|LogState { durability, .. }| {
             durability.truncations() == truncations
@@ -403,7 +407,8 @@ impl<'a> Maintenance<'a> {
     }
 
     fn overwrite(&self, segment: &Segment, position: u64, bytes: &[u8]) -> Result<(), ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         let end = position + bytes.len() as u64;
         if end > segment.size() && log.dir().is_full() {
             return Err(ChangeError::DiskUnavailable);

@@ -78,7 +78,8 @@ impl LogCopy {
 
     /// Copies the producer snapshots of the segments, the checksums, the saved tails and the leader epochs.
     fn copy_small_files(&mut self) -> Result<(), CopyError> {
-        let (log, list) = (&self.log, &self.pass.list);
+        let log = &self.log;
+        let list = &self.pass.list;
         // The transaction index of an unsealed segment moves in memory, and loading it may need a scan.
         for (number, _) in self.pass.segments.iter().enumerate().filter(|(_, c)| !c.is_sealed) {
             producers::ensure_txn_index(log.fs(), log.path(), list, number)?;

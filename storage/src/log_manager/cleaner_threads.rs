@@ -28,7 +28,8 @@ pub(super) fn start(
 ) -> io::Result<ThreadGroup> {
     let mut threads = ThreadGroup::default();
     for number in 0..count {
-        let (manager, clock) = (Arc::downgrade(manager), Arc::clone(clock));
+        let manager = Arc::downgrade(manager);
+        let clock = Arc::clone(clock);
         let name = format!("kafka-log-cleaner-thread-{number}");
         threads.spawn(&name, move |stop| run_cleaner(&manager, number, &stop, &*clock))?;
     }

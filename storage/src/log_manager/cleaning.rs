@@ -212,7 +212,9 @@ impl LogManager {
         let mut state = self.cleaners.state.lock();
         state.last_run_ms = Some(now.wall_ms);
         state.remove_expired(now.wall_ms);
-        let (mut logs, mut ranges, mut reset) = (Vec::new(), Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut ranges = Vec::new();
+        let mut reset = Vec::new();
         // A tiered log is compacted in the bucket. Dropping a local tombstone would expose the remote value again.
         for log in self.claimed_logs(|log| log.config().cleanup_policy.compact && !log.is_tiered())
         {
@@ -243,7 +245,8 @@ impl LogManager {
         let ratios = ranges.iter().map(|(range, _)| range.ratio());
         state.dirtiest_ratio = ratios.fold(0.0, f64::max);
         let selected = dirtiest(&ranges).and_then(|at| {
-            let (log, (range, _)) = (logs.get(at).map(Arc::clone)?, *ranges.get(at)?);
+            let log = logs.get(at).map(Arc::clone)?;
+            let (range, _) = *ranges.get(at)?;
             state.in_progress.insert(log.topic_partition().clone());
             let delay_ms = ranges.iter().map(|(range, _)| range.delay_ms).max().unwrap_or(0);
             Some(LogToClean { log, range, delay_ms })

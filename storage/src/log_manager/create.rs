@@ -118,7 +118,8 @@ impl LogManager {
                 || dir.has_unsynced_rename.load(Ordering::SeqCst)
                 || dir.journal_may_contain(key)
             {
-                let (manager, partition) = (Arc::clone(self), partition.clone());
+                let manager = Arc::clone(self);
+                let partition = partition.clone();
                 let purge = move || manager.purge_earlier_log(&partition, topic_id, index);
                 dir.log_dir().io().run_job(purge).transpose()?;
             }
@@ -168,7 +169,8 @@ impl LogManager {
             let name = partition.dir_name();
             let mut known = logs.by_partition.keys().chain(logs.failed.keys());
             if let Some(other) = known.find(|other| other.dir_name().eq_ignore_ascii_case(&name)) {
-                let (partition, other) = (partition.clone(), other.clone());
+                let partition = partition.clone();
+                let other = other.clone();
                 return Err(CreateLogError::DiffersOnlyInCase { partition, other });
             }
         }

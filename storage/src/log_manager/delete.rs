@@ -137,7 +137,8 @@ impl LogManager {
         if let Some(log) = &location.log {
             log.mark_deleted();
             // The log may have moved to another log directory since it was located.
-            (dir, path) = (self.dir_of(log).map(|(_, dir)| dir), log.path());
+            dir = self.dir_of(log).map(|(_, dir)| dir);
+            path = log.path();
             is_unsynced |= log.with_state(|state| {
                 state.durability.dir() == DirState::Unsynced
                     && state.is_on_disk(&log.segment_list())

@@ -139,7 +139,8 @@ impl MoveTable {
     }
 
     fn discard_copy(&mut self, log_move: &LogMove) {
-        let (partition, path) = (log_move.partition().clone(), log_move.future_path.clone());
+        let partition = log_move.partition().clone();
+        let path = log_move.future_path.clone();
         self.discarded.push((partition, log_move.destination, path));
     }
 

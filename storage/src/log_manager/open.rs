@@ -194,7 +194,8 @@ impl ManagedDir {
 
     /// Lets the cache of open files use `syncfs`, if the file system supports it.
     fn enable_sync_all(&self) {
-        let (fs, path) = (Arc::clone(&self.context.fs), self.log_dir().path().to_owned());
+        let fs = Arc::clone(&self.context.fs);
+        let path = self.log_dir().path().to_owned();
         if fs.can_sync_all() {
             let sync_all = Box::new(move || fs.sync_all(&path));
             self.context.open_files.enable_sync_all(self.log_dir(), sync_all);

@@ -260,9 +260,11 @@ impl LogManager {
             if self.logs.read().failed.values().any(is_needed) {
                 continue;
             }
-            let (context, is_known_topic) = (Arc::clone(&dir.context), is_known_topic.clone());
+            let context = Arc::clone(&dir.context);
+            let is_known_topic = is_known_topic.clone();
             let expired = dir.log_dir().io().run_job(move || {
-                let (fs, path) = (&*context.fs, context.dir.path());
+                let fs = &*context.fs;
+                let path = context.dir.path();
                 let is_expendable = |name: &str| {
                     let topic_id = partition_metadata::read(fs, &path.join(name));
                     topic_id.is_ok_and(|id| id.is_none_or(&is_known_topic))

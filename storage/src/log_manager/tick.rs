@@ -237,7 +237,8 @@ impl LogManager {
         drop(previous);
         let mut ticker = ThreadGroup::default();
         for index in 0..self.dirs.len() {
-            let (clock, mut writeback) = (clock.clone(), Writeback::new(self, index));
+            let clock = clock.clone();
+            let mut writeback = Writeback::new(self, index);
             spawn_periodic(&mut ticker, "log-writeback", self, move |manager| {
                 writeback.run(manager, clock().monotonic_ms)
             })?;

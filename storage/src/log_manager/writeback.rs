@@ -49,7 +49,8 @@ impl Writeback {
     /// Runs a pass if one is due, and returns the time until the next call.
     pub(super) fn run(&mut self, manager: &LogManager, now_ms: i64) -> Duration {
         let Some(dir) = manager.dirs.get(self.index) else { return TICK_INTERVAL };
-        let (appended, is_periodic) = (dir.log_dir().appended_bytes(), self.timer.is_due(now_ms));
+        let appended = dir.log_dir().appended_bytes();
+        let is_periodic = self.timer.is_due(now_ms);
         let new_bytes = appended - self.at_pass;
         let count = manager.logs.read().counts.get(self.index).map_or(0, |count| *count as u64);
         let pass_bytes = PASS_BYTES + count * PASS_BYTES_PER_LOG;

@@ -94,7 +94,8 @@ impl LogSegments<'_> {
             return Ok(Vec::new());
         }
 
-        let (mut outcomes, mut opposite) = (outcomes.clone(), Vec::new());
+        let mut outcomes = outcomes.clone();
+        let mut opposite = Vec::new();
 
         for segment in
             self.list.iter().skip(self.index_of(from).unwrap_or(0)).filter(|it| it.size() > 0)

@@ -232,7 +232,9 @@ mod tests {
 
     #[test]
     fn only_an_automatic_truncation_limits_the_saved_bytes() {
-        let (fs, path, end) = (MemFs::new(), Path::new("/0.log"), TAIL_BYTES_MAX + 2);
+        let fs = MemFs::new();
+        let path = Path::new("/0.log");
+        let end = TAIL_BYTES_MAX + 2;
         let log = fs.open(path, OpenMode::Create).unwrap();
         write_whole(&*log, &vec![1; end as usize]).unwrap();
         for (mut tail, start, saved, is_incomplete) in [

@@ -43,7 +43,8 @@ impl PartitionDir<'_> {
     /// Runs step 1.
     pub(crate) fn write_tail(&self, prefix: &ExpiredPrefix) -> Result<(), ChangeError> {
         let ExpiredPrefix { segment, end_offset, position, .. } = prefix;
-        let (fs, dir) = (self.fs(), self.path());
+        let fs = self.fs();
+        let dir = self.path();
         let state = producers::state_before(fs, dir, slice::from_ref(segment), *end_offset)?;
         let file = segment.file(fs)?;
         let path = names::path(dir, *end_offset, TAIL_SUFFIX);
@@ -61,7 +62,8 @@ impl PartitionDir<'_> {
 
     /// Runs steps 2 and 3, and returns the new segment. The caller has invalidated the checksums of the old one.
     pub(crate) fn switch_to_tail(&self, prefix: &ExpiredPrefix) -> io::Result<Arc<Segment>> {
-        let (fs, dir) = (self.fs(), self.path());
+        let fs = self.fs();
+        let dir = self.path();
         fs.remove_file(&prefix.segment.path(LOG_SUFFIX))?;
         fs.sync_dir(dir)?;
         let path = |suffix| names::path(dir, prefix.end_offset, suffix);

@@ -32,7 +32,8 @@ impl PartitionDir<'_> {
         old: Range<Offset>,
         cleaned: &CleanedSegment,
     ) -> Result<(), Violation> {
-        let (base, end) = (cleaned.base_offset(), cleaned.next_offset());
+        let base = cleaned.base_offset();
+        let end = cleaned.next_offset();
         ensure_invariant!(
             base == old.start && end <= old.end,
             self.partition,

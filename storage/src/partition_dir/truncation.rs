@@ -151,7 +151,9 @@ impl PartitionDir<'_> {
         old: &[Arc<Segment>],
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
-        let (fs, dir, offset) = (self.fs(), self.path(), state.next_offset);
+        let fs = self.fs();
+        let dir = self.path();
+        let offset = state.next_offset;
         if state.durability.dir() == DirState::Missing {
             self.with_reserve(|| self.ensure_dir(state))?;
         } else {

@@ -194,7 +194,8 @@ impl ProducerStateEntry {
         if batch.producer_epoch != self.producer_epoch {
             return None;
         }
-        let (first, last) = (batch.base_sequence, batch.last_sequence());
+        let first = batch.base_sequence;
+        let last = batch.last_sequence();
         let same = |retained: &&BatchMetadata| {
             retained.first_sequence() == first && retained.last_sequence == last
         };

@@ -203,7 +203,10 @@ mod tests {
 
     #[test]
     fn eviction_by_timestamp_keeps_the_producers_that_may_still_be_active() {
-        let (in_transaction, charged, recent, first_latest) = (1, 2, 3, 6);
+        let in_transaction = 1;
+        let charged = 2;
+        let recent = 3;
+        let first_latest = 6;
         let end = first_latest + LATEST_KEPT as i64;
         let mut state = ProducerStateManager::new();
         for id in 0..end {

@@ -337,7 +337,8 @@ fn markers_evict_the_producers_with_the_oldest_markers() {
 fn a_flood_of_markers_evicts_no_recent_producer() {
     let mut state = with_sequences(0, 0, 0);
     for id in 100..2 * PRODUCERS_MAX as i64 {
-        let (producer_id, timestamp) = (ProducerId(id), i64::MAX);
+        let producer_id = ProducerId(id);
+        let timestamp = i64::MAX;
         let marker =
             EndTxnMarker { producer_id, producer_epoch: 1, coordinator_epoch: 0, timestamp };
         state.end_transaction(&marker, Offset(id));
@@ -368,7 +369,8 @@ fn a_producer_is_idle_only_after_its_batch_is_committed_and_its_transaction_has_
 #[test]
 fn a_charge_ends_when_its_producer_is_idle_or_the_replica_no_longer_leads() {
     for (is_leader, checks) in [(true, 4), (false, 1)] {
-        let (mut state, token) = (with_sequences(0, 0, 0), std::sync::Arc::new(()));
+        let mut state = with_sequences(0, 0, 0);
+        let token = std::sync::Arc::new(());
         let released = std::sync::Arc::downgrade(&token);
         state.set_charge(PID, ProducerCharge(token));
         for _ in 0..checks {

@@ -61,7 +61,8 @@ impl Verifications {
         self.evict_if_full();
         self.guards += 1;
         let guard = VerificationGuard(self.guards);
-        let (producer_epoch, lowest_sequence) = (batch.producer_epoch, batch.base_sequence);
+        let producer_epoch = batch.producer_epoch;
+        let lowest_sequence = batch.base_sequence;
         self.pending.insert(
             batch.producer_id,
             PendingVerification { guard, producer_epoch, lowest_sequence },

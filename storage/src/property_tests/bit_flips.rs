@@ -97,7 +97,9 @@ fn image(mut world: World, weights: Weights, is_clean: bool) -> DiskImage {
 
 /// Ensures that a compacted segment has a transaction index.
 fn compact_an_aborted_transaction(world: &mut World) {
-    let (partition, kind, all) = (0, ProducerKind::Transactional, true);
+    let partition = 0;
+    let kind = ProducerKind::Transactional;
+    let all = true;
     world.run(&LogStep::Append { partition, kind, records: 3, all, timestamp: 0 });
     world.run(&LogStep::EndTransaction { partition, committed: false, all });
     world.run(&LogStep::Roll(partition));
@@ -110,7 +112,8 @@ fn compact_an_aborted_transaction(world: &mut World) {
 
 /// Ensures that a transaction index exists, regardless of the history.
 fn abort_one(world: &mut World) {
-    let (partition, all) = (1, true);
+    let partition = 1;
+    let all = true;
     let kind = ProducerKind::Transactional;
     world.run(&LogStep::Append { partition, kind, records: 2, all, timestamp: 500 });
     world.run(&LogStep::EndTransaction { partition, committed: false, all });
@@ -121,7 +124,8 @@ fn abort_one(world: &mut World) {
 /// Writes the checksums of sealed segments, as the broker does.
 fn write_checksums(mem: &MemFs, world: &World) {
     for partition in &world.partitions {
-        let (dir, bases) = (partition.log.path(), partition.log.segment_offsets());
+        let dir = partition.log.path();
+        let bases = partition.log.segment_offsets();
         let mut checksums = SealedChecksums::default();
         for base in &bases[..bases.len() - 1] {
             for (name, sum) in checksum_segment(mem, dir, *base).unwrap() {

@@ -35,7 +35,8 @@ fn compacted_logs_match_model() {
 #[test]
 fn compacts_transaction_only_after_marker_is_durable() {
     let append = |kind, records, timestamp| {
-        let (partition, all) = (2, false);
+        let partition = 2;
+        let all = false;
         LogStep::Append { partition, kind, records, all, timestamp }
     };
     let history = [

@@ -48,7 +48,8 @@ impl Record {
 /// Parses all batches and verifies their checksums.
 pub(super) fn parse(bytes: Bytes) -> Result<Vec<ParsedBatch>, String> {
     let parse_one = |batch: protocol_codec::records::Batch| {
-        let (view, header) = (batch.view(), *batch.header());
+        let view = batch.view();
+        let header = *batch.header();
         view.verify_checksum().map_err(|error| error.to_string())?;
         let records = view.plain_records(1 << 20).map_err(|error| error.to_string())?;
         let records = records.iter().map(|record| {
@@ -148,7 +149,9 @@ impl CompactionModel {
     ) {
         for batch in batches.iter().filter(|batch| (self.bound..bound).contains(&batch.base)) {
             let parsed = parse(batch.bytes.clone()).unwrap().remove(0);
-            let (batch, at_ms, txn_status) = (batch.clone(), now_ms, TxnStatus::Committed);
+            let batch = batch.clone();
+            let at_ms = now_ms;
+            let txn_status = TxnStatus::Committed;
             let entry = CleanableBatch {
                 batch,
                 parsed,

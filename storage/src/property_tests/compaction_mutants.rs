@@ -79,7 +79,8 @@ fn log() -> LogModel {
     let partition = 0;
     for number in 0..16 {
         let kinds = [ProducerKind::Plain, ProducerKind::Idempotent, ProducerKind::Transactional];
-        let (kind, timestamp) = (kinds[number % 3], 3 * number as i64);
+        let kind = kinds[number % 3];
+        let timestamp = 3 * number as i64;
         world.run(&LogStep::Append { partition, kind, records: 3, all: false, timestamp });
         let committed = number % 2 == 0;
         world.run(&LogStep::EndTransaction { partition, committed, all: false });
@@ -148,7 +149,8 @@ fn clean(bytes: Bytes, inputs: &FilterInputs, now_ms: i64) -> Bytes {
         now: now_ms.into(),
         decompressed_bytes_max: 1 << 20,
     };
-    let (mut transactions, mut out) = (CleanedTransactions::default(), Vec::new());
+    let mut transactions = CleanedTransactions::default();
+    let mut out = Vec::new();
     transactions.add_aborted(inputs.aborted.iter().copied());
     for batch in split_batches(bytes) {
         let batch = batch.unwrap();
@@ -242,7 +244,8 @@ fn catches_committed_transactions_treated_as_aborted() {
             if batch.producer() == Some(TRANSACTIONAL_PRODUCER) {
                 first.get_or_insert(batch.base);
             } else if let Some(first_offset) = first.take_if(|_| batch.is_marker()) {
-                let (last_offset, last_stable_offset) = (batch.base, Offset::ZERO);
+                let last_offset = batch.base;
+                let last_stable_offset = Offset::ZERO;
                 let producer_id = ProducerId(TRANSACTIONAL_PRODUCER);
                 let txn = AbortedTxn { first_offset, producer_id, last_offset, last_stable_offset };
                 inputs.aborted.push(txn);

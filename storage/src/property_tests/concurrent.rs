@@ -109,7 +109,8 @@ enum ReadResult {
 }
 
 fn run_query(log: &Log, query: ReadQuery) -> ReadResult {
-    let (start, end) = (log.log_start_offset(), log.high_watermark());
+    let start = log.log_start_offset();
+    let end = log.high_watermark();
     let offset = |percent: i64| start + (end - start) * percent / 100;
     match query {
         ReadQuery::Records(percent) => {
@@ -201,7 +202,9 @@ fn detects_replaced_segments_that_are_not_kept_open() {
 fn kill_9_at_any_point_of_compaction_loses_nothing() {
     for after in 0..150 {
         let mut world = world(&|fs| fs, Power::default(), 1);
-        let (partition, kind, all) = (0, ProducerKind::Plain, false);
+        let partition = 0;
+        let kind = ProducerKind::Plain;
+        let all = false;
         for timestamp in 0..20 {
             world.run(&LogStep::Append { partition, kind, records: 3, all, timestamp });
         }

@@ -134,7 +134,8 @@ fn survives_failed_writeback_without_reboot() {
         world.failing = Some(FAILING);
         let mem = world.machine.mem.clone();
         let fail = move || mem.fail_writeback(&mut |path| path.starts_with(FAILING));
-        let (fail_at_sync, syncs) = (fail.clone(), AtomicUsize::new(0));
+        let fail_at_sync = fail.clone();
+        let syncs = AtomicUsize::new(0);
         world.machine.faulty.on_each_sync(move || {
             if syncs.fetch_add(1, Ordering::Relaxed) == at {
                 fail_at_sync();

@@ -129,7 +129,8 @@ impl LogModel {
 
     /// Returns the first and last offset of each aborted transaction, and the first offset of the open one.
     pub(super) fn transactions(&self, bound: Offset) -> Transactions {
-        let (mut aborted, mut open) = (Vec::new(), None);
+        let mut aborted = Vec::new();
+        let mut open = None;
         for batch in self.written() {
             match batch.content {
                 BatchContent::Data { producer: TRANSACTIONAL_PRODUCER, .. } => {
@@ -185,7 +186,8 @@ impl LogModel {
         min_end: Offset,
         may_fail: bool,
     ) -> Result<(), DeleteRecordsError> {
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let start = log.log_start_offset();
+        let end = log.log_end_offset();
         if let Some(uncertain) = self.uncertain.take()
             && end > self.end
         {
@@ -225,7 +227,9 @@ impl LogModel {
             self.batches.clear();
             self.compaction.clear();
         }
-        (self.start, self.end, self.seen) = (old_start, end, self.seen.min(end));
+        self.start = old_start;
+        self.end = end;
+        self.seen = self.seen.min(end);
         self.acked = Arc::new(AtomicI64::new(min_end.min(end).0));
         self.was_truncated = false;
         deleted

@@ -123,7 +123,8 @@ struct MutantFile {
 impl File for MutantFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
-        let (reported, mut position) = (bytes.len(), position);
+        let reported = bytes.len();
+        let mut position = position;
         match self.mutation {
             FsMutation::DropLastByte(part) if path_contains(&self.path, part) => {
                 bytes.pop();

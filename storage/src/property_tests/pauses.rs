@@ -75,7 +75,8 @@ mod tests {
             }
             "done"
         };
-        let (mut seen, mut gaps) = (Vec::new(), vec![None, Some(3), Some(0)]);
+        let mut seen = Vec::new();
+        let mut gaps = vec![None, Some(3), Some(0)];
         let meanwhile = || {
             seen.push(*points.lock());
             gaps.pop().flatten()

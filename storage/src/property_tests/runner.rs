@@ -55,7 +55,9 @@ pub(super) fn try_property<S: Strategy>(
     strategy: impl Fn() -> S + Sync,
     property: impl Fn(S::Value) + Sync,
 ) -> Result<(), String> {
-    let (count, seed, started) = (cases.count(), seed(), Instant::now());
+    let count = cases.count();
+    let seed = seed();
+    let started = Instant::now();
     let workers = thread::available_parallelism().map_or(1, |cores| cores.get() as u32).min(count);
     let work = |worker: u32| {
         let share = count / workers + u32::from(worker < count % workers);

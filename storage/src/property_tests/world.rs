@@ -213,8 +213,9 @@ impl World {
             return;
         }
         let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
-        let (producer_id, producer_epoch, version) =
-            (ProducerId(TRANSACTIONAL_PRODUCER), 0, TransactionVersion(1));
+        let producer_id = ProducerId(TRANSACTIONAL_PRODUCER);
+        let producer_epoch = 0;
+        let version = TransactionVersion(1);
         let end = EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
         let timestamp = self.now_ms;
         let batch = marker.to_batch(timestamp, producer_id.0, producer_epoch).unwrap();
@@ -238,7 +239,8 @@ impl World {
             return;
         }
         let Partition { log, model, epoch, .. } = &self.partitions[at];
-        let (epoch, base) = (*epoch, model.end);
+        let epoch = *epoch;
+        let base = model.end;
         let records = i64::from(batch.header().records_count);
         let bytes = batch.to_bytes(base.0, epoch.0);
         let written =
@@ -370,8 +372,9 @@ impl World {
         let deleted = self.tolerate(at, deleted);
         let topic_id = self.new_topic_id();
         let partition = &mut self.partitions[at];
-        (partition.topic_id, partition.epoch, partition.model) =
-            (topic_id, LeaderEpoch(0), LogModel::default());
+        partition.topic_id = topic_id;
+        partition.epoch = LeaderEpoch(0);
+        partition.model = LogModel::default();
         if deleted.is_some()
             && let Some(log) = self.tolerate(at, self.assigned_log(at))
         {
@@ -506,7 +509,8 @@ impl World {
     }
 
     pub(super) fn append_one(&mut self, partition: usize) {
-        let (kind, timestamp) = (ProducerKind::Plain, 0);
+        let kind = ProducerKind::Plain;
+        let timestamp = 0;
         self.run(&LogStep::Append { partition, kind, records: 1, all: true, timestamp });
     }
 

@@ -97,11 +97,13 @@ fn find_damage(
     let size = fs.metadata(path)?.len;
     let file = fs.open(path, OpenMode::Read)?;
     let mut batches = IntactBatches::new(file, base, 0..size);
-    let (mut position, mut offset) = (0, base);
+    let mut position = 0;
+    let mut offset = base;
     let end = loop {
         match batches.next_in_order()? {
             Some(batch) if batch.position == position => {
-                (position, offset) = (batch.end(), Offset(batch.header.next_offset()));
+                position = batch.end();
+                offset = Offset(batch.header.next_offset());
             }
             Some(batch) => break Some((batch.position, Offset(batch.header.base_offset))),
             None => break next_base.filter(|_| position < size).map(|next| (u64::MAX, next)),

@@ -127,7 +127,8 @@ impl DirCleanup<'_> {
         // A replaced segment must not reappear next to its replacement after a crash.
         self.sync()?;
         for (swap, name) in &swaps {
-            let (from, to) = (self.dir.join(swap), self.dir.join(name));
+            let from = self.dir.join(swap);
+            let to = self.dir.join(name);
             retry_with_reserve(self.fs, self.log_dir, || self.fs.rename(&from, &to))
                 .map_err(|error| self.failed(&from, error))?;
         }
@@ -140,8 +141,8 @@ impl DirCleanup<'_> {
         let first = names.iter().find_map(|name| base_offset(name, LOG_SUFFIX));
         for name in names {
             let Some(base) = base_offset(name, TAIL_SUFFIX) else { continue };
-            let (from, to) =
-                (self.dir.join(name), self.dir.join(format!("{base:020}{LOG_SUFFIX}")));
+            let from = self.dir.join(name);
+            let to = self.dir.join(format!("{base:020}{LOG_SUFFIX}"));
             let finished = if first.is_some_and(|first| first <= base) {
                 self.fs.remove_file(&from)
             } else {

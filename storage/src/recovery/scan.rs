@@ -77,7 +77,8 @@ impl LogLoader<'_> {
         compacted: Offset,
     ) -> Option<LogCorruption> {
         let before = number.checked_sub(1)?;
-        let (segment, next) = (self.segments.get(before)?, self.segments.get(number)?);
+        let segment = self.segments.get(before)?;
+        let next = self.segments.get(number)?;
         // Even an empty segment's base offset proves that earlier records existed.
         let is_gap = next.base_offset() > next_offset;
         let first_dirty = self.open.first_dirty_offset.unwrap_or_default();

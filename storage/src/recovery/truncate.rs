@@ -36,15 +36,13 @@ impl LogLoader<'_> {
         let tail = self.save_tail(number, valid_bytes)?;
         self.remove(number, valid_bytes)?;
         let bytes_truncated = self.recovery.bytes_truncated;
-        let (saved_in, summary) = (
-            tail.to_string(),
-            match &follows {
-                None => "Truncating an incomplete write",
-                Some(_) => {
-                    "Truncating the log at a hole: the data after it was written but never fsynced"
-                }
-            },
-        );
+        let saved_in = tail.to_string();
+        let summary = match &follows {
+            None => "Truncating an incomplete write",
+            Some(_) => {
+                "Truncating the log at a hole: the data after it was written but never fsynced"
+            }
+        };
         let follows = follows.as_deref().unwrap_or("nothing");
         tracing::warn!(
             log = %self.open.topic_partition, corruption = %error, next_offset = next_offset.0,

@@ -138,8 +138,10 @@ impl FooterBuilder {
     }
 
     fn add_to_block(&mut self, batch: &BatchView<'_>) {
-        let (header, size) = (batch.header(), batch.bytes().len() as u32);
-        let (last_offset, max_timestamp_ms) = (Offset(header.last_offset()), header.max_timestamp);
+        let header = batch.header();
+        let size = batch.bytes().len() as u32;
+        let last_offset = Offset(header.last_offset());
+        let max_timestamp_ms = header.max_timestamp;
         match self.blocks.last_mut() {
             Some(block) if u64::from(block.size) + u64::from(size) <= self.block_bytes => {
                 block.size += size;
@@ -148,7 +150,8 @@ impl FooterBuilder {
                 block.crc = crc32c::crc32c_append(block.crc, batch.bytes());
             }
             _ => {
-                let (position, crc) = (self.next_position, crc32c::crc32c(batch.bytes()));
+                let position = self.next_position;
+                let crc = crc32c::crc32c(batch.bytes());
                 self.blocks.push(Block { position, size, last_offset, max_timestamp_ms, crc });
             }
         }

@@ -47,7 +47,9 @@ impl Block {
     /// Fails if their size or checksum is wrong.
     pub fn verify(&self, bytes: &[u8]) -> Result<(), FormatError> {
         ensure(bytes.len() == self.size as usize, "a block has the wrong size")?;
-        let (position, stored, computed) = (self.position, self.crc, crc32c::crc32c(bytes));
+        let position = self.position;
+        let stored = self.crc;
+        let computed = crc32c::crc32c(bytes);
         if stored != computed {
             return Err(FormatError::BlockChecksum { position, stored, computed });
         }

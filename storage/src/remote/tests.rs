@@ -28,7 +28,8 @@ fn batches() -> Vec<u8> {
 }
 
 fn aborted(first: i64, last: i64) -> AbortedTxn {
-    let (first_offset, last_offset) = (Offset(first), Offset(last));
+    let first_offset = Offset(first);
+    let last_offset = Offset(last);
     AbortedTxn {
         producer_id: ProducerId(1),
         first_offset,
@@ -107,7 +108,8 @@ fn footer_does_not_depend_on_the_chunk_size() {
 
 #[test]
 fn lookups_match_a_scan_of_all_batches() {
-    let (data, (_, footer)) = (batches(), built());
+    let data = batches();
+    let (_, footer) = built();
     let last_offsets: Vec<i64> = footer.blocks().iter().map(|block| block.last_offset.0).collect();
     assert_eq!(last_offsets, [14, 22, 25, 42]);
     let first_batch = |bytes: &[u8], offset: i64| {

@@ -242,10 +242,12 @@ fn search_file<E: IndexEntry>(
         read_exact_at(file, bytes, (start * E::BYTES) as u64)?;
         for (at, entry) in (start..).zip(bytes.chunks_exact(E::BYTES).map(E::decode)) {
             if !predicate(&entry) {
-                (end, found.after) = (at, Some(entry));
+                end = at;
+                found.after = Some(entry);
                 break;
             }
-            (found.count, found.before) = (at + 1, Some(entry));
+            found.count = at + 1;
+            found.before = Some(entry);
         }
         start = found.count.midpoint(end).saturating_sub(len / 2);
     }

@@ -102,7 +102,8 @@ impl Indexes {
             self.first_timestamp = Some(batch.max_timestamp);
         }
         if batch.max_timestamp > self.max_timestamp.timestamp {
-            let (timestamp, offset) = (batch.max_timestamp, batch.last_offset);
+            let timestamp = batch.max_timestamp;
+            let offset = batch.last_offset;
             self.max_timestamp = TimestampOffset { timestamp, offset };
         }
         if self.bytes_since_entry > interval
@@ -201,7 +202,8 @@ impl Segment {
         match checked {
             Ok(indexes) => Ok(indexes),
             Err(error) => {
-                let (path, reason) = (self.path(OFFSET_INDEX_SUFFIX), error.to_string());
+                let path = self.path(OFFSET_INDEX_SUFFIX);
+                let reason = error.to_string();
                 tracing::warn!(path = %path.display(), reason, "Rebuilding the indexes of a segment");
                 if matches!(error, InvalidIndex::BeyondEnd { .. }) {
                     // The segment may have lost its last batches.

@@ -107,8 +107,10 @@ impl Default for OpenFiles {
 impl OpenFiles {
     /// Creates a cache that keeps at most `budget` files open, and at least one.
     pub fn new(budget: usize) -> Self {
-        let (budget, open) = (budget.max(1), AtomicUsize::new(0));
-        let (clock, dirs) = (Mutex::default(), Mutex::default());
+        let budget = budget.max(1);
+        let open = AtomicUsize::new(0);
+        let clock = Mutex::default();
+        let dirs = Mutex::default();
         Self { shared: Arc::new(FileCache { budget, open, clock, dirs }) }
     }
 
@@ -339,7 +341,8 @@ impl Slot {
 impl OpenFile {
     fn new(file: Arc<dyn File>, slot: &Arc<Slot>) -> Arc<Self> {
         slot.files.open.fetch_add(1, Ordering::Relaxed);
-        let (has_sync_failed, has_read_failed) = (IoMutex::new(false), AtomicBool::new(false));
+        let has_sync_failed = IoMutex::new(false);
+        let has_read_failed = AtomicBool::new(false);
         Arc::new(Self { file, slot: Arc::clone(slot), has_sync_failed, has_read_failed })
     }
 

@@ -25,7 +25,8 @@ fn batch(base_offset: i64, records: usize, timestamp: i64) -> Vec<u8> {
 }
 
 fn dir(fs: &MemFs) -> Arc<SegmentDir> {
-    let (fs, log_dir): (Arc<dyn Fs>, _) = (Arc::new(fs.clone()), Arc::new(LogDir::new("/")));
+    let fs: Arc<dyn Fs> = Arc::new(fs.clone());
+    let log_dir = Arc::new(LogDir::new("/"));
     SegmentDir::new(&fs, &log_dir, &open_files::OpenFiles::default(), &Arc::from(Path::new("/")))
 }
 

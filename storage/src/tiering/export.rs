@@ -74,14 +74,16 @@ impl Export {
     /// Returns any I/O error.
     pub fn read(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; range.end.min(self.size()).saturating_sub(range.start) as usize];
-        let (mut rest, mut skipped) = (bytes.as_mut_slice(), range.start);
+        let mut rest = bytes.as_mut_slice();
+        let mut skipped = range.start;
         for region in &self.regions {
             let available = (region.len as u64).saturating_sub(skipped) as usize;
             let (part, after) = rest.split_at_mut(available.min(rest.len()));
             if !part.is_empty() {
                 read_exact_at(&*region.file, part, region.position + skipped)?;
             }
-            (rest, skipped) = (after, skipped.saturating_sub(region.len as u64));
+            rest = after;
+            skipped = skipped.saturating_sub(region.len as u64);
         }
         Ok(bytes)
     }
@@ -187,7 +189,9 @@ pub fn export_after(
     let until = until.min(uploadable_end(log));
     log.with_segments(|segments| {
         let first = segments.readable_index(from)?;
-        let (mut regions, mut size, mut end) = (Vec::new(), 0, None);
+        let mut regions = Vec::new();
+        let mut size = 0;
+        let mut end = None;
         let candidates = segments.iter_from(first).take(EXPORT_SEGMENTS_MAX);
         for (count, (segment, next_base)) in (1..).zip(candidates) {
             let Some(next_base) = next_base.filter(|next| *next <= until) else { break };
@@ -203,7 +207,8 @@ pub fn export_after(
                 let file = segment.file(segments.fs())?;
                 regions.push(FileRegion { file, position, len: len as usize });
             }
-            (size, end) = (size + len, Some((first + count, next_base)));
+            size += len;
+            end = Some((first + count, next_base));
         }
         let Some((count, end_offset)) = end else { return Ok(None) };
         Ok(Some(describe_export(log, segments, count, from..end_offset, regions, base_state)?))

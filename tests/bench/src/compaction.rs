@@ -147,9 +147,11 @@ pub fn run_cleaner() {
         let log = log.expect("a log");
         lead_alone(&log, 0);
         log.set_first_dirty_offset(Offset(0));
-        let (cpu, started) = (own_cpu(), Instant::now());
+        let cpu = own_cpu();
+        let started = Instant::now();
         let done = logs.clean_now(&partition(), &FixedClock(BEGIN_MS)).expect("a log to clean");
-        let (took, cpu) = (started.elapsed(), own_cpu() - cpu);
+        let took = started.elapsed();
+        let cpu = own_cpu() - cpu;
         let end = done.end_offset;
         println!("RANGE 0 {end} {end} {} {}", took.as_micros(), cpu.as_micros());
         assert!(logs.close(1), "the log is closed cleanly");
@@ -165,7 +167,8 @@ fn own_cpu() -> Duration {
 pub fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("a directory").flatten() {
-        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let copy = to.join(entry.file_name());
         if path.is_dir() {
             self::copy(&path, &copy);
         } else if path.extension().is_some_and(|end| end == "log") {

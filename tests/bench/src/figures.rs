@@ -47,11 +47,13 @@ pub fn print_comparison(ours: &Figures, heading: &str, theirs: &Figures) {
     println!("| measurement | unit | Barnabas | {heading} | ratio |\n|---|---|---|---|---|");
     let rows = if ours.0.is_empty() { theirs } else { ours };
     for row in &rows.0 {
-        let (our, their) = (ours.find(row.name, row.unit), theirs.find(row.name, row.unit));
+        let our = ours.find(row.name, row.unit);
+        let their = theirs.find(row.name, row.unit);
         let ratio = our.zip(their).map_or_else(String::new, |(our, their)| {
             format!("{:.2}", median(&our.values) / median(&their.values))
         });
-        let (our, their) = (spread(our), spread(their));
+        let our = spread(our);
+        let their = spread(their);
         println!("| {} | {} | {our} | {their} | {ratio} |", row.name, row.unit);
     }
 }

@@ -53,9 +53,11 @@ impl Timeline {
     pub fn svg(&self) -> String {
         let points = self.panels.iter().flat_map(Panel::points);
         let seconds = points.map(|(time, _)| *time).fold(60.0, f64::max);
-        let (mut body, mut top) = (String::new(), 26);
+        let mut body = String::new();
+        let mut top = 26;
         for panel in &self.panels {
-            let (y, panel) = (top + 14, panel.svg(seconds, &self.marks));
+            let y = top + 14;
+            let panel = panel.svg(seconds, &self.marks);
             body += &format!("  <g transform=\"translate({PLOT_LEFT} {y})\">\n{panel}  </g>\n");
             top += PANEL_PITCH;
         }
@@ -79,7 +81,8 @@ impl Panel {
             "    <text class=\"title\" x=\"-40\" y=\"-14\">{title} <tspan class=\"note\">({unit})</tspan></text>\n"
         );
         for tick in [0.0, limit / 2.0, limit] {
-            let (y, label) = (y(tick), number(tick));
+            let y = y(tick);
+            let label = number(tick);
             svg += &format!(
                 "    <path class=\"card\" d=\"M0 {y}h{PLOT_WIDTH}\"/>\
                  <text class=\"note\" x=\"-6\" y=\"{y}\" dy=\"4\" text-anchor=\"end\">{label}</text>\n"

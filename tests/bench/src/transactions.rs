@@ -85,7 +85,8 @@ impl Producers {
     /// the start of each transaction to its commit response.
     #[must_use]
     pub fn run(&mut self, duration: Duration) -> Vec<f64> {
-        let (topic, deadline) = (self.topic.as_str(), Instant::now() + duration);
+        let topic = self.topic.as_str();
+        let deadline = Instant::now() + duration;
         let run = move |number: usize, producer: &mut Producer| {
             let partitions = [number, number + 1].map(|index| (index % Self::PARTITIONS) as i32);
             let mut latencies = Vec::new();

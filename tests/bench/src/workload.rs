@@ -78,7 +78,8 @@ impl Options {
             (Phase::ColdCatchUp, CATCH_UP),
             (Phase::Transition, TRANSITION),
         ];
-        let (mut schedule, mut time) = (Vec::new(), Duration::ZERO);
+        let mut schedule = Vec::new();
+        let mut time = Duration::ZERO;
         for (phase, duration) in phases {
             let end = time + duration;
             while time < end {
@@ -128,8 +129,9 @@ fn catch_up_twice(brokers: &Brokers<'_>, steady_end: Instant) -> [f64; 2] {
 fn sample(brokers: &Brokers<'_>, schedule: &[(Phase, Duration)], start: Instant) -> Vec<Interval> {
     let total = |measure: fn(u32) -> f64| brokers.pids.iter().copied().map(measure).sum::<f64>();
     let counters = || [total(cpu_seconds), cpu_seconds(std::process::id()), total(disk_read_mb)];
-    let (mut previous_end, mut previous, mut segments) =
-        (Duration::ZERO, counters(), HashSet::new());
+    let mut previous_end = Duration::ZERO;
+    let mut previous = counters();
+    let mut segments = HashSet::new();
     let measure = |&(phase, end): &(Phase, Duration)| {
         sleep_until(start + end);
         let current = counters();
@@ -145,7 +147,9 @@ fn sample(brokers: &Brokers<'_>, schedule: &[(Phase, Duration)], start: Instant)
             resident_mb: total(resident_mb),
             deleted_segments: segments.difference(&remaining).count(),
         };
-        (previous_end, previous, segments) = (end, current, remaining);
+        previous_end = end;
+        previous = current;
+        segments = remaining;
         interval
     };
     schedule.iter().map(measure).collect()

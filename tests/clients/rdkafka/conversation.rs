@@ -107,7 +107,8 @@ fn write_in_transactions(bootstrap: &str, topic: &str) -> String {
     consumer.assign(&unread).unwrap();
     let message =
         (0..5).find_map(|_| consumer.poll(TIMEOUT)).expect("a record should arrive").unwrap();
-    let (offset, word) = (message.offset(), message.payload_view::<str>());
+    let offset = message.offset();
+    let word = message.payload_view::<str>();
     format!("  {offset} {word:?}\ncommitted: {:?}\n", consumer.committed(TIMEOUT))
 }
 
@@ -132,7 +133,8 @@ fn read(consumer: &BaseConsumer) -> String {
         let message = message.expect("a record should arrive").unwrap();
         assert_eq!(message.offset(), offset);
         if offset % RECORDS_PER_CODEC == 0 {
-            let (key, value) = (message.key_view::<str>(), message.payload_view::<str>());
+            let key = message.key_view::<str>();
+            let value = message.payload_view::<str>();
             let from = message.headers().unwrap().get_as::<str>(0);
             transcript +=
                 &format!("  {offset} {:?} {key:?} {value:?} {from:?}\n", message.timestamp());

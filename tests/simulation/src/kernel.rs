@@ -186,7 +186,8 @@ pub(crate) fn spawn_process(machine: MachineId, main: impl FnOnce() + Send + 'st
     std::thread::spawn(main);
     with(|kernel| {
         kernel.threads[first_thread].machine = machine;
-        let (now, hardware) = (kernel.now, kernel.hardware(machine));
+        let now = kernel.now;
+        let hardware = kernel.hardware(machine);
         if std::mem::take(&mut hardware.is_off) {
             hardware.booted_at = now;
         }

@@ -119,7 +119,8 @@ impl Machine {
 
     /// Returns whether the machine can vote as `directory_id`, and has the metadata log up to `end_offset`.
     pub(crate) fn is_voter(&self, directory_id: Uuid, end_offset: i64) -> bool {
-        let (disk, metadata) = (&self.disks[0], self.metadata.lock());
+        let disk = &self.disks[0];
+        let metadata = self.metadata.lock();
         let properties = read_file(&disk.files(), &disk.path.join("meta.properties"), u64::MAX);
         String::from_utf8_lossy(&properties.unwrap_or_default()).contains(&directory_id.to_string())
             && metadata.origin() != StoreOrigin::Restored
@@ -165,7 +166,8 @@ impl Machine {
 
 impl BucketFaults {
     fn select(self, request: &Request) -> Fault {
-        let (now, fraction) = (kernel::now(), kernel::random(|rng| rng.f64()));
+        let now = kernel::now();
+        let fraction = kernel::random(|rng| rng.f64());
         let long = Duration::from_secs(8).mul_f64(fraction);
         if now < self.full_until && request.operation == Operation::Put {
             Fault::Fail

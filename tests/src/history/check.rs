@@ -124,7 +124,8 @@ impl<'a> Analysis<'a> {
         // The polls of failed transactions count too, because a consumer must only ever return committed records.
         let mut log: BTreeSet<Record> = operations.iter().flat_map(Operation::polled).collect();
         let polled: HashSet<_> = log.iter().map(|record| (record.key, record.value)).collect();
-        let (mut writers, mut has_effect) = (HashMap::new(), Vec::new());
+        let mut writers = HashMap::new();
+        let mut has_effect = Vec::new();
         for (index, operation) in operations.iter().enumerate() {
             writers.extend(operation.sends().map(|(key, value, _)| ((key, value), index)));
             let is_visible =

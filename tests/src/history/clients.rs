@@ -89,7 +89,9 @@ impl Clients {
         let needs_jvm = workloads.iter().any(|workload| workload.library == Library::Java);
         let jvm = needs_jvm.then(|| Arc::new(Jvm::start()));
         let mut admin = Client::connect(bootstrap.split(',').next().expect("an address"));
-        let (origin, mut recorders, mut workers) = (Instant::now(), Vec::new(), Vec::new());
+        let origin = Instant::now();
+        let mut recorders = Vec::new();
+        let mut workers = Vec::new();
         let mut seeds = numbers.clone();
         for &workload in workloads {
             let _ = create_topic(&mut admin, &workload.to_string(), KEYS.end, &[]);
@@ -105,7 +107,8 @@ impl Clients {
                 operations: Mutex::default(),
             });
             for index in 0..WORKERS {
-                let (recorder, numbers) = (Arc::clone(&recorder), SeededRng::new(seeds.next_u64()));
+                let recorder = Arc::clone(&recorder);
+                let numbers = SeededRng::new(seeds.next_u64());
                 workers.push(thread::spawn(move || Worker::new(&recorder, index, numbers).run()));
             }
             recorders.push(recorder);
@@ -121,7 +124,8 @@ impl Clients {
 
     /// Adds a fault event to all histories. It began at `invoked` and has just completed.
     pub fn record_fault(&mut self, name: String, node: i32, invoked: Instant) {
-        let (invoked, completed) = (invoked - self.origin, self.origin.elapsed());
+        let invoked = invoked - self.origin;
+        let completed = self.origin.elapsed();
         self.faults.push(FaultEvent { name, node, invoked, completed });
     }
 

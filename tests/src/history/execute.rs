@@ -43,7 +43,10 @@ impl Polled {
 pub(super) fn fetch_offsets(session: &mut Session, operation: &mut Operation) {
     match session.call(Call::FetchOffsets) {
         Ok(events) => operation.offsets = offsets_of(events),
-        Err(error) => (operation.outcome, operation.error) = (Outcome::Failed, Some(error)),
+        Err(error) => {
+            operation.outcome = Outcome::Failed;
+            operation.error = Some(error);
+        }
     }
 }
 
@@ -57,13 +60,15 @@ fn offsets_of(events: Vec<Event>) -> Offsets {
 
 pub(super) fn poll_without_commit(session: &mut Session, operation: &mut Operation) {
     if let Err(error) = execute_steps(session, operation, true, &mut Polled::default()) {
-        (operation.outcome, operation.error) = (Outcome::Failed, Some(error));
+        operation.outcome = Outcome::Failed;
+        operation.error = Some(error);
     }
 }
 
 /// Executes either sends or one poll, without a transaction.
 pub(super) fn send_or_poll(session: &mut Session, operation: &mut Operation, ending: Ending) {
-    let (mut polled, finishes) = (Polled::default(), ending == Ending::Commit);
+    let mut polled = Polled::default();
+    let finishes = ending == Ending::Commit;
     let result = execute_steps(session, operation, finishes, &mut polled);
     operation.error = result.err().or_else(|| (!finishes).then(|| CRASH.to_owned()));
     if operation.error.is_some() {
@@ -96,7 +101,8 @@ pub(super) fn transact(session: &mut Session, operation: &mut Operation, ending:
             (Outcome::Unknown, CRASH.to_owned())
         }
     };
-    (operation.outcome, operation.error) = (outcome, Some(error));
+    operation.outcome = outcome;
+    operation.error = Some(error);
     if outcome == Outcome::Failed {
         let starts = polled.offsets(|range| range.start);
         let seek = (!starts.is_empty()).then_some(Call::Seek(starts));

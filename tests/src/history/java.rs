@@ -35,7 +35,8 @@ impl Jvm {
         });
         stream.set_nodelay(true).expect("a TCP socket");
         let Settings { bootstrap, topic, group, protocol, transactional_id } = settings;
-        let (partitions, id) = (KEYS.len(), transactional_id.as_deref().unwrap_or_default());
+        let partitions = KEYS.len();
+        let id = transactional_id.as_deref().unwrap_or_default();
         let line = format!("{bootstrap} {topic} {partitions} {group} {protocol} {id}\n");
         (&stream).write_all(line.as_bytes()).expect("the JVM reads");
         Box::new(Connection(BufReader::new(stream)))

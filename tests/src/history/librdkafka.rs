@@ -77,12 +77,14 @@ impl Instance for Librdkafka {
 
 impl Librdkafka {
     fn try_execute(&mut self, call: Call) -> Result<Vec<Event>, Box<dyn Error>> {
-        let (producer, consumer) = (&self.producer, &self.consumer);
+        let producer = &self.producer;
+        let consumer = &self.consumer;
         match call {
             Call::Assign => consumer.assign(&self.all_partitions())?,
             Call::Subscribe => consumer.subscribe(&[self.topic.as_str()])?,
             Call::Send(key, value) => {
-                let ((sender, receiver), payload) = (channel(), value.to_string());
+                let (sender, receiver) = channel();
+                let payload = value.to_string();
                 let record =
                     BaseRecord::<(), str, _>::with_opaque_to(&self.topic, Box::new(sender));
                 producer
@@ -129,7 +131,8 @@ impl Librdkafka {
                     let text = message.payload_view::<str>().and_then(Result::ok);
                     let value = text.and_then(|text| text.parse().ok());
                     let value = value.unwrap_or_else(|| panic!("{message:?} has no number"));
-                    let (key, offset) = (message.partition(), message.offset());
+                    let key = message.partition();
+                    let offset = message.offset();
                     events.push(Event::Record(Record { key, offset, value }));
                 }
                 // librdkafka reports lost connections too, and reconnects by itself.

@@ -61,7 +61,8 @@ const ERRORS: [(Kind, Plant); 23] = [
     (Kind::CommitWentBack, |history, log| fetch_offset(history, log[0].offset)),
     (Kind::AbortedCommit, |history, _| {
         let aborted = append(history, 0, []);
-        (aborted.group, aborted.outcome) = (0, Outcome::Failed);
+        aborted.group = 0;
+        aborted.outcome = Outcome::Failed;
         aborted.offsets.insert(KEY, UNUSED.into());
         fetch_offset(history, UNUSED.into());
     }),
@@ -138,7 +139,8 @@ fn append(history: &mut History, process: u32, steps: impl Into<Vec<Step>>) -> &
 
 fn fetch_offset(history: &mut History, offset: i64) {
     let fetch = append(history, 0, []);
-    (fetch.action, fetch.group) = (Action::FetchOffsets, 0);
+    fetch.action = Action::FetchOffsets;
+    fetch.group = 0;
     fetch.offsets = Offsets::from([(KEY, offset)]);
 }
 

@@ -70,7 +70,8 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn start(mut instance: Box<dyn Instance>) -> Self {
-        let ((calls, received), (sender, replies)) = (channel(), channel());
+        let (calls, received) = channel();
+        let (sender, replies) = channel();
         std::thread::spawn(move || {
             received.iter().try_for_each(|call| sender.send(instance.execute(call)).ok())
         });

@@ -84,7 +84,8 @@ impl<'a> Worker<'a> {
         if self.session.is_some() {
             return true;
         }
-        let (index, workload) = (self.process % CONCURRENCY, self.recorder.workload);
+        let index = self.process % CONCURRENCY;
+        let workload = self.recorder.workload;
         let is_transactional = workload.is_transactional && index < WORKERS;
         self.session = Some(self.recorder.open(self.group, is_transactional.then_some(index)));
         let (action, call) = match workload.binding {
@@ -153,7 +154,8 @@ impl<'a> Worker<'a> {
         execute: impl FnOnce(&mut Session, &mut Operation),
     ) -> Outcome {
         let mut session = self.session.take().expect("the worker has a client");
-        let (process, group) = (self.process, self.group);
+        let process = self.process;
+        let group = self.group;
         let new = |action| Operation {
             invoked: self.recorder.now(),
             ..Operation::new(process, group, action)

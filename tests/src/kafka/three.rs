@@ -55,7 +55,8 @@ fn formatted(
     voters: &str,
     properties: &[(&str, &str)],
 ) -> StoppedKafka {
-    let (id, replicas) = (id.to_string(), "3");
+    let id = id.to_string();
+    let replicas = "3";
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
     // Later keys in the file override earlier ones.
     let mut all = vec![
@@ -66,7 +67,8 @@ fn formatted(
         ("min.insync.replicas", "2"),
         ("offsets.topic.replication.factor", replicas),
     ];
-    let (address, quorum) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{controller}"));
+    let address = format!("127.0.0.1:{port}");
+    let quorum = format!("127.0.0.1:{controller}");
     let resolve = |value: &str| value.replace("{address}", &address).replace("{quorum}", &quorum);
     let values: Vec<String> = properties.iter().map(|(_, value)| resolve(value)).collect();
     all.extend(properties.iter().zip(&values).map(|((key, _), value)| (*key, value.as_str())));

@@ -9,7 +9,9 @@ use crate::schedule::now_ms;
 /// Returns an uncompressed batch of `records` records without keys, whose values have `record_size` bytes.
 #[must_use]
 pub fn plain(records: usize, record_size: usize) -> Bytes {
-    let (mut builder, now, value) = (BatchBuilder::new(), now_ms(), vec![b'v'; record_size]);
+    let mut builder = BatchBuilder::new();
+    let now = now_ms();
+    let value = vec![b'v'; record_size];
     for _ in 0..records {
         builder.append(now, None, Some(&value), &[]).expect("a small batch");
     }
@@ -25,7 +27,8 @@ pub fn json_events(compression: Compression, min_bytes: usize) -> (Bytes, usize)
     const AGENTS: [&str; 3] =
         ["Mozilla/5.0 (X11; Linux x86_64)", "Mozilla/5.0 (iPhone)", "okhttp/4"];
     let mut builder = BatchBuilder::new().compression(compression, None);
-    let (mut rng, now) = (SeededRng::new(1), now_ms());
+    let mut rng = SeededRng::new(1);
+    let now = now_ms();
     while builder.uncompressed_size() < min_bytes {
         let user = format!("user-{}", rng.below(1_000_000));
         let value = format!(
@@ -45,7 +48,8 @@ pub fn json_events(compression: Compression, min_bytes: usize) -> (Bytes, usize)
             rng.below(20_000),
             rng.below(5) + 1,
         );
-        let (key, value) = (user.as_bytes(), value.as_bytes());
+        let key = user.as_bytes();
+        let value = value.as_bytes();
         builder.append(now, Some(key), Some(value), &[]).expect("a small batch");
     }
     let uncompressed = builder.uncompressed_size();

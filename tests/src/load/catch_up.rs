@@ -55,7 +55,8 @@ impl CatchUp {
             topics: vec![topic],
             ..Default::default()
         };
-        let (response, before) = (self.client.call(12, &request), self.bytes);
+        let response = self.client.call(12, &request);
+        let before = self.bytes;
         assert!(response.error_code == 0 && response.session_id != 0, "the fetch has no session");
         self.session = (response.session_id, self.session.1 + 1);
         for data in response.responses.iter().flat_map(|topic| &topic.partitions) {

@@ -112,7 +112,8 @@ fn read(
     deadline: Option<Instant>,
 ) -> usize {
     let mut connection = Connection::open(bootstrap);
-    let (mut offset, mut total) = (0, 0);
+    let mut offset = 0;
+    let mut total = 0;
     loop {
         let mut response = connection.call(&frame(topic, partition, offset, max_bytes));
         let _ = (response.i32(), response.i32(), response.string(), response.i32(), response.i32());

@@ -16,7 +16,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 pub fn of_writes(address: &str, topic: &str, acks: i16, duration: Duration) -> Vec<f64> {
     let mut connection = Connection::open(address);
     let frame = produce::frame(topic, 0, acks, &batches::plain(1, RECORD_BYTES));
-    let (deadline, mut latencies) = (Instant::now() + duration, Vec::new());
+    let deadline = Instant::now() + duration;
+    let mut latencies = Vec::new();
     loop {
         let sent = Instant::now();
         produce::base_offset(connection.call(&frame));
@@ -85,7 +86,8 @@ impl FixedRate {
     /// due, which corrects for coordinated omission. A late wakeup of this thread does not count against the broker.
     fn send(self, address: &str, topic: &str, count: usize) -> Vec<Instant> {
         let mut connection = Connection::open(address);
-        let (start, interval) = (Instant::now(), Duration::from_secs(1) / self.records_per_second);
+        let start = Instant::now();
+        let interval = Duration::from_secs(1) / self.records_per_second;
         let due = |record: usize| start + interval * (record as u32 + 1);
         let mut sent = Vec::with_capacity(count);
         while sent.len() < count {

@@ -91,7 +91,8 @@ impl Session {
         let mut response = self.connection.call(request);
         let _throttle = response.i32();
         assert_eq!(response.i16(), 0, "Fetch in session {}", self.id);
-        (self.id, self.epoch) = (response.i32(), self.epoch + 1);
+        self.id = response.i32();
+        self.epoch += 1;
         let mut count = 0;
         for _ in 0..response.i32() {
             let _topic = response.string();

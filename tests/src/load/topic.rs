@@ -74,7 +74,8 @@ fn send_create_topics(
     out.i8(0);
     let mut connection = Connection::open(bootstrap);
     let mut response = connection.call(&out.frame());
-    let (_throttle, count) = (response.i32(), response.i32());
+    let _throttle = response.i32();
+    let count = response.i32();
     assert_eq!(count, 1, "expected one topic in the response");
     let _ = response.string();
     assert_eq!(response.i16(), 0, "CreateTopics {topic}");
@@ -114,12 +115,16 @@ pub fn end_offsets(
         out.i64(-1);
     }
     let mut response = connection.call(&out.frame());
-    let (_count, _name, count) = (response.i32(), response.string(), response.i32());
+    let _count = response.i32();
+    let _name = response.string();
+    let count = response.i32();
     assert_eq!(usize::try_from(count), Ok(partitions.len()), "ListOffsets {topic}");
     let mut offsets = BTreeMap::new();
     for _ in partitions {
-        let (partition, error) = (response.i32(), response.i16());
-        let (_timestamp, offset) = (response.i64(), response.i64());
+        let partition = response.i32();
+        let error = response.i16();
+        let _timestamp = response.i64();
+        let offset = response.i64();
         if error != 0 {
             return None;
         }

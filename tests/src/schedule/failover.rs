@@ -138,7 +138,8 @@ fn suspend_leader(cluster: &mut Cluster, topic: &str) {
 
 /// Writes until the sender of `stopped` is dropped. Each round schedules ten records, and then cancels or replaces four.
 fn produce(mut client: PartitionClient, stopped: &Receiver<()>) -> Vec<Scheduled> {
-    let (mut scheduled, mut rng) = (Vec::new(), SeededRng::new(1));
+    let mut scheduled = Vec::new();
+    let mut rng = SeededRng::new(1);
     let mut next = |scheduled: &mut Vec<Scheduled>| {
         // Short delays are frequent, so that cancellations race with deliveries.
         let due_ms = now_ms() + (rng.below(DELAY_MAX_MS) >> rng.below(6)) as i64;

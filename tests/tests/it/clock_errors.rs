@@ -90,7 +90,8 @@ fn wait_for_saved_time(data: &Path) {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn wrong_clocks_in_a_cluster_delete_nothing() {
     let mut cluster = Cluster::start(&CONFIGS);
-    let (bootstrap, first) = (&cluster.bootstrap(), &cluster.bootstrap_of(1));
+    let bootstrap = &cluster.bootstrap();
+    let first = &cluster.bootstrap_of(1);
     let mut client = Client::connect(first);
     create_topic_on(&mut client, "kept", &[1, 2, 3]);
     create_topic_on(&mut client, "sized", &[1, 2, 3]);
@@ -126,7 +127,8 @@ fn wrong_clocks_in_a_cluster_delete_nothing() {
 #[ignore = "needs ten seconds; run ./test full"]
 fn new_brokers_do_not_confirm_a_jump_while_an_old_one_is_offline() {
     let mut cluster = start_with_error(0);
-    let (bootstrap, first) = (&cluster.bootstrap(), &cluster.bootstrap_of(1));
+    let bootstrap = &cluster.bootstrap();
+    let first = &cluster.bootstrap_of(1);
     let mut client = Client::connect(first);
     create_topic_on(&mut client, "kept", &[1]);
     create_topic_on(&mut client, "sized", &[1]);
@@ -158,12 +160,14 @@ fn new_brokers_do_not_confirm_a_jump_while_an_old_one_is_offline() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn nothing_expires_until_a_jump_is_confirmed() {
-    let (clock, bucket) = (Clock::new(), tempfile::tempdir().unwrap());
+    let clock = Clock::new();
+    let bucket = tempfile::tempdir().unwrap();
     let http = format!("127.0.0.1:{}", free_port());
     let node = node_with(&clock)
         .with("barnabas.http.listeners", &format!("http://{http}"))
         .with("barnabas.tier.url", &format!("file://{}", bucket.path().display()));
-    let (broker, bootstrap) = (node.start(), &node.bootstrap());
+    let broker = node.start();
+    let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     create_topic(client, "sized", 1, &[("retention.bytes", "0")]);
     for (topic, is_tiered) in [("local", "false"), ("tiered", "true"), ("lowered", "true")] {
@@ -208,7 +212,8 @@ fn nothing_expires_until_a_jump_is_confirmed() {
 fn data_from_a_backward_jump_keeps_its_age() {
     let clock = Clock::new();
     let node = node_with(&clock).with("log.message.timestamp.type", "LogAppendTime");
-    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     create_topic(client, "sized", 1, &[("retention.bytes", "0")]);
     create_topic(client, "kept", 1, &[]);
@@ -287,7 +292,8 @@ fn timestamps_follow_a_corrected_clock() {
 #[ignore = "needs ten seconds; run ./test full"]
 fn new_records_expire_after_a_night_of_downtime() {
     let mut cluster = start_with_error(-8 * HOUR);
-    let (bootstrap, first) = (&cluster.bootstrap(), &cluster.bootstrap_of(1));
+    let bootstrap = &cluster.bootstrap();
+    let first = &cluster.bootstrap_of(1);
     let set_retention = |topic: &str, seconds: i64| {
         let ms = (seconds * 1_000).to_string();
         configs::set(&mut Client::connect(first), (TOPIC, topic), &[("retention.ms", &ms)]);
@@ -320,7 +326,8 @@ fn compaction_spares_correct_timestamps_while_the_clock_is_ahead() {
     let clock = Clock::new();
     let node = node_with(&clock);
     clock.set(-300);
-    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     let compact =
         [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
@@ -347,7 +354,8 @@ fn correct_timestamps_survive_a_restart_with_a_wrong_clock() {
     let clock = Clock::new();
     let node = node_with(&clock);
     clock.set(-300);
-    let (broker, bootstrap) = (node.start(), &node.bootstrap());
+    let broker = node.start();
+    let bootstrap = &node.bootstrap();
     create_topic(&mut Client::connect(bootstrap), "sized", 1, &[("retention.bytes", "0")]);
     for topic in ["correct", "ahead"] {
         create_topic(&mut Client::connect(bootstrap), topic, 1, &[("retention.ms", "1")]);
@@ -371,7 +379,8 @@ fn correct_timestamps_survive_a_restart_with_a_wrong_clock() {
 fn postponement_ends_despite_restarts() {
     let clock = Clock::new();
     let node = node_with(&clock).with("barnabas.clock.confirm.ms", "1500");
-    let (mut broker, bootstrap) = (node.start(), &node.bootstrap());
+    let mut broker = node.start();
+    let bootstrap = &node.bootstrap();
     create_topic(&mut Client::connect(bootstrap), "old", 1, &[]);
     PartitionClient::new(bootstrap, "old").write(&[Record::new("x")]);
     wait_for_saved_time(&node.data());

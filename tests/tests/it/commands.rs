@@ -41,7 +41,8 @@ pub(crate) fn run_cli_until(bootstrap: &str, args: &str, text: &str) -> String {
 
 /// Removes the time lag from tables and JSON, and the cause next to it, because they vary and Kafka does not report them.
 fn without_time_lag(output: &str) -> String {
-    let (mut kept, mut column) = (String::new(), None);
+    let mut kept = String::new();
+    let mut column = None;
     for line in output.split_inclusive('\n').filter(|line| !line.contains("  \"time_lag_ms\"")) {
         column = line.find("TIME LAG").map(|start| (start, line.find("MEMBER"))).or(column);
         match column.filter(|(start, _)| *start < line.len()) {

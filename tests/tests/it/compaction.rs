@@ -150,7 +150,8 @@ fn decoded(files: &BTreeMap<String, Vec<u8>>) -> Vec<String> {
             let batch = batch.unwrap();
             batch.view().verify_checksum().unwrap();
             let mut header = *batch.header();
-            (header.crc, header.batch_length) = (0, 0);
+            header.crc = 0;
+            header.batch_length = 0;
             lines.push(format!("{header:?}"));
             let records = batch.view().plain_records(1 << 20).unwrap();
             lines.extend(records.iter().map(|record| format!("{:?}", record.unwrap())));
@@ -185,14 +186,16 @@ fn convert_snapshots(dir: &Path) {
 /// and once more.
 fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     let directory = tempfile::tempdir().unwrap();
-    let (ours, kafkas) = (directory.path().join("ours"), directory.path().join("kafkas"));
+    let ours = directory.path().join("ours");
+    let kafkas = directory.path().join("kafkas");
     std::fs::create_dir_all(&ours).unwrap();
     let manager = open(&ours);
     let log = manager.get_or_create(&partition(), Uuid::ONE, config(), Placement::Any).unwrap();
     lead_alone(&log, 3);
     produce(&log, seed, codecs);
     assert!(manager.close(1));
-    let (ours_log, kafkas_log) = (ours.join("compacted-0"), kafkas.join("compacted-0"));
+    let ours_log = ours.join("compacted-0");
+    let kafkas_log = kafkas.join("compacted-0");
     copy(&ours_log, &kafkas_log);
     drop((log, manager));
     convert_snapshots(&ours_log);
@@ -202,7 +205,8 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     lead_alone(&log, 3);
     let is_plain = codecs == [Compression::None];
     let mut dropped = Vec::new();
-    let (early, late) = (DAY_MS / 4, DAY_MS / 4 + RETENTION_MS);
+    let early = DAY_MS / 4;
+    let late = DAY_MS / 4 + RETENTION_MS;
     for (dirty, after_ms) in [(clean, early), (0, late), (0, late + 1)] {
         let now_ms = START_MS + after_ms;
         let context = format!("seed {seed}, from {dirty}, {after_ms} ms after the start");
@@ -224,7 +228,8 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
                 files.retain(|name, _| !name.starts_with(&format!("{active:020}")));
                 files
             };
-            let (a, b) = (indexes(&ours_log), indexes(&kafkas_log));
+            let a = indexes(&ours_log);
+            let b = indexes(&kafkas_log);
             let names =
                 |files: &BTreeMap<String, Vec<u8>>| files.keys().cloned().collect::<Vec<_>>();
             assert_eq!(names(&a), names(&b), "{context}");

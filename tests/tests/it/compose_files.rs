@@ -32,7 +32,8 @@ impl Service {
     /// Creates a service that sets its address with the variables of Kafka 2.
     fn new(variables: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (port, http) = (free_port(), format!("127.0.0.1:{}", free_port()));
+        let port = free_port();
+        let http = format!("127.0.0.1:{}", free_port());
         let mut all = vec![
             format!("KAFKA_LOG_DIRS={}/data", directory.path().display()),
             format!("BARNABAS_HTTP_LISTENERS=http://{http}"),
@@ -72,7 +73,8 @@ impl Service {
     /// Returns the sorted topics as `name:partitions:replicas`.
     fn topics(&self) -> Vec<String> {
         let describe = |topic: &metadata::MetadataResponseTopic| {
-            let (name, partitions) = (topic.name.as_deref().unwrap(), &topic.partitions);
+            let name = topic.name.as_deref().unwrap();
+            let partitions = &topic.partitions;
             format!("{name}:{}:{}", partitions.len(), partitions[0].replica_nodes.len())
         };
         let mut topics: Vec<String> = self.metadata().topics.iter().map(describe).collect();
@@ -279,7 +281,8 @@ fn advertises_the_legacy_host_and_port_unless_listeners_are_set() {
 #[test]
 fn cub_waits_for_the_brokers() {
     let service = Service::new(&[]);
-    let (cub, address) = (service.directory.path().join("cub"), &service.address);
+    let cub = service.directory.path().join("cub");
+    let address = &service.address;
     std::os::unix::fs::symlink(barnabas_binary(), &cub).unwrap();
     let output = service.run("cub kafka-ready 1 1").failed();
     assert_contains(&output, &["expected 1 broker(s) within 1 s"]);
@@ -310,7 +313,8 @@ fn an_unwritable_volume_names_the_variable_the_user_and_the_fix() {
         std::fs::set_permissions(volume, std::fs::Permissions::from_mode(0o700)).unwrap();
         assert_eq!(status.code(), Some(1), "{}", process.output());
         let user = user.as_raw();
-        let (named, fix) = (format!("user ID {user} "), format!("chown -R {user}:"));
+        let named = format!("user ID {user} ");
+        let fix = format!("chown -R {user}:");
         assert_contains(&process.output(), &["KAFKA_LOG_DIRS", "log.dirs", &named, &fix]);
     }
 }

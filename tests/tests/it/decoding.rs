@@ -47,7 +47,8 @@ fn start_registry(respond: impl Fn(&str) -> Value + Send + 'static) -> String {
 
 /// Encodes a length-delimited Protobuf field.
 fn delimited(number: u8, bytes: &[u8]) -> Vec<u8> {
-    let (mut field, mut length) = (vec![number << 3 | 2], bytes.len());
+    let mut field = vec![number << 3 | 2];
+    let mut length = bytes.len();
     while length > 0x7f {
         field.push(length.to_le_bytes()[0] | 0x80);
         length >>= 7;
@@ -67,7 +68,8 @@ fn protobuf_schema(parts: &[Vec<u8>]) -> Value {
 fn conflicting_protobuf_schema(id: &str) -> Value {
     let field =
         |name: &[u8]| delimited(2, &[&delimited(1, name)[..], &[0x18, 1, 0x28, 5]].concat());
-    let (fields, range) = (field(b"a").repeat(1_000), [0x08, 0, 0x10, 9]);
+    let fields = field(b"a").repeat(1_000);
+    let range = [0x08, 0, 0x10, 9];
     let value = delimited(2, &delimited(1, b"V"));
     let enumeration = [delimited(1, b"E"), value.repeat(1_000), delimited(4, &range).repeat(1_000)];
     match id {
@@ -329,7 +331,8 @@ fn consume_streams_a_large_batch() {
 fn values_match_confluents_serializers_in_both_directions() {
     let fixture: Value =
         serde_json::from_str(include_str!("../../fixtures/confluent.json")).unwrap();
-    let (responses, cases) = (fixture["responses"].clone(), fixture["cases"].as_array().unwrap());
+    let responses = fixture["responses"].clone();
+    let cases = fixture["cases"].as_array().unwrap();
     let registry = start_registry(move |path| responses[path].clone());
     let node = Node::new();
     let broker = node.start();

@@ -69,7 +69,8 @@ fn log_append_time_never_decreases_under_concurrent_producers() {
     let orders: [&[i32]; 4] = [&[0], &[1, 2, 3, 4, 5, 6, 7, 0], &[0, 1], &[7, 6, 5, 4, 0]];
     thread::scope(|scope| {
         for partitions in orders {
-            let (mut client, request) = (Client::connect(&address), records(TOPIC, partitions, 10));
+            let mut client = Client::connect(&address);
+            let request = records(TOPIC, partitions, 10);
             scope.spawn(move || (0..2_000).for_each(|_| append(&mut client, &request)));
         }
     });

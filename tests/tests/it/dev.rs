@@ -167,8 +167,10 @@ fn outlives_the_thread_that_started_it() {
 fn removes_only_abandoned_directories_at_startup() {
     let tmp = tempdir().unwrap();
     let start = || Process::start("dev", &mut dev(&tmp, ""));
-    let (running, mut killed) = (start(), start());
-    let (running_ready, killed_ready) = (ready(&running, 0), ready(&killed, 0));
+    let running = start();
+    let mut killed = start();
+    let running_ready = ready(&running, 0);
+    let killed_ready = ready(&killed, 0);
     let children = format!("/proc/{0}/task/{0}/children", killed.pid());
     kill_process(pid(std::fs::read_to_string(children).unwrap()), Signal::KILL).unwrap();
     killed.kill();

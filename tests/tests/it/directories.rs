@@ -137,7 +137,8 @@ fn leader(client: &mut Client, partition: i32) -> (i16, i32, Vec<i32>) {
 /// Starts the node twice with directory `b` replaced by `spoil`, then once with the original.
 fn check_failed_directory(spoil: impl Fn(&Path)) {
     let (node, in_b) = filled();
-    let (b, saved) = (node.scratch().join("b"), node.scratch().join("away"));
+    let b = node.scratch().join("b");
+    let saved = node.scratch().join("away");
     fs::rename(&b, &saved).expect("the node has stopped");
     spoil(&b);
     for start in 1..=2 {

@@ -89,7 +89,8 @@ impl Drop for SetOnDrop<'_> {
 /// Runs `work` while partition 0 of each topic keeps moving to the next directory on each broker. `work` gets the
 /// number of completed moves.
 fn while_moving(brokers: &[String], topics: &[&str], work: impl FnOnce(&AtomicUsize)) {
-    let (is_done, moves) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let is_done = AtomicBool::new(false);
+    let moves = AtomicUsize::new(0);
     let keep_moving = |broker: &str, topic: &str| {
         let mut last = None;
         wait_until("the test ends", || {
@@ -116,7 +117,8 @@ fn while_moving(brokers: &[String], topics: &[&str], work: impl FnOnce(&AtomicUs
 fn cli_lists_moves_cancels_and_empties_directories() {
     let http = format!("127.0.0.1:{}", free_port());
     let mut node = node().with("barnabas.http.listeners", &format!("http://{http}"));
-    let (broker, address) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let address = node.bootstrap();
     let cli = |args: &str| run_cli(&address, &format!("cluster log-dirs {args}"));
     let client = &mut Client::connect(&address);
     set_for_all_brokers(client, RATE_KEY, "1");
@@ -181,7 +183,8 @@ fn cli_lists_moves_cancels_and_empties_directories() {
 #[test]
 fn no_record_is_lost_under_load_with_compaction_and_kill_9() {
     let node = node().with("log.cleaner.backoff.ms", "10");
-    let (mut broker, address) = (node.start(), node.bootstrap());
+    let mut broker = node.start();
+    let address = node.bootstrap();
     let client = &mut Client::connect(&address);
     let small = ("internal.segment.bytes", "1100000");
     create_topic(client, "plain", 1, &[small]);

@@ -55,7 +55,8 @@ fn copies_exactly_once_despite_kills_and_protocol_changes() {
     let bootstrap = node.bootstrap();
     let broker = node.start();
     create_topics(&bootstrap);
-    let (mut fed, count) = (0, 5 * STEP_RECORDS);
+    let mut fed = 0;
+    let count = 5 * STEP_RECORDS;
     let mut classic = copy(&bootstrap, count, "classic");
     feed_and_wait(&bootstrap, &classic, &mut fed);
     let mut newer = copy(&bootstrap, count - STEP_RECORDS, "consumer");

@@ -73,7 +73,8 @@ fn fields(output: &str, first: &str) -> Vec<BTreeMap<String, String>> {
 
 /// Asserts that the fields `names` are equal in both outputs, and returns the number of compared lines.
 fn compare(ours: &str, kafkas: &str, first: &str, names: &[&str]) -> usize {
-    let (ours, kafkas) = (fields(ours, first), fields(kafkas, first));
+    let ours = fields(ours, first);
+    let kafkas = fields(kafkas, first);
     assert_eq!(ours.len(), kafkas.len());
     for (ours, kafkas) in ours.iter().zip(&kafkas) {
         for name in names {
@@ -274,7 +275,8 @@ fn storage_info_shows_features_without_modifying_files() {
         let before = state_of(&node.data());
         let (text, json) = info(&node);
         assert!(state_of(&node.data()) == before, "files changed");
-        let (text, json) = (text.ok(), json.ok());
+        let text = text.ok();
+        let json = json.ok();
         assert!(
             text.contains(
                 "features       barnabas.version 1, group.version 1, metadata.version 33, share.version 2, \
@@ -294,7 +296,8 @@ fn storage_info_shows_features_without_modifying_files() {
     std::fs::write(&checkpoint, "half").unwrap();
     let before = state_of(&node.data());
     let (text, json) = info(&node);
-    let (text, json) = (text.failed(), json.failed());
+    let text = text.failed();
+    let json = json.failed();
     assert!(text.contains("features       cannot be read\n"), "{text}");
     let expected =
         format!("{} is corrupt: 00000000000000099999-0000000001.checkpoint: ", metadata.display());

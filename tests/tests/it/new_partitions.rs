@@ -150,7 +150,8 @@ fn manual_assignment_with_reset_none_starts_a_new_partition() {
         wait_until("a commit", || consumer.commit(&offsets, CommitMode::Sync).ok());
         consumer
     };
-    let (all, _some) = (commit("all", 0..2), commit("some", 0..1));
+    let all = commit("all", 0..2);
+    let _some = commit("some", 0..1);
     grow(client, 3);
     produce(client, 2);
     let mut added = TopicPartitionList::new();
@@ -181,7 +182,8 @@ fn config_restores_kafkas_behaviour() {
 #[ignore = "needs Java; run ./test full"]
 fn a_streams_group_skips_nothing_and_kafkas_tools_read_the_offsets() {
     let node = Node::new().with("offsets.topic.num.partitions", "1");
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let client = &mut Client::connect(&bootstrap);
     let _ = create_topic(client, TOPIC, 1, &[]);
     wait_for_coordinator(client, GROUP_KEY_TYPE, "idle");

@@ -14,7 +14,8 @@ mod text;
 /// Runs the Java program and returns its output file.
 fn java(mode: &str, input: Option<&[u8]>) -> String {
     let directory = tempfile::tempdir().unwrap();
-    let (from, to) = (directory.path().join("in"), directory.path().join("out"));
+    let from = directory.path().join("in");
+    let to = directory.path().join("out");
     let mut command = Command::new("java");
     command
         .args(["-cp", &kafka_libs()])

@@ -47,7 +47,8 @@ fn consume(node: &Node) -> Vec<String> {
     assignment.add_partition_offset(TOPIC, 0, Offset::Beginning).expect("a valid offset");
     consumer.assign(&assignment).expect("an assignment");
     let deadline = Instant::now() + TEST_TIMEOUT;
-    let (mut values, mut position) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut position = 0;
     while position < end {
         assert!(Instant::now() < deadline, "read only to {position} of {end}");
         if let Some(message) = consumer.poll(TEST_TIMEOUT) {

@@ -88,7 +88,8 @@ fn written(session: &mut Session, topic: &str) -> Vec<String> {
             format!("{time} {:?} {}", record.key, record.value.map_or(0, <[u8]>::len))
         });
         let records: Vec<String> = records.collect();
-        let (from, to) = (header.base_offset, header.last_offset());
+        let from = header.base_offset;
+        let to = header.last_offset();
         format!("{from}..={to} {:?} base {} {records:?}", header.attributes, header.base_timestamp)
     };
     split_batches(bytes).map(|batch| describe(batch.expect("a batch"))).collect()

@@ -50,7 +50,8 @@ fn every_record_is_accepted_once_or_sent_to_the_dlq() {
 #[test]
 fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
     let node = Node::new().with(ADAPTIVE_ACQUISITION, "false");
-    let (broker, bootstrap) = (node.start(), &node.bootstrap());
+    let broker = node.start();
+    let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     create_topic(client, "jobs", 1, &[]);
     start_from_earliest(client, "jobs");
@@ -86,7 +87,8 @@ fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
 #[test]
 fn a_member_starts_with_one_record_unless_adaptive_acquisition_is_off() {
     let node = Node::new();
-    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     let mut join = |topic, is_adaptive| {
         create_topic(client, topic, 1, &[]);
@@ -173,7 +175,8 @@ fn dlq_write_waits_for_an_offline_topic() {
 #[test]
 fn limits_of_the_dlq_topic_drop_no_dlq_record() {
     let node = Node::new();
-    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     create_topic(client, "jobs", 1, &[]);
     let tiny = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "100")];

@@ -15,8 +15,8 @@ fn libtest(arguments: &[&str]) -> String {
 
 #[test]
 fn exactly_the_ecosystem_tests_name_that_command() {
-    let (ecosystem, ignored) =
-        (libtest(&["--list", "ecosystem::"]), libtest(&["--list", "--ignored"]));
+    let ecosystem = libtest(&["--list", "ecosystem::"]);
+    let ignored = libtest(&["--list", "--ignored"]);
     // Libtest prints a reason only in a run, not in a list.
     let mut arguments = vec!["--exact"];
     arguments.extend(ignored.lines().filter_map(|line| line.strip_suffix(": test")));

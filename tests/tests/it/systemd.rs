@@ -23,7 +23,8 @@ fn supervised(node: Node) -> (Node, UnixDatagram) {
 fn receive_until(socket: &UnixDatagram, text: &str) -> Vec<String> {
     let deadline = std::time::Instant::now() + TEST_TIMEOUT;
     socket.set_read_timeout(Some(TEST_TIMEOUT)).expect("the timeout is not zero");
-    let (mut received, mut buffer) = (Vec::new(), [0; 4096]);
+    let mut received = Vec::new();
+    let mut buffer = [0; 4096];
     while let Ok(length) = socket.recv(&mut buffer)
         && std::time::Instant::now() < deadline
     {

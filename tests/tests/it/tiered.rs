@@ -196,7 +196,8 @@ fn records_of(fetched: &fetch::PartitionData) -> Vec<(i64, Vec<u8>)> {
 fn assert_records(client: &mut Client, partition: Partition<'_>, offsets: Range<i64>) {
     let mut next = offsets.start;
     wait_until(&format!("{partition:?} is read up to {}", offsets.end), || {
-        let (wanted, fetched) = (next..offsets.end, fetch_at(client, partition, next));
+        let wanted = next..offsets.end;
+        let fetched = fetch_at(client, partition, next);
         if next == offsets.start && fetched.error_code == ErrorCode::NotLeaderOrFollower.code() {
             return None;
         }

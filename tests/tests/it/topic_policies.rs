@@ -71,7 +71,8 @@ fn replace_configs(
 #[test]
 fn a_policy_checks_each_way_to_create_or_change_a_topic() {
     let node = Node::new();
-    let (mut broker, bootstrap) = (node.start(), node.bootstrap());
+    let mut broker = node.start();
+    let bootstrap = node.bootstrap();
     let mut client = Client::connect(&bootstrap);
     set_documented_policy(&bootstrap);
     let _ = create_topic(&mut client, "shop.carts", 1, &[("retention.ms", "3600000")]);
@@ -133,7 +134,8 @@ fn a_policy_checks_each_way_to_create_or_change_a_topic() {
 #[test]
 fn replacing_all_configs_keeps_those_that_kafka_does_not_have() {
     let node = Node::new();
-    let (_broker, bootstrap) = (node.start(), node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = node.bootstrap();
     let mut client = Client::connect(&bootstrap);
     let own = ["barnabas.schema.validation.mode", "confluent.value.subject.name.strategy"];
     let strategy = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
@@ -160,7 +162,8 @@ fn replacing_all_configs_keeps_those_that_kafka_does_not_have() {
 #[test]
 fn a_forbidden_initial_topic_does_not_prevent_startup() {
     let node = Node::new();
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     set_documented_policy(&bootstrap);
     broker.stop();
     let node = node.with("barnabas.create.topics", "typo:1:1,shop.orders:1:1");
@@ -173,7 +176,8 @@ fn a_forbidden_initial_topic_does_not_prevent_startup() {
 #[test]
 fn existing_violations_are_reported_and_do_not_block_other_changes() {
     let (node, http) = node_with_console();
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let mut client = Client::connect(&bootstrap);
     set_documented_policy(&bootstrap);
     configs::set_for_all_brokers(&mut client, "barnabas.policy.teams.mode", "warn");
@@ -237,7 +241,8 @@ fn a_rejected_plan_moves_no_partition() {
 #[test]
 fn only_an_explicit_change_removes_deletion_protection() {
     let (node, http) = node_with_console();
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let mut client = Client::connect(&bootstrap);
     let topic_id = try_create_topic(&mut client, "orders", 1, &[(PROTECTION, "true")]).topic_id;
     assert_eq!(replace_configs(&mut client, "orders", "-1", false), 0);
@@ -268,7 +273,8 @@ fn only_an_explicit_change_removes_deletion_protection() {
 #[ignore = "needs Java; run ./test full"]
 fn kafka_topics_cannot_delete_a_protected_topic() {
     let node = Node::new();
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let _ = create_topic(&mut Client::connect(&bootstrap), "orders", 1, &[(PROTECTION, "true")]);
     let output =
         run("kafka-topics", &format!("--bootstrap-server {bootstrap} --delete --topic orders"))
@@ -280,7 +286,8 @@ fn kafka_topics_cannot_delete_a_protected_topic() {
 #[test]
 fn a_read_only_topic_delays_producers_and_lets_transactions_end() {
     let node = Node::new().with("transaction.state.log.num.partitions", "1");
-    let (_broker, address) = (node.start(), node.bootstrap());
+    let _broker = node.start();
+    let address = node.bootstrap();
     let _ = cli(&address, "topic create orders").ok();
     let client = &mut Client::connect(&address);
     let mut producer = Producer::start(client, "app");

@@ -77,7 +77,8 @@ fn latest(client: &mut Client, isolation_level: i8) -> i64 {
 
 /// Returns the offsets that a consumer would deliver from the whole log. It filters aborted transactions like Kafka's.
 fn consumed(client: &mut Client, isolation_level: i8) -> Vec<i64> {
-    let (mut offset, mut seen) = (0, Vec::new());
+    let mut offset = 0;
+    let mut seen = Vec::new();
     loop {
         let request = request(TOPIC, Uuid::ZERO, offset, isolation_level, 1_000_000);
         let mut response = client.call(12, &request);

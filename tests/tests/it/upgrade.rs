@@ -63,7 +63,8 @@ struct FixtureNode {
 impl FixtureNode {
     /// Creates a node without data, whose clock shows `time` now.
     fn new(time: i64) -> Self {
-        let (clock, sources) = (Clock::new(), Sources::default());
+        let clock = Clock::new();
+        let sources = Sources::default();
         clock.set(time - now_ms() / 1000);
         let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
         let mut node = script::configured(secured.node(), &clock)
@@ -135,7 +136,8 @@ fn current_fixture() -> PathBuf {
 }
 
 fn unpack_all(release: &Path) -> TempDir {
-    let (directory, mut tar) = (tempfile::tempdir().unwrap(), Command::new("tar"));
+    let directory = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(release.join(ARCHIVE)).arg("-C").arg(directory.path());
     let _ = output_of(&mut tar, "").ok();
     directory

@@ -116,7 +116,8 @@ fn violations(manifest: &str) -> Vec<String> {
 
 #[test]
 fn every_crate_is_in_the_table() {
-    let (graph, lock_file) = (reachable(), read("Cargo.lock"));
+    let graph = reachable();
+    let lock_file = read("Cargo.lock");
     let packages = lock_file.split("[[package]]").skip(1);
     let local = packages.filter(|entry| !entry.contains("\nsource = ")).map(package_name);
     let missing: Vec<_> = local.filter(|name| !graph.contains_key(name)).collect();

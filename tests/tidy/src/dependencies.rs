@@ -69,7 +69,8 @@ fn package_files(directory: &str) -> Vec<String> {
 
 #[test]
 fn every_dependency_is_used() {
-    let (mut offenders, mut manifests) = (Vec::new(), String::new());
+    let mut offenders = Vec::new();
+    let mut manifests = String::new();
     for directory in crates::directories().chain([FUZZ]) {
         let manifest = manifest(directory);
         let unused = unused(&manifest, &package_files(directory));

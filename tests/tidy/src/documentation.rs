@@ -78,7 +78,8 @@ fn anchors(page: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for heading in prose(page).filter(|line| line.starts_with('#')) {
         let first = anchor(heading.trim_start_matches('#'));
-        let (mut candidate, mut repetitions) = (first.clone(), 0);
+        let mut candidate = first.clone();
+        let mut repetitions = 0;
         while !found.insert(candidate) {
             repetitions += 1;
             candidate = format!("{first}-{repetitions}");
@@ -202,7 +203,8 @@ fn test_names() -> BTreeSet<&'static str> {
 fn every_protection_names_two_existing_tests() {
     let page = read("docs/operate/protections.md");
     let (protections, tests) = page.split_once("\n## Tests\n").unwrap();
-    let (protections, tests) = (protection_rows(protections), protection_rows(tests));
+    let protections = protection_rows(protections);
+    let tests = protection_rows(tests);
     assert!(protections.len() > 30, "only {} protections were found", protections.len());
     let titles =
         protections.iter().filter_map(|row| row[0].trim_start_matches('[').split(']').next());

@@ -18,7 +18,9 @@ impl Token<'_> {
 
 /// Splits source code into tokens, without white space and comments.
 pub(super) fn tokenize(source: &str) -> Vec<Token<'_>> {
-    let (mut tokens, mut rest, mut line) = (Vec::new(), source, 1);
+    let mut tokens = Vec::new();
+    let mut rest = source;
+    let mut line = 1;
     while !rest.is_empty() {
         let (text, after) = rest.split_at(token_length(rest));
         if !matches!(text.as_bytes(), [b' ' | b'\t' | b'\r' | b'\n', ..] | [b'/', b'/' | b'*', ..])
@@ -70,7 +72,8 @@ pub(super) fn starts_with(tokens: &[Token<'_>], texts: &[&str]) -> bool {
 /// Returns the tokens outside of `#[cfg(test)]` items.
 pub(super) fn product_code(source: &str) -> Vec<Token<'_>> {
     let tokens = tokenize(source);
-    let (mut kept, mut rest) = (Vec::new(), &tokens[..]);
+    let mut kept = Vec::new();
+    let mut rest = &tokens[..];
     while let Some(first) = rest.first() {
         let mut length = 1;
         if starts_with(rest, &["#", "[", "cfg", "(", "test"])
@@ -87,7 +90,8 @@ pub(super) fn product_code(source: &str) -> Vec<Token<'_>> {
 
 /// Returns the number of tokens in the first item, field or statement, including its attributes.
 fn item_length(tokens: &[Token<'_>]) -> usize {
-    let (mut depth, mut is_generic) = (0, false);
+    let mut depth = 0;
+    let mut is_generic = false;
     for (index, token) in tokens.iter().enumerate() {
         match token.text {
             "(" | "[" | "{" => depth += 1,

@@ -83,7 +83,8 @@ impl Crate {
         let tokens = product_code(source);
         // For each open brace, whether it starts an inline module.
         let mut braces = Vec::new();
-        let (mut children, mut rest) = (Vec::new(), &tokens[..]);
+        let mut children = Vec::new();
+        let mut rest = &tokens[..];
         while let Some((token, after)) = rest.split_first() {
             let is_path = matches!(token.text, "crate" | "super") && starts_with(after, &["::"]);
             if is_path || token.text == "use" {

@@ -69,7 +69,8 @@ impl Report {
         if let Err(error) = result {
             let _ = writeln!(text, "{error}");
         }
-        let (outcome, seconds) = (if result.is_ok() { "ok" } else { "FAILED" }, self.seconds());
+        let outcome = if result.is_ok() { "ok" } else { "FAILED" };
+        let seconds = self.seconds();
         text + &format!(
             "{outcome}: {passed} passed, {failed} failed, {not_run} not run, in {seconds} s\n"
         )

@@ -104,7 +104,8 @@ impl Shell {
         let mut child = command.stdout(writer).spawn()?;
         // The output ends only when `command` has released its ends of the pipe.
         command.stdout(Stdio::null()).stderr(Stdio::null());
-        let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
+        let mut reader = BufReader::new(reader);
+        let mut line = Vec::new();
         while reader.read_until(b'\n', &mut line)? > 0 {
             self.report.observe(&String::from_utf8_lossy(&line));
             self.print(&line);

@@ -177,7 +177,8 @@ impl Trust {
         let own = self.now.offset();
         let mut all: Vec<i64> = peers.iter().map(|it| it.system).chain([own]).collect();
         all.sort_unstable();
-        let (low, high) = (*all.get(peers.len() / 2)?, *all.get(all.len() / 2)?);
+        let low = *all.get(peers.len() / 2)?;
+        let high = *all.get(all.len() / 2)?;
         let ClockReading { earliest_ms, latest_ms, .. } = self.reading(0);
         let plausible = earliest_ms - TOLERANCE_MS..=latest_ms + TOLERANCE_MS;
         let nearest = Some(own.clamp(low, high)).filter(|offset| !agree(*offset, own));

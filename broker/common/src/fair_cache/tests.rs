@@ -28,7 +28,8 @@ fn rejected() -> Admission<u32> {
 #[test]
 fn principals_converge_to_equal_shares_of_either_limit() {
     for (bytes, capacity) in [(1_000, 100), (100_000, 10)] {
-        let (mut cache, mut keys) = (Cache::new(LIMITS), 0..);
+        let mut cache = Cache::new(LIMITS);
+        let mut keys = 0..;
         let mut fill = |user| {
             keys.by_ref()
                 .take_while(|key| insert(&mut cache, user, *key, bytes, 0).is_granted)
@@ -58,7 +59,8 @@ fn a_large_request_evicts_nothing_from_smaller_owners() {
     assert_eq!(insert(&mut cache, "a", 0, 400_000, 0), granted(&[]));
     assert_eq!(insert(&mut cache, "b", 1, 700_000, 0), rejected());
     assert_eq!(insert(&mut cache, "b", 1, 1_000, 0), granted(&[]));
-    let (a, b) = (Principal::user("a"), Principal::user("b"));
+    let a = Principal::user("a");
+    let b = Principal::user("b");
     assert_eq!(cache.resize(&b, &1, 700_000, 0), rejected());
     assert_eq!(cache.bytes.total(), 401_000);
     assert_eq!(cache.resize(&b, &1, 590_000, 0), granted(&[]));
@@ -79,7 +81,8 @@ fn a_new_entry_can_replace_the_oldest_entry_of_its_owner() {
 
 #[test]
 fn another_principal_cannot_use_replace_or_remove_an_entry() {
-    let (mut cache, other) = (Cache::new(LIMITS), Principal::user("b"));
+    let mut cache = Cache::new(LIMITS);
+    let other = Principal::user("b");
     assert_eq!(insert(&mut cache, "a", 0, 1_000, 0), granted(&[]));
     assert_eq!(insert(&mut cache, "b", 0, 1_000, 0), rejected());
     assert_eq!(cache.resize(&other, &0, 0, 0), rejected());

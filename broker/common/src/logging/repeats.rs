@@ -266,7 +266,8 @@ mod tests {
 
     #[test]
     fn equal_lines_become_one_and_a_count() {
-        let (seen, shared) = (Seen::default(), Arc::new(FilterState::default()));
+        let seen = Seen::default();
+        let shared = Arc::new(FilterState::default());
         let repeats = RepeatFilter(Arc::clone(&shared));
         let subscriber = tracing_subscriber::registry().with(seen.clone()).with(repeats);
         let before = Instant::now();
@@ -299,7 +300,8 @@ mod tests {
 
     #[test]
     fn noisy_client_does_not_hide_others() {
-        let (seen, shared) = (Seen::default(), Arc::new(FilterState::default()));
+        let seen = Seen::default();
+        let shared = Arc::new(FilterState::default());
         let subscriber =
             tracing_subscriber::registry().with(seen.clone()).with(RepeatFilter(shared));
         let deny = |name: &str, resource: usize| {
@@ -323,7 +325,8 @@ mod tests {
 
     #[test]
     fn many_addresses_and_long_names_do_not_flood_the_log() {
-        let (seen, shared) = (Seen::default(), Arc::new(FilterState::default()));
+        let seen = Seen::default();
+        let shared = Arc::new(FilterState::default());
         let subscriber =
             tracing_subscriber::registry().with(seen.clone()).with(RepeatFilter(shared));
         let log = |principal, host: u8, text: &str| {

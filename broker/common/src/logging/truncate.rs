@@ -96,7 +96,8 @@ mod tests {
     fn long_text_keeps_both_ends() {
         let longest = "a".repeat(HEAD_BYTES + TAIL_BYTES);
         assert_eq!(truncated(&longest), longest);
-        let (head, tail) = ("a".repeat(HEAD_BYTES), "a".repeat(TAIL_BYTES - 1));
+        let head = "a".repeat(HEAD_BYTES);
+        let tail = "a".repeat(TAIL_BYTES - 1);
         assert_eq!(
             truncated(format_args!("{longest}z")),
             format!("{head}[1 bytes omitted]{tail}z")

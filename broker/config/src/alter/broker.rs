@@ -169,7 +169,8 @@ const THREADS: [&str; 10] = [
 /// Checks that a thread count is at least half and at most double its current value, as Kafka does.
 fn check_threads(name: &str, current: i64, requested: i64) -> Result<(), AlterConfigError> {
     let is_cleaner = name == "log.cleaner.threads";
-    let (fewer, more) = (requested < current / 2, requested > current.saturating_mul(2));
+    let fewer = requested < current / 2;
+    let more = requested > current.saturating_mul(2);
     let (cleaners, others) = match requested {
         _ if requested == current => return Ok(()),
         0 if is_cleaner => {
@@ -209,7 +210,8 @@ fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterConfi
     let value = value.map_err(|invalid| InvalidRequest(invalid.message))?;
     let changed = Some(value.to_string().as_str()) != key.default;
     if key.kind == ConfigType::Class && changed {
-        let (name, reason) = (key.name, format!("Class {text} could not be found."));
+        let name = key.name;
+        let reason = format!("Class {text} could not be found.");
         return Err(InvalidRequest(format!(
             "Invalid value {text} for configuration {name}: {reason}"
         )));

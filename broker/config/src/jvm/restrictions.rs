@@ -126,7 +126,8 @@ fn require_revocation_lists(config: &BrokerConfig) -> Result<(), ConfigError> {
 
 /// Returns warnings about properties that apply to fewer of this node's connections than in Kafka.
 pub(crate) fn scope_warnings(config: &BrokerConfig) -> Vec<String> {
-    let (jvm, mut warnings) = (config.jvm(), Vec::new());
+    let jvm = config.jvm();
+    let mut warnings = Vec::new();
     let uses_https = config.tier.is_some() || config.sasl.oauth().next().is_some();
     if uses_https
         && (jvm.is_true(REVOCATION) || jvm.algorithms != super::AlgorithmPolicy::default())

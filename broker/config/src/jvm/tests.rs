@@ -119,7 +119,8 @@ fn disabled_algorithms_are_enforced_or_prevent_startup() {
         loaded.map(|loaded| loaded.config.jvm().algorithms.clone())
     };
     let usual = "TLSv1, ECDH, DHE_RSA, TLS_RSA_*, DH keySize < 2048, RSA keySize < 2048, SHA1 jdkCA & usage TLSServer";
-    let (usual, strict) = (policy(usual).unwrap(), policy("TLSv1.2, AES_128_GCM, SHA1").unwrap());
+    let usual = policy(usual).unwrap();
+    let strict = policy("TLSv1.2, AES_128_GCM, SHA1").unwrap();
     for name in ["TLSv1.2", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"] {
         assert!(usual.allows(name) && !strict.allows(name), "{name}");
     }

@@ -125,7 +125,8 @@ fn refresh(options: &Options) -> Result<JwksRefresh, OptionError> {
     let interval = options.seconds(INTERVAL, 300)?;
     let expiry = options.seconds("oauth.jwks.expiry.seconds", 360)?;
     if interval.is_zero() || interval >= expiry {
-        let (interval, expiry) = (interval.as_secs(), expiry.as_secs());
+        let interval = interval.as_secs();
+        let expiry = expiry.as_secs();
         let problem = format!(
             "is {interval}; expected a positive number below oauth.jwks.expiry.seconds ({expiry})"
         );
@@ -168,7 +169,8 @@ fn rules(options: &Options, groups: Option<GroupsClaim>) -> Result<StrimziRules,
 
 /// Reads the options `NAME.claim` and `NAME.prefix`.
 fn username(options: &Options, name: &str) -> Result<Option<UsernameClaim>, OptionError> {
-    let (option, prefix) = (format!("{name}.claim"), options.get(&format!("{name}.prefix")));
+    let option = format!("{name}.claim");
+    let prefix = options.get(&format!("{name}.prefix"));
     if options.get(&option).or(prefix).is_none() {
         return Ok(None);
     }

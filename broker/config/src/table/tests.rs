@@ -63,7 +63,8 @@ fn row_text(scope: Scope, key: &ConfigKey) -> String {
         _ => String::new(),
     };
     let internal = if key.internal { "internal" } else { "" };
-    let (scope, kind) = (scope.noun(), key.kind.name());
+    let scope = scope.noun();
+    let kind = key.kind.name();
     format!("{scope}\t{}\t{kind}\t{default}\t{valid}\t{update}\t{synonyms}\t{internal}", key.name)
 }
 

@@ -144,7 +144,8 @@ mod tests {
 
     #[tokio::test]
     async fn components_receive_every_event_in_order() {
-        let (components, events) = (Components::default(), Arc::new(Mutex::new(Vec::new())));
+        let components = Components::default();
+        let events = Arc::new(Mutex::new(Vec::new()));
         let publish = |index| {
             let mut image = MetadataImage::default();
             image.last_applied.index = index;

@@ -25,7 +25,8 @@ fn main() {
     // Cargo adds `--bench`.
     let words = std::env::args().skip(1).filter(|word| !word.starts_with('-'));
     let mut numbers = words.map(|word| word.parse().expect("a number"));
-    let (members, partitions) = (numbers.next().unwrap_or(1_000), numbers.next().unwrap_or(1_000));
+    let members = numbers.next().unwrap_or(1_000);
+    let partitions = numbers.next().unwrap_or(1_000);
     println!("{members} members, {partitions} partitions in {TOPICS} topics\n");
     println!("| assignor | subscriptions | initial, ms | after a join, ms | moved |");
     println!("|---|---|---|---|---|");

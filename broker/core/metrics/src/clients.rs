@@ -249,7 +249,8 @@ impl ClientMetrics {
 
     /// Returns how a client was throttled during the last one to two intervals, or `None` if it was not.
     pub fn throttling(&self, client_id: &str, address: IpAddr) -> Option<Throttling> {
-        let (client_id, address) = (visible_id(client_id), address.to_string());
+        let client_id = visible_id(client_id);
+        let address = address.to_string();
         let state = self.0.lock();
         let mut table = ClientTable::default();
         for interval in [&state.previous, &state.current] {
@@ -338,7 +339,8 @@ impl Connection {
 
     /// Returns the time that `throttle` adds to the current one. The throttle times of pipelined requests overlap.
     fn extend_throttle(&self, throttle: Duration) -> Duration {
-        let (now, mut until) = (Instant::now(), self.throttled_until.lock());
+        let now = Instant::now();
+        let mut until = self.throttled_until.lock();
         let start = now.max(*until);
         *until = start.max(now + throttle);
         *until - start
@@ -389,7 +391,8 @@ mod tests {
 
     #[test]
     fn rates_cover_two_intervals_and_an_idle_connection_keeps_its_row() {
-        let (metrics, start) = (ClientMetrics::default(), Instant::now());
+        let metrics = ClientMetrics::default();
+        let start = Instant::now();
         let rates = |intervals| {
             let table = metrics.rates(start + RATE_INTERVAL * intervals);
             table.rows().map(|row| (row.connections, row.bytes_in)).collect::<Vec<_>>()
@@ -409,8 +412,10 @@ mod tests {
 
     #[test]
     fn overlapping_throttle_times_count_once() {
-        let (metrics, context) = (ClientMetrics::default(), context("app"));
-        let (throttle, quota) = (RATE_INTERVAL / 4, "producer_byte_rate");
+        let metrics = ClientMetrics::default();
+        let context = context("app");
+        let throttle = RATE_INTERVAL / 4;
+        let quota = "producer_byte_rate";
         let outcome = RequestOutcome { throttle, quota, ..RequestOutcome::default() };
         (0..4).for_each(|_| metrics.record(&context, &outcome, Clock::new()));
         let address = context.connection.peer.ip();
@@ -421,7 +426,8 @@ mod tests {
 
     #[test]
     fn a_step_of_the_protocol_is_not_an_error() {
-        let (metrics, context) = (ClientMetrics::default(), context("app"));
+        let metrics = ClientMetrics::default();
+        let context = context("app");
         let failure = ErrorCode::TopicAuthorizationFailed.code();
         for error_code in [failure].into_iter().chain(PROTOCOL_STEPS) {
             let outcome = RequestOutcome { error_code, ..RequestOutcome::default() };

@@ -132,7 +132,8 @@ impl PartitionGauges<'_> {
     pub fn collect(&self, out: &mut Exposition) {
         let number = self.partition.to_string();
         let labels = [("topic", self.topic), ("partition", number.as_str())];
-        let (start, end) = (self.log_start_offset as f64, self.log_end_offset as f64);
+        let start = self.log_start_offset as f64;
+        let end = self.log_end_offset as f64;
         for (name, help, value) in [
             ("kafka_log_log_size", "Bytes of the log.", self.size as f64),
             ("kafka_log_log_logstartoffset", "First offset of the log.", start),
@@ -193,7 +194,8 @@ pub fn topic_metadata(out: &mut Exposition, topic: &TopicImage) {
         let labels = [("topic", &*topic.name), ("partition", number.as_str())];
         // Replicas that a reassignment is adding do not count as under-replicated.
         let replicas = partition.replicas.len().saturating_sub(partition.adding_replicas.len());
-        let (in_sync, leader) = (partition.isr.len(), partition.leader);
+        let in_sync = partition.isr.len();
+        let leader = partition.leader;
         for (name, help, value) in [
             ("kafka_topic_partition_in_sync_replica", "Replicas in sync.", in_sync as f64),
             ("kafka_topic_partition_replicas", "Replicas.", replicas as f64),

@@ -151,7 +151,8 @@ mod tests {
     #[test]
     fn counts_per_topic_and_in_total() {
         let metrics = TopicMetrics::default();
-        let (topic, idle) = (TopicCounters::default(), TopicCounters::default());
+        let topic = TopicCounters::default();
+        let idle = TopicCounters::default();
         metrics.produced(&topic, 2, 30);
         metrics.produce_failed(None, 4);
         metrics.fetched(&topic, 7);

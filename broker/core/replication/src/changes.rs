@@ -127,19 +127,22 @@ impl ImageTransition<'_> {
             let topic = image.topics.by_id(&partition.topic_id())?;
             topic.partition(partition.topic_partition().partition).cloned()
         };
-        let (before, now) = (registration(self.before)?, registration(self.now)?);
+        let before = registration(self.before)?;
+        let now = registration(self.now)?;
         let is_unclean = is_unclean_election(&before, &now);
         if before.leader_epoch == now.leader_epoch || now.replicas.len() <= 1 && !is_unclean {
             return None;
         }
         let cause = self.cause(&before, &now);
-        let (epoch, isr) = (now.leader_epoch, now.isr.clone());
+        let epoch = now.leader_epoch;
+        let isr = now.isr.clone();
         let end = partition.log().map(|log| log.log_end_offset());
         let partition = partition.topic_partition();
         let (level, summary) = if now.leader.is_none() {
             (Level::WARN, format!("Partition has no leader: {cause}"))
         } else if let Some(leader) = now.leader.filter(|leader| *leader != node_id) {
-            let (epoch, end) = (epoch.0, Offset::to_wire(end));
+            let epoch = epoch.0;
+            let end = Offset::to_wire(end);
             tracing::debug!(%partition, epoch, end, ?isr, "Broker {leader} is now the leader: {cause}");
             return None;
         } else if is_unclean {
@@ -149,7 +152,8 @@ impl ImageTransition<'_> {
         } else {
             (Level::INFO, format!("This broker is now the leader: {cause}"))
         };
-        let (detail, partition) = (summary.clone(), partition.clone());
+        let detail = summary.clone();
+        let partition = partition.clone();
         Some(ChangeEntry {
             level,
             summary,

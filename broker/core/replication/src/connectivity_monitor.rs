@@ -39,7 +39,8 @@ struct Probe {
 
 /// Runs until the node stops.
 pub async fn run(node: Arc<NodeContext>) {
-    let (connectivity, node_id) = (&node.connectivity, node.node_id);
+    let connectivity = &node.connectivity;
+    let node_id = node.node_id;
     let mut probes: BTreeMap<BrokerId, Probe> = BTreeMap::new();
     while !node.is_draining() {
         let image = node.image();
@@ -115,7 +116,8 @@ impl Probe {
         if self.request.as_ref().is_some_and(|request| !request.is_finished()) {
             return;
         }
-        let (node, client) = (node.clone(), self.client.clone());
+        let node = node.clone();
+        let client = self.client.clone();
         self.request = Some(tokio::spawn(async move {
             let request = api_versions::Request {
                 client_software_name: "barnabas".into(),

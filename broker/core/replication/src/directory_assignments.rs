@@ -48,7 +48,8 @@ impl DirectoryAssignments {
             && let Some(directory) = logs.directory_id(log.topic_partition())
             && directory != assigned
         {
-            let (topic_id, partition_id) = (partition.topic_id(), log.topic_partition().partition);
+            let topic_id = partition.topic_id();
+            let partition_id = log.topic_partition().partition;
             self.push(ReplicaDirectory { topic_id, partition_id, directory });
         }
     }

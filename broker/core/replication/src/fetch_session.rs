@@ -179,7 +179,8 @@ impl FetchSessionCache {
 
     /// Returns a taken session to the cache. A session that has outgrown its principal's share ends.
     pub fn put_back(&self, owner: SessionOwner<'_>, session: FetchSession, now_ms: i64) {
-        let (id, bytes) = (session.id, session.heap_bytes());
+        let id = session.id;
+        let bytes = session.heap_bytes();
         if bytes > SMALL_SESSION_BYTES && !owner.is_follower {
             self.has_large.store(true, Ordering::Relaxed);
         }
@@ -377,7 +378,8 @@ mod tests {
 
     #[test]
     fn followers_get_a_session_when_the_cache_is_full() {
-        let (cache, follower) = (cache(1), SessionOwner { is_follower: true, ..consumer() });
+        let cache = cache(1);
+        let follower = SessionOwner { is_follower: true, ..consumer() };
         assert_ne!(cache.create(consumer(), session(1), 0), 0);
         assert_eq!(cache.create(consumer(), session(1), 0), 0);
         let abandoned = cache.create(follower, session(2_000), 0);

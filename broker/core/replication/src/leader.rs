@@ -244,15 +244,17 @@ impl FollowerState {
             self.caught_up_ms = self.caught_up_ms.max(since_ms);
         }
         if is_caught_up || !fetch.has_records_in_flight || self.leader_end == Offset::MAX {
-            (self.is_caught_up, self.leader_end, self.leader_end_ms) =
-                (is_caught_up, log_end, now_ms);
+            self.is_caught_up = is_caught_up;
+            self.leader_end = log_end;
+            self.leader_end_ms = now_ms;
         }
         self.broker_epoch = fetch.broker_epoch;
         self.is_isr_eligible = fetch.is_isr_eligible;
         self.is_disk_full = fetch.is_disk_full;
         self.log_start = fetch.log_start;
         self.health = fetch.tags.health;
-        (self.end, self.fetched_ms) = (Some(fetch.offset), now_ms);
+        self.end = Some(fetch.offset);
+        self.fetched_ms = now_ms;
     }
 
     fn is_about_to_join(&self, epoch_start: Offset, now_ms: i64) -> bool {
@@ -442,7 +444,8 @@ impl LeaderState {
     }
 
     fn proposal(&self, isr: Vec<InSyncReplica>) -> IsrProposal {
-        let (leader_epoch, partition_epoch) = (self.epoch, self.partition_epoch);
+        let leader_epoch = self.epoch;
+        let partition_epoch = self.partition_epoch;
         let resign = isr.iter().all(|member| member.broker_id != self.node_id);
         // This broker's fsync does not make the log of its successor durable.
         let flushed = self.is_flushed && !resign;

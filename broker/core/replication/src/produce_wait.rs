@@ -167,9 +167,11 @@ mod tests {
 
     #[test]
     fn only_the_last_batch_wakes_the_request() {
-        let (wait, counter) = (DelayedProduce::default(), Arc::new(WakeCounter::default()));
+        let wait = DelayedProduce::default();
+        let counter = Arc::new(WakeCounter::default());
         let callbacks = [0, 1, 2].map(|number| wait.callback(number, false));
-        let (waker, mut waiting) = (Waker::from(counter.clone()), pin!(wait.wait(Duration::ZERO)));
+        let waker = Waker::from(counter.clone());
+        let mut waiting = pin!(wait.wait(Duration::ZERO));
         let mut cx = Context::from_waker(&waker);
         for callback in callbacks {
             assert!(waiting.as_mut().poll(&mut cx).is_pending());

@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn watch_reports_one_change_of_its_offsets() {
-        let (waiters, changes) = (Purgatory::default(), Arc::default());
+        let waiters = Purgatory::default();
+        let changes = Arc::default();
         waiters.watch(&changes, 7, OffsetKind::HighWatermark);
         waiters.wake(OffsetKind::LogEnd);
         assert!(changes.take().is_empty());
@@ -231,8 +232,10 @@ mod tests {
                 self.0.fetch_add(1, Ordering::Relaxed);
             }
         }
-        let (changes, wakes) = (ChangedPartitions::default(), Arc::new(WakeCounter(0.into())));
-        let (waker, fetch) = (Waker::from(wakes.clone()), pin!(changes.wait()));
+        let changes = ChangedPartitions::default();
+        let wakes = Arc::new(WakeCounter(0.into()));
+        let waker = Waker::from(wakes.clone());
+        let fetch = pin!(changes.wait());
         assert!(fetch.poll(&mut Context::from_waker(&waker)).is_pending());
         storage::with_deferred_wakes(|| {
             changes.push(1);

@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn an_unopened_log_stays_damaged_when_it_can_no_longer_be_patched() {
-        let (repairs, partition) = (Repairs::default(), TopicPartition::new("t", 0));
+        let repairs = Repairs::default();
+        let partition = TopicPartition::new("t", 0);
         let state = || (repairs.is_patching(&partition), repairs.damaged_replicas());
         assert_eq!(state(), (false, 0));
         let step = PatchStep::Searching { is_patched: false };

@@ -397,7 +397,8 @@ impl ReplicaManager {
             self.assignments.push(ReplicaDirectory { topic_id: topic.id, partition_id, directory });
         }
         let log = opened.ok().inspect(|log| log.set_remote(context.remote));
-        let (shared, counters) = (self.shared.clone(), replicas.counters.clone());
+        let shared = self.shared.clone();
+        let counters = replicas.counters.clone();
         let mode = context.mode;
         let partition =
             Partition::new(topic_partition, topic.id, shared, log, registration, mode, counters);
@@ -501,7 +502,8 @@ impl ReplicaManager {
 /// Logs one line per missing directory, regardless of the number of partitions in it.
 fn report_missing(missing: &MissingDirectories) {
     for (directory, partitions) in missing {
-        let (count, first) = (partitions.len(), partitions.first());
+        let count = partitions.len();
+        let first = partitions.first();
         let example = first.map(ToString::to_string).unwrap_or_default();
         if *directory == LOST_DIRECTORY {
             tracing::error!(

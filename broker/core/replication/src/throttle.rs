@@ -182,7 +182,8 @@ fn added_replica(
     if !partition.replication().is_adding {
         return None;
     }
-    let (topic_id, index) = (partition.topic_id(), partition.topic_partition().partition);
+    let topic_id = partition.topic_id();
+    let index = partition.topic_partition().partition;
     let image = node.image();
     let registration = image.topics.by_id(&topic_id)?.partition(index)?;
     registration.adding_replicas.contains(&replica).then_some((topic_id, index, replica))

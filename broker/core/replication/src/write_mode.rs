@@ -27,7 +27,8 @@ pub struct WriteMode {
 impl WriteMode {
     pub(crate) fn of(image: &MetadataImage, id: PartitionId) -> Self {
         let Some(topic) = image.mirrors.topic(&id.0) else { return Self::default() };
-        let (partition, is_copying) = (image.mirrors.partition(id), topic.state.is_copying());
+        let partition = image.mirrors.partition(id);
+        let is_copying = topic.state.is_copying();
         let first_local = partition.and_then(|it| it.first_local_epoch).unwrap_or_default();
         let access = match image.mirrors.read_only(&id.0) {
             None => ClientAccess::ReadWrite,

@@ -202,7 +202,8 @@ pub async fn connect_as(
     let (client, server) = socket_pair(socket).await?;
     client.set_nodelay(true)?;
     prepare(&server, &net.settings())?;
-    let (id, listener) = (net.next_connection_id(), broker.config().listeners.inter_broker.clone());
+    let id = net.next_connection_id();
+    let listener = broker.config().listeners.inter_broker.clone();
     let info = ConnectionInfo::assumed(
         id,
         &listener,

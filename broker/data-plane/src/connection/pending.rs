@@ -81,7 +81,8 @@ impl<'a> InFlightRequests<'a> {
     /// later are still processed.
     pub(crate) fn abandon(&mut self) {
         self.waiting.fetch_sub(self.running, Ordering::Relaxed);
-        (self.running, self.exclusive) = (0, 0);
+        self.running = 0;
+        self.exclusive = 0;
         self.slots.clear();
     }
 

@@ -51,7 +51,8 @@ impl BacklogWait {
             self.skips_acks |= skips_acks(frame);
             let id = client_id(frame);
             if self.client_id.as_deref() != Some(&*id) {
-                (self.client_id, self.until) = (Some(Box::from(&*id)), None);
+                self.client_id = Some(Box::from(&*id));
+                self.until = None;
             }
         }
         let remaining = self.remaining(broker, connection);

@@ -160,7 +160,8 @@ impl Cost {
 /// Returns the cost of the session that a Fetch or ShareFetch request continues, or `None` if it continues none.
 #[inline(never)]
 fn session_cost(broker: &Broker, context: &RequestContext, request: &dyn Any) -> Option<usize> {
-    let (owner, now_ms) = (context.connection.principal(), broker.clock().monotonic_ms());
+    let owner = context.connection.principal();
+    let now_ms = broker.clock().monotonic_ms();
     if let Some(fetch) = request.downcast_ref::<messages::fetch::Request>() {
         // The estimate allows as much for the results as for the session itself.
         let cost = || 2 * broker.fetch_sessions().session_bytes(owner, fetch.session_id, now_ms);

@@ -24,7 +24,8 @@ pub(super) fn start<'a>(
     reader: Reader,
     request_bytes: usize,
 ) -> RequestFuture<'a> {
-    let (api, client_id) = (context.api_key, context.client_id.as_deref().unwrap_or_default());
+    let api = context.api_key;
+    let client_id = context.client_id.as_deref().unwrap_or_default();
     // The broker's own requests must not use up a rule that is meant for the application.
     if client_id == CONSOLE_CLIENT_ID || has_broker_client_id(&context) {
         return handler(broker, context, reader, request_bytes);
@@ -79,7 +80,8 @@ enum Body {
 impl Body {
     /// Returns `None` for other APIs, and for a malformed request, which its handler rejects.
     fn decode(context: &RequestContext, mut reader: Reader) -> Option<Self> {
-        let (reader, version) = (&mut reader, context.api_version);
+        let reader = &mut reader;
+        let version = context.api_version;
         match context.api_key {
             ApiKey::Produce => produce::Request::decode(reader, version).ok().map(Self::Produce),
             ApiKey::Fetch => fetch::Request::decode(reader, version).ok().map(Self::Fetch),
@@ -133,7 +135,8 @@ impl Body {
                     .extract_if(.., |it| fails.matches(&it.topic, it.topic_id))
                     .collect();
                 // An error ends the wait, and a new fetch session would lack the failed partitions.
-                (request.max_wait_ms, request.session_epoch) = (0, -1);
+                request.max_wait_ms = 0;
+                request.session_epoch = -1;
                 let mut reply = handlers::fetch::handle(broker, context, request).await;
                 reply
                     .response

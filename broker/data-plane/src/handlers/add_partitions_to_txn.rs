@@ -64,8 +64,10 @@ async fn handle_client(broker: &Broker, context: &RequestContext, request: Reque
     } else if !rejected.is_empty() {
         ErrorCode::OperationNotAttempted
     } else {
-        let (id, epoch) = (request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
-        let (producer, partitions) = (ProducerIdAndEpoch { id, epoch }, by_topic(&topics));
+        let id = request.v3_and_below_producer_id;
+        let epoch = request.v3_and_below_producer_epoch;
+        let producer = ProducerIdAndEpoch { id, epoch };
+        let partitions = by_topic(&topics);
         let add = AddPartitions { transactional_id, producer, partitions };
         error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await)
     };
@@ -87,7 +89,8 @@ async fn handle_broker(broker: &Broker, request: Request) -> Response {
                 id: transaction.producer_id,
                 epoch: transaction.producer_epoch,
             };
-            let (id, partitions) = (transactional_id.clone(), by_topic(&transaction.topics));
+            let id = transactional_id.clone();
+            let partitions = by_topic(&transaction.topics);
             let add = AddPartitions { transactional_id: id, producer, partitions };
             let mode = if transaction.verify_only {
                 VerificationMode::Verify
@@ -144,7 +147,8 @@ fn rejected(
     context: &RequestContext,
     topics: &[AddPartitionsToTxnTopic],
 ) -> PartitionErrors {
-    let (mut rejected, image) = (unknown(broker, topics), broker.image());
+    let mut rejected = unknown(broker, topics);
+    let image = broker.image();
     for AddPartitionsToTxnTopic { name, partitions } in topics {
         if is_coordinator_topic(name)
             || !broker.allows(context, Operation::Write, Resource::Topic(name))

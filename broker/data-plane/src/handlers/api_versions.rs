@@ -51,7 +51,8 @@ pub(crate) async fn handle(
 
 fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Response {
     if context.api_version >= 3 {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        let name = &request.client_software_name;
+        let version = &request.client_software_version;
         if !is_software_name(name) || !is_software_name(version) {
             return error(ErrorCode::InvalidRequest);
         }

@@ -151,7 +151,8 @@ async fn open<'a>(
     follower: Option<Follower>,
     request: Request,
 ) -> (Result<FetchContext<'a>, ErrorCode>, Option<Turn<'a>>) {
-    let (principal, version) = (context.connection.principal(), context.api_version);
+    let principal = context.connection.principal();
+    let version = context.api_version;
     let owner = SessionOwner { principal, is_follower: follower.is_some() };
     let Some(follower) = follower.filter(|_| session::is_incremental(version, &request)) else {
         return (session::open(broker, owner, version, request), None);
@@ -242,7 +243,8 @@ impl Fetch<'_, '_> {
             self.opened.update(request);
             follower = Some(sender);
         }
-        let (broker, session) = (self.broker, self.opened.session());
+        let broker = self.broker;
+        let session = self.opened.session();
         session.refresh(self.limits.view());
         let (reads, enough) =
             blocking::allow_if(session.active_count() > PARTITIONS_INLINE_MAX, || {
@@ -267,7 +269,8 @@ impl Fetch<'_, '_> {
         mut deadline: Instant,
         is_watching: bool,
     ) -> Vec<PartitionRead> {
-        let (replicas, view) = (self.broker.replicas(), self.opened.session().view());
+        let replicas = self.broker.replicas();
+        let view = self.opened.session().view();
         let replicas_changed = Arc::new(Notify::new());
         if view.follower.is_some() {
             replicas.register_follower(&replicas_changed);
@@ -275,7 +278,8 @@ impl Fetch<'_, '_> {
         let mut must_wait = is_watching && replicas.generation() == view.generation;
         loop {
             let has_expired = must_wait && {
-                let (session, turn) = (&*self.opened.session(), self.turn);
+                let session = &*self.opened.session();
+                let turn = self.turn;
                 let changed = async {
                     tokio::select! {
                         biased;

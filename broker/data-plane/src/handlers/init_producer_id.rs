@@ -37,7 +37,8 @@ pub(crate) async fn handle(
             ProducerIdAndEpoch { id: -1, epoch: -1 },
         ),
     };
-    let (producer_id, producer_epoch) = (producer.id, producer.epoch);
+    let producer_id = producer.id;
+    let producer_epoch = producer.epoch;
     Response { error_code: error.into(), producer_id, producer_epoch, ..Default::default() }
 }
 
@@ -71,8 +72,8 @@ async fn init_transactional(
     if transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    let (timeout_ms, max) =
-        (request.transaction_timeout_ms, broker.config().transactions.transaction_max_timeout_ms);
+    let timeout_ms = request.transaction_timeout_ms;
+    let max = broker.config().transactions.transaction_max_timeout_ms;
     if !(1..=max).contains(&timeout_ms) {
         tracing::warn!(
             client = %context.connection.client_host(), %transactional_id,

@@ -24,7 +24,8 @@ pub(crate) async fn handle(
     let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty());
     let results = map_partitions!(topics, InitializeStateResult, |topic_id, entry| {
         let partition = entry.partition;
-        let (state_epoch, start_offset) = (entry.state_epoch, entry.start_offset);
+        let state_epoch = entry.state_epoch;
+        let start_offset = entry.start_offset;
         let operation = if barnabas_copied {
             StateRequest::Copy { state_epoch, start_offset }
         } else {

@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn suffixes_look_like_uuids_and_differ() {
-        let (first, second) = (random_suffix(), random_suffix());
+        let first = random_suffix();
+        let second = random_suffix();
         assert_ne!(first, second);
         let lengths: Vec<usize> = first.split('-').map(str::len).collect();
         assert_eq!(lengths, [8, 4, 4, 4, 12]);

@@ -151,7 +151,8 @@ fn find_local<'a>(
     context: &RequestContext,
     request: &'a Request,
 ) -> (Response, Vec<(PartitionName<'a>, Search)>) {
-    let (topics, mut lookups) = (broker.replicas().topics(), Vec::new());
+    let topics = broker.replicas().topics();
+    let mut lookups = Vec::new();
     let requester = Requester::from_request(request);
     // A partition that is listed twice gets a single error.
     let mut times: HashMap<(&str, i32), usize> = HashMap::new();

@@ -194,7 +194,8 @@ impl MetadataView<'_> {
         include_operations: bool,
         auto_create: bool,
     ) -> (Vec<MetadataResponseTopic>, Vec<&'a str>) {
-        let (mut responses, mut missing) = (Vec::new(), Vec::new());
+        let mut responses = Vec::new();
+        let mut missing = Vec::new();
         let mut described = HashSet::with_capacity(topics.len());
         let is_long = topics.len() > TOPICS_PER_CHUNK;
         for chunk in topics.chunks(TOPICS_PER_CHUNK) {
@@ -202,7 +203,8 @@ impl MetadataView<'_> {
                 // Yield, so that the connection can notice if the client has disconnected.
                 yield_now().await;
             }
-            let (cpu, connection) = (&self.broker.net().cpu, &self.context.connection);
+            let cpu = &self.broker.net().cpu;
+            let connection = &self.context.connection;
             let _turn = if is_long { Some(cpu.turn(connection).await) } else { None };
             for topic in chunk {
                 let found = find(self.image, topic);

@@ -64,7 +64,8 @@ async fn fetch_authorized(
     groups: Vec<OffsetFetchRequestGroup>,
     require_stable: bool,
 ) -> Vec<OffsetFetchResponseGroup> {
-    let (image, by_id) = (broker.image(), context.api_version >= VERSION_TOPIC_IDS);
+    let image = broker.image();
+    let by_id = context.api_version >= VERSION_TOPIC_IDS;
     let may_describe_group = |group: &OffsetFetchRequestGroup| {
         broker.allows(context, Operation::Describe, Resource::Group(&group.group_id))
     };
@@ -75,7 +76,8 @@ async fn fetch_authorized(
     let mut pending = Vec::with_capacity(allowed.len());
     for group in allowed {
         let OffsetFetchRequestGroup { group_id, topics, member_id, member_epoch } = group;
-        let (wants_all, mut rejected) = (topics.is_none(), Vec::new());
+        let wants_all = topics.is_none();
+        let mut rejected = Vec::new();
         let topics = topics
             .map(|topics| resolve(&image.topics, topics, by_id, &may_describe, &mut rejected));
         fetches.push(OffsetFetch { group_id, topics, require_stable, member_id, member_epoch });
@@ -127,7 +129,8 @@ async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResp
 /// Removes duplicate groups and partitions, because a small request can return many offsets or long metadata.
 fn deduplicate(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     // Names can be long, so they are not hashed for each partition.
-    let (mut whole_groups, mut by_group) = (HashSet::new(), HashMap::<_, HashMap<_, _>>::new());
+    let mut whole_groups = HashSet::new();
+    let mut by_group = HashMap::<_, HashMap<_, _>>::new();
     groups.retain_mut(|group| {
         let Some(topics) = &mut group.topics else {
             return whole_groups.insert(group.group_id.clone());

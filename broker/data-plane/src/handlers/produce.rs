@@ -496,7 +496,8 @@ impl<'a> ProduceContext<'a> {
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {
         let config = log.config();
-        let (acks, now_ms) = (acks::for_log(self.acks, config.durability), self.validator.now_ms);
+        let acks = acks::for_log(self.acks, config.durability);
+        let now_ms = self.validator.now_ms;
         let may_flush = acks != RequiredAcks::All && config.flush_messages < i64::MAX;
         let charge = |first: &ProducerBatch, occupancy: Occupancy| {
             self.charge_producer(partition, first, occupancy)

@@ -25,7 +25,8 @@ pub(crate) async fn handle(
         .and_then(|peer| handshake::check_cluster(&peer, identity).map(|()| peer));
     match checked {
         Ok(peer) => {
-            let (local, own) = (identity.local_voter(), identity.peer_info().membership);
+            let local = identity.local_voter();
+            let own = identity.peer_info().membership;
             // Only a sole voter becomes ready without this handshake.
             if peer.has_predecessor_of(local)
                 && own.is_some_and(|cluster| cluster.voters == [local])

@@ -48,7 +48,8 @@ pub(super) fn is_repair(
     leader_epoch: LeaderEpoch,
     records: &[u8],
 ) -> bool {
-    let (topic_id, index) = (partition.topic_id(), partition.topic_partition().partition);
+    let topic_id = partition.topic_id();
+    let index = partition.topic_partition().partition;
     let registration = image.topics.by_id(&topic_id).and_then(|topic| topic.partition(index));
     let producer =
         BatchHeader::read(records).map(|it| (ProducerId(it.producer_id), it.producer_epoch));

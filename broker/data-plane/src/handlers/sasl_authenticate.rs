@@ -13,7 +13,8 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> MaybeLast<Response> {
-    let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
+    let client = &context.connection;
+    let wall_ms = broker.clock().wall_ms();
     MaybeLast(responses::authenticate(broker.authenticator(), client, wall_ms, request).await)
 }
 
@@ -26,7 +27,8 @@ pub(crate) async fn raw_token(
     context: &RequestContext,
     message: &[u8],
 ) -> Result<CompletedRequest, Fault> {
-    let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
+    let client = &context.connection;
+    let wall_ms = broker.clock().wall_ms();
     let response = responses::bare_message(broker.authenticator(), client, wall_ms, message).await;
     let reply = match response.ok_or(Fault::Rejected(None))? {
         BareReply::Message(message) => Reply::Response(crate::response::Response::bare(&message)),

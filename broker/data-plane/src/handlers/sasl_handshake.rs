@@ -12,6 +12,7 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> MaybeLast<Response> {
-    let (client, version) = (&context.connection, context.api_version);
+    let client = &context.connection;
+    let version = context.api_version;
     MaybeLast(responses::handshake(broker.authenticator(), client, version, request).await)
 }

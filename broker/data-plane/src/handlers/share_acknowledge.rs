@@ -19,7 +19,8 @@ pub(crate) async fn handle(
     let member = member(broker, context, request.group_id.as_ref(), request.member_id.as_ref());
     let opened = member.and_then(|member| {
         let sessions = broker.shares().sessions();
-        let (owner, now_ms) = (context.connection.principal(), broker.clock().monotonic_ms());
+        let owner = context.connection.principal();
+        let now_ms = broker.clock().monotonic_ms();
         sessions.acknowledge(owner, &member, request.share_session_epoch, now_ms).map(|()| member)
     });
     match opened {

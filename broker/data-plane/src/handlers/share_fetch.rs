@@ -69,7 +69,8 @@ pub(crate) async fn handle(
     mut request: Request,
 ) -> ShareFetchReply {
     // A delayed fetch must not keep its request buffer alive.
-    let (group, id) = (request.group_id.take(), request.member_id.take());
+    let group = request.group_id.take();
+    let id = request.member_id.take();
     let opened = member(broker, context, group.as_ref(), id.as_ref())
         .and_then(|member| Ok((open_session(broker, context, &member, &request)?, member)));
     drop((group, id));
@@ -125,7 +126,8 @@ fn open_session(
         acknowledged: &acknowledged,
         adds_readable: names_readable_partition(broker, context, request),
     };
-    let (shares, mut ended) = (broker.shares(), Vec::new());
+    let shares = broker.shares();
+    let mut ended = Vec::new();
     let partitions =
         shares.sessions().fetch(member, &update, broker.clock().monotonic_ms(), &mut ended);
     for member in &ended {

@@ -106,7 +106,8 @@ pub(crate) struct ShareLookup<'a> {
 impl<'a> ShareLookup<'a> {
     /// Creates a lookup on the current metadata image.
     pub(super) fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
-        let (image, may_read) = (broker.image(), HashMap::new());
+        let image = broker.image();
+        let may_read = HashMap::new();
         Self {
             broker,
             context,
@@ -128,7 +129,8 @@ impl<'a> ShareLookup<'a> {
     /// `GroupAuthorizationFailed` if the client may no longer read the group, or its credential was revoked. In the
     /// second case the connection is closed instead of receiving the response.
     pub(crate) fn reauthorize(&mut self, group: &str) -> Result<(), ErrorCode> {
-        let (broker, group) = (self.broker, Resource::Group(group));
+        let broker = self.broker;
+        let group = Resource::Group(group);
         let connection = &self.context.connection;
         let confirmed = broker.authenticator().confirm(connection, || broker.clock().wall_ms());
         confirmed.map_err(|_| group.denied())?;
@@ -173,7 +175,8 @@ impl<'a> ShareLookup<'a> {
         let leader =
             broker.shares().leader(context.connection.principal(), image, key, partition)?;
         let config = leader.group.load().partition;
-        (*lock_ms, *is_key_ordered) = (Some(config.lock_ms), config.is_key_ordered);
+        *lock_ms = Some(config.lock_ms);
+        *is_key_ordered = config.is_key_ordered;
         Ok(leader)
     }
 
@@ -251,7 +254,8 @@ pub(crate) async fn await_acks(
 /// Converts batches to ranges with one acknowledgement type each. Offsets must increase, and a batch must have either
 /// one type or one per offset.
 fn parse_acks(batches: &[AckBatch], may_renew: bool) -> Result<Vec<Ack>, ErrorCode> {
-    let (mut acks, mut previous_last) = (Vec::<Ack>::new(), -1);
+    let mut acks = Vec::<Ack>::new();
+    let mut previous_last = -1;
     for batch in batches {
         let count =
             usize::try_from(batch.last.saturating_sub(batch.first).saturating_add(1)).unwrap_or(0);

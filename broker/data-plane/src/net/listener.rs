@@ -117,7 +117,8 @@ impl BoundListener {
                 }
                 Err(_) if !required && !sockets.is_empty() => {}
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                    let (listener, host) = (name.clone(), host.clone());
+                    let listener = name.clone();
+                    let host = host.clone();
                     return Err(BindError::InUse { listener, host, port });
                 }
                 Err(error) => {
@@ -245,7 +246,8 @@ mod tests {
 
     #[test]
     fn selects_the_address_of_a_name_as_java_does() {
-        let (v4, v6) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST));
+        let v4 = IpAddr::from(Ipv4Addr::LOCALHOST);
+        let v6 = IpAddr::from(Ipv6Addr::LOCALHOST);
         assert_eq!(IpStack::V4First.select([v6, v4].into_iter()), Some(v4));
         assert_eq!(IpStack::V4First.select([v6].into_iter()), Some(v6));
         assert_eq!(IpStack::V6First.select([v4, v6].into_iter()), Some(v6));

@@ -130,7 +130,8 @@ pub(crate) async fn write_range(
 
 fn report_omitted(context: &ShareContext, leader: &ShareLeader, omitted: &[(i64, Omission)]) {
     let Some((offset, omission)) = omitted.first() else { return };
-    let (group, partition) = (&leader.key.group, leader.partition.topic_partition());
+    let group = &leader.key.group;
+    let partition = leader.partition.topic_partition();
     context.shares.archive_metrics().omitted(group, &partition.topic, omitted.len());
     tracing::warn!(
         %group, %partition, offset, records = omitted.len(),
@@ -144,7 +145,8 @@ async fn write_with_retry(
     leader: &Arc<ShareLeader>,
     range: &ArchivedRange,
 ) -> Result<Written, DlqError> {
-    let (mut backoff, mut warns_at) = (RETRY_BACKOFF, Some(Instant::now() + RETRY_TIMEOUT));
+    let mut backoff = RETRY_BACKOFF;
+    let mut warns_at = Some(Instant::now() + RETRY_TIMEOUT);
     while leader.serves() && context.node.image().topics.by_id(&leader.key.topic_id).is_some() {
         // The group's DLQ topic may be changed or unset between attempts.
         let group = leader.group.load_full();
@@ -217,7 +219,8 @@ async fn build_batch<'a>(
         bytes_max: memory.num_permits(),
         timestamp_ms: context.node.clock.wall_ms(),
     };
-    let (leader, tier) = (Arc::clone(from), context.tier.clone());
+    let leader = Arc::clone(from);
+    let tier = context.tier.clone();
     // The permits stay with this task, so a hung disk does not stop the partitions on other disks.
     let build = async move {
         blocking::allow_if(copies, || batch::build(&leader, tier.as_ref(), range, format))

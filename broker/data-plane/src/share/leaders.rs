@@ -83,7 +83,8 @@ impl ShareManager {
         let max_bytes = config.load().fetch.session_cache_max_bytes;
         let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
         let (leaders, timers, work, dlq_queue, copy_limits, archive_metrics) = Default::default();
-        let (memory, wake) = (LeaderMemory::new(max_bytes), Notify::new());
+        let memory = LeaderMemory::new(max_bytes);
+        let wake = Notify::new();
         Self {
             coordinator,
             sessions,
@@ -290,7 +291,8 @@ impl ShareManager {
                 });
             }
             for (leader, range) in std::mem::take(&mut *shares.dlq_queue.lock()) {
-                let (context, local) = (Arc::clone(&context), Arc::clone(&local));
+                let context = Arc::clone(&context);
+                let local = Arc::clone(&local);
                 spawn(async move {
                     dead_letters::write_range(&context, &local, &leader, &range).await;
                     context.shares.follow_up(&leader);

@@ -247,7 +247,9 @@ async fn send_remote(
     stamp: Option<Stamp>,
 ) -> Result<PersisterResponse, ApiError> {
     let ShareKey { group, topic_id, partition } = key;
-    let (group_id, topic_id, partition) = (group.clone(), *topic_id, *partition);
+    let group_id = group.clone();
+    let topic_id = *topic_id;
+    let partition = *partition;
     let (barnabas_metadata_index, barnabas_sequence) = Stamp::encode(stamp);
     macro_rules! exchange {
         (stamped $api:ident $version:expr, $topic:ident, $data:expr $(, $field:ident)*) => {
@@ -267,7 +269,8 @@ async fn send_remote(
         StateRequest::Initialize { state_epoch, start_offset }
         | StateRequest::Copy { state_epoch, start_offset } => {
             let barnabas_copied = matches!(operation, StateRequest::Copy { .. });
-            let (state_epoch, start_offset) = (*state_epoch, *start_offset);
+            let state_epoch = *state_epoch;
+            let start_offset = *start_offset;
             let data = initialize::PartitionData { partition, state_epoch, start_offset };
             exchange!(stamped initialize 0, InitializeStateData, data, barnabas_copied);
         }

@@ -137,7 +137,8 @@ async fn write_markers(context: &Arc<TransactionContext>, scheduled: &ShardTask<
         backoff.wait().await;
     }
     context.metrics.transactions.ended(committed);
-    let (transactional_id, producer) = (task.transactional_id.clone(), task.producer);
+    let transactional_id = task.transactional_id.clone();
+    let producer = task.producer;
     context.transactions.notify(
         partition,
         shard,

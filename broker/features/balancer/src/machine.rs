@@ -130,10 +130,12 @@ impl Balancer {
 
     /// Runs a round if one is due, and returns the changes to make.
     pub(crate) fn step(&mut self) -> Vec<BalancerChange> {
-        let (image, now_ms) = (self.history.image.clone(), self.now.ms);
+        let image = self.history.image.clone();
+        let now_ms = self.now.ms;
         if !self.has_work() {
             self.collector.idle(self.config.heals && image.brokers.len() > 1, now_ms);
-            (self.moves, self.progress) = (Status::default(), Progress::default());
+            self.moves = Status::default();
+            self.progress = Progress::default();
             self.blocked_drains.clear();
             self.moved_ms.retain(|_, ms| now_ms - *ms < COOLDOWN_MS);
             self.moves_index = Some(image.last_applied.index);
@@ -157,7 +159,8 @@ impl Balancer {
 
     /// Returns whether a round could do or report anything. This reads no partitions.
     fn has_work(&self) -> bool {
-        let (history, image) = (&self.history, &self.history.image);
+        let history = &self.history;
+        let image = &self.history.image;
         let must_leave = |id: &BrokerId| {
             image.brokers.drain(*id).is_some() || self.presence(*id) == Presence::Lost
         };
@@ -202,7 +205,8 @@ impl Balancer {
     }
 
     fn fill_hold(&self) -> Option<FillHold> {
-        let (history, balancer) = (&self.history, &self.history.image.balancer);
+        let history = &self.history;
+        let balancer = &self.history.image.balancer;
         if let Some((id, _)) =
             history.offline().find(|(id, _)| self.presence(*id) != Presence::Lost)
         {

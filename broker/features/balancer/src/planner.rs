@@ -157,7 +157,8 @@ impl<'a> Planner<'a> {
         wanted: usize,
         options: DrainOptions,
     ) -> Result<Replicas, Blocked> {
-        let (model, before) = (self.model, &self.placement[index]);
+        let model = self.model;
+        let before = &self.placement[index];
         // Surviving replicas stay in front: they already have the data, so they make better leaders than new ones.
         let mut replicas: Replicas =
             before.iter().copied().filter(|slot| !is_leaving(*slot)).collect();
@@ -219,7 +220,9 @@ impl<'a> Planner<'a> {
         limit: u8,
     ) -> Result<Slot, Blocked> {
         let topic = self.model.partitions[index].topic;
-        let (mut best, mut blocked, mut lacks_rack) = (None, Blocked::TooFewBrokers, false);
+        let mut best = None;
+        let mut blocked = Blocked::TooFewBrokers;
+        let mut lacks_rack = false;
         let free = (0..self.is_candidate.len())
             .filter(|slot| self.is_candidate[*slot] && !others.contains(slot));
         for slot in free {
@@ -304,7 +307,8 @@ impl<'a> Planner<'a> {
     /// Sets the target of a partition, and updates the counts and the reserved space.
     fn set_target(&mut self, index: usize, replicas: Replicas) {
         let partition = &self.model.partitions[index];
-        let (topic, size) = (partition.topic, partition.size.unwrap_or(0));
+        let topic = partition.topic;
+        let size = partition.size.unwrap_or(0);
         let before = std::mem::take(&mut self.placement[index]);
         for &slot in before.iter().filter(|slot| !replicas.contains(slot)) {
             self.replicas.add(topic, slot, -1);

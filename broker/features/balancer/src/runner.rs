@@ -37,7 +37,8 @@ pub(crate) fn start(
     config: Arc<LiveConfig>,
     clock: Clock,
 ) -> Arc<BalancerMetrics> {
-    let (calls, metrics) = (controller.balancer().serve(), Arc::new(BalancerMetrics::default()));
+    let calls = controller.balancer().serve();
+    let metrics = Arc::new(BalancerMetrics::default());
     let runner =
         Runner { controller, config, clock, calls, metrics: metrics.clone(), alerts: Vec::new() };
     spawn(runner.run());
@@ -56,7 +57,8 @@ struct Runner {
 
 impl Runner {
     async fn run(mut self) {
-        let (mut leader, mut state) = (self.controller.watch_leader(), self.controller.state());
+        let mut leader = self.controller.watch_leader();
+        let mut state = self.controller.state();
         if self.controller.ready().await.is_err() {
             return;
         }

@@ -135,7 +135,8 @@ impl Bucket {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let (start, length) = (range.start, range.end - range.start);
+        let start = range.start;
+        let length = range.end - range.start;
         let data = self.download(key, Some(range)).await?;
         if data.len() as u64 != length {
             let cause = format!(

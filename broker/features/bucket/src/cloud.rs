@@ -70,7 +70,8 @@ impl Cloud {
 impl Backend for Cloud {
     fn put<'a>(&'a self, key: &'a str, data: Bytes) -> Response<'a, ()> {
         Box::pin(async move {
-            let (path, is_large) = (self.path(key)?, data.len() >= LARGE_UPLOAD_BYTES);
+            let path = self.path(key)?;
+            let is_large = data.len() >= LARGE_UPLOAD_BYTES;
             let mut put = self.store().await?.put_opts(&path, data.into(), PutOptions::default());
             let poll = |context: &mut Context<'_>| {
                 blocking::allow_if(is_large, || put.as_mut().poll(context))

@@ -54,7 +54,8 @@ impl Directory {
     ) -> Response<'_, T> {
         Box::pin(async move {
             let permit = self.threads.clone().acquire_owned().await;
-            let (root, (sender, receiver)) = (self.root.clone(), oneshot::channel());
+            let root = self.root.clone();
+            let (sender, receiver) = oneshot::channel();
             let thread = spawn_detached("bucket-io", move || {
                 drop(sender.send(work(&root).map_err(|error| explain(&root, &error))));
                 drop(permit);
@@ -161,7 +162,8 @@ fn get(path: &Path, range: Range<u64>) -> io::Result<Bytes> {
 }
 
 fn list(root: &Path, directory: String, progress: &Progress) -> io::Result<Vec<ObjectInfo>> {
-    let (mut objects, mut pending) = (Vec::new(), vec![directory]);
+    let mut objects = Vec::new();
+    let mut pending = vec![directory];
     while let Some(directory) = pending.pop() {
         for entry in if_exists(fs::read_dir(root.join(&directory)))?.into_iter().flatten() {
             let Some(entry) = if_exists(entry)? else { break };

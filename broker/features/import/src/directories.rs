@@ -44,7 +44,8 @@ impl Directories {
         if !dirs.contains(&metadata_dir) {
             dirs.push(metadata_dir.clone());
         }
-        let (mut locks, mut unlocked) = (Vec::new(), Vec::new());
+        let mut locks = Vec::new();
+        let mut unlocked = Vec::new();
         for dir in &dirs {
             let io =
                 |error| ImportErrors::single(format!("cannot read {}: {error}", dir.display()));

@@ -80,7 +80,9 @@ impl FormatOptions {
     /// # Errors
     /// A value is invalid, or the feature levels contradict each other.
     pub fn parse<'a>(mut words: impl Iterator<Item = &'a str>) -> Result<Self, FormatError> {
-        let (mut quorum, mut release, mut levels) = (InitialQuorum::Configured, None, Vec::new());
+        let mut quorum = InitialQuorum::Configured;
+        let mut release = None;
+        let mut levels = Vec::new();
         let mut credentials = Vec::new();
         while let Some(word) = words.next() {
             let mut value = || words.next().unwrap_or_default();

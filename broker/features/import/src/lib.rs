@@ -260,7 +260,8 @@ pub fn plan(fs: &dyn Fs, source: &ImportSource) -> Result<ImportPlan, ImportErro
             }
         }
     }
-    let (node_id, cluster_id) = (directories.node_id, &directories.cluster_id);
+    let node_id = directories.node_id;
+    let cluster_id = &directories.cluster_id;
     let imported = takeover
         .finish(node_id, cluster_id, log.end_offset.0, log.epoch.0)
         .map_err(|errors| ImportErrors(errors.iter().map(ToString::to_string).collect()))?;

@@ -60,7 +60,8 @@ async fn plan(
 ) -> Result<(CutoverPlan, Vec<MirrorChange>), ApiError> {
     let matcher = Matcher::of(topics)?;
     let query = Query::Promotion { topics: topics.clone(), no_fence: options.no_fence };
-    let (mut deadline, mut first_ends) = (None, BTreeMap::new());
+    let mut deadline = None;
+    let mut first_ends = BTreeMap::new();
     loop {
         let mut facts = context.facts(mirror, Some(query.clone())).await?;
         let deadline = *deadline.get_or_insert(Instant::now() + CATCH_UP_TIMEOUT);
@@ -150,7 +151,8 @@ pub(crate) async fn lift(
 ) -> Result<Vec<String>, ApiError> {
     let (names, changes) = changes.into_iter().unzip();
     context.submit_all(changes).await?;
-    let (matcher, deadline) = (Matcher::of(topics)?, Instant::now() + LIFT_TIMEOUT);
+    let matcher = Matcher::of(topics)?;
+    let deadline = Instant::now() + LIFT_TIMEOUT;
     let mut snapshot = None;
     loop {
         let facts = context.local_facts(mirror, snapshot)?;

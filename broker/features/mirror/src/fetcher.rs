@@ -108,12 +108,16 @@ impl LocalMirror {
     }
 
     fn update_leaders(&self, context: &Context, mirror: &Mirror, image: &MetadataImage) {
-        let (mut previous, mut leaders) = (BTreeMap::clone(&self.leaders()), BTreeMap::new());
-        let (hosted, mut fetched, mut fetched_here) = (context.replicas.topics(), 0_u64, 0_u64);
+        let mut previous = BTreeMap::clone(&self.leaders());
+        let mut leaders = BTreeMap::new();
+        let hosted = context.replicas.topics();
+        let mut fetched = 0_u64;
+        let mut fetched_here = 0_u64;
         for (topic_id, state) in image.mirrors.topics_of(&mirror.name) {
             let Some(topic) = image.topics.by_id(&topic_id) else { continue };
             for (index, registration) in topic.numbered_partitions() {
-                let (id, epoch) = ((topic_id, index), registration.leader_epoch);
+                let id = (topic_id, index);
+                let epoch = registration.leader_epoch;
                 let Some(phase) = Phase::of(mirror, state, image.mirrors.partition(id)) else {
                     break;
                 };

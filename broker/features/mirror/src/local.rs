@@ -51,7 +51,8 @@ impl<'a> LocalTopic<'a> {
 
     /// Returns a command that applies `change` only if the state has not changed in the meantime.
     pub(crate) fn change(self, change: MirrorTopicChange) -> MirrorChange {
-        let (topic_id, state_epoch) = (self.topic.id, self.mirrored.state_epoch);
+        let topic_id = self.topic.id;
+        let state_epoch = self.mirrored.state_epoch;
         MirrorChange::Topic { topic_id, state_epoch, change }
     }
 }

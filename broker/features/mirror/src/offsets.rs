@@ -371,7 +371,8 @@ mod tests {
 
     #[test]
     fn repeated_elections_are_no_error_but_an_offline_coordinator_is() {
-        let (mut sync, start) = (OffsetSync::default(), Instant::now());
+        let mut sync = OffsetSync::default();
+        let start = Instant::now();
         let gap = Some(Gap::NoCoordinator(7));
         for (step, gap) in (0..).zip([gap, None, gap]) {
             sync.report_gap(gap, start + GRACE_PERIOD * step);

@@ -156,7 +156,8 @@ impl Task {
 
     /// Makes the results of the reads available to requests, and logs the late records that they show first.
     fn publish(&self, name: &str) -> Snapshot {
-        let (snapshot, image) = (self.reader.snapshot(), self.context.node.image());
+        let snapshot = self.reader.snapshot();
+        let image = self.context.node.image();
         let (previous, _) = std::mem::replace(
             &mut *self.shared.latest.lock(),
             (Arc::new(snapshot.clone()), Instant::now()),
@@ -195,7 +196,8 @@ impl Task {
     }
 
     async fn carry_out(&mut self, facts: &Facts) {
-        let (mut changes, mut sent) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut sent = Vec::new();
         let mut promotions: BTreeMap<(Uuid, u64), Vec<&TopicFacts>> = BTreeMap::new();
         for (topic, step) in steps::next(facts) {
             match step {
@@ -235,7 +237,8 @@ impl Task {
         source: &Cluster,
         topics: &[&TopicFacts],
     ) -> Result<(), String> {
-        let (mirror, ids) = (&before.mirror, Vec::from_iter(topics.iter().map(|topic| topic.id)));
+        let mirror = &before.mirror;
+        let ids = Vec::from_iter(topics.iter().map(|topic| topic.id));
         fence::verify(source, topics).await?;
         let answer = self.reader.final_sync(mirror, source, &ids).await;
         let after = self.facts(&mirror.name, Snapshot { answer, ..self.reader.snapshot() }).await;

@@ -338,9 +338,11 @@ mod tests {
         let map = |entries: &[(&str, &str)]| -> ConfigMap {
             entries.iter().map(|&(name, value)| (name.into(), value.into())).collect()
         };
-        let (segment, min_isr) = (("segment.ms", "5"), "min.insync.replicas");
+        let segment = ("segment.ms", "5");
+        let min_isr = "min.insync.replicas";
         let current: ResourceConfigs = map(&[segment, (min_isr, "2")]).into_iter().collect();
-        let (wanted, none) = (map(&[segment, (min_isr, "1")]), map(&[]));
+        let wanted = map(&[segment, (min_isr, "1")]);
+        let none = map(&[]);
         assert_eq!(config_update(&current, wanted.clone(), &none), None);
         assert_eq!(config_update(&current, map(&[segment]), &none), None);
         assert_eq!(config_update(&current, map(&[]), &none), Some(map(&[])));

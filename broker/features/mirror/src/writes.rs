@@ -117,7 +117,8 @@ impl History {
         if !self.ends.is_empty() {
             self.outages_ms = self.outages_ms.max(sent_ms - self.read_ms - READ_GAP_MAX_MS);
         }
-        let (sent_ms, received_ms) = (sent_ms - self.outages_ms, received_ms - self.outages_ms);
+        let sent_ms = sent_ms - self.outages_ms;
+        let received_ms = received_ms - self.outages_ms;
         let is_fenced =
             topic.source_fence.as_ref().is_some_and(|it| it.state != FenceState::Lifted);
         if is_fenced || self.ends.is_empty() {

@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn only_time_on_the_cpu_counts() {
-        let (limit, time) = (CpuLimit::start(), Duration::from_millis(100));
+        let limit = CpuLimit::start();
+        let time = Duration::from_millis(100);
         std::thread::sleep(time);
         assert!(!limit.has_used(time));
         while thread_time() <= limit.used_before + time {}

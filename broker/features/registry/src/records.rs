@@ -76,7 +76,8 @@ impl Record {
 
     /// Returns a record whose key has no version. An empty subject denotes the whole registry.
     pub(crate) fn unversioned(keytype: KeyType, subject: &str, value: Option<&Value>) -> Self {
-        let (keytype, subject) = (json!(keytype), json!((!subject.is_empty()).then_some(subject)));
+        let keytype = json!(keytype);
+        let subject = json!((!subject.is_empty()).then_some(subject));
         let key = format!(r#"{{"keytype":{keytype},"subject":{subject},"magic":0}}"#);
         Self { key: key.into_bytes(), value: value.map(|value| value.to_string().into_bytes()) }
     }

@@ -122,7 +122,8 @@ impl Registry {
         }
         let error = if request.is_write() {
             self.as_caller(context, |caller| rest::authorize_write(caller, request))?;
-            let (principal, host) = (context.connection.principal(), context.connection.peer.ip());
+            let principal = context.connection.principal();
+            let host = context.connection.peer.ip();
             let turn = self.writers.acquire(principal.clone()).await;
             // A repeated deletion would report that its target does not exist.
             let is_repeatable = request.method != "DELETE";
@@ -223,7 +224,8 @@ impl Component for Registry {
         }
         self.tail.collect(out);
         for (status, count) in ["2xx", "4xx", "5xx"].into_iter().zip(&self.responses) {
-            let (help, count) = ("Requests to the schema registry.", count.load(Ordering::Relaxed));
+            let help = "Requests to the schema registry.";
+            let count = count.load(Ordering::Relaxed);
             out.counter("barnabas_registry_requests_total", help, &[("status", status)], count);
         }
     }

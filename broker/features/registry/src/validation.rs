@@ -156,7 +156,8 @@ impl SchemaCheck {
             return Some((reject(ErrorCode::MessageTooLarge, 0, &reason), 1));
         };
         let limit = parses_schemas(config).then(CpuLimit::start);
-        let (mut first, mut count) = (None, 0);
+        let mut first = None;
+        let mut count = 0;
         for (index, record) in
             (0..).zip(RecordIter::new(&bytes, produced.batch.header().records_count))
         {

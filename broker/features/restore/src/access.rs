@@ -85,7 +85,8 @@ pub(crate) async fn restore_configs(
         let results = controller.submit(request).await?;
         for altered in results {
             if let Err(error) = altered.result {
-                let (kind, name) = (altered.resource.kind, altered.resource.name);
+                let kind = altered.resource.kind;
+                let name = altered.resource.name;
                 let name = if name.is_empty() { "<default>" } else { &*name };
                 warnings.push(format!("The configs of {kind:?} {name} were not restored. {error}"));
             }
@@ -157,7 +158,9 @@ pub(crate) fn deleted_users(
     operator: Requester<'_>,
     warnings: &mut Vec<String>,
 ) -> Vec<(Arc<str>, i8)> {
-    let (mut deleted, mut kept, mut revived) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut deleted = Vec::new();
+    let mut kept = BTreeSet::new();
+    let mut revived = BTreeSet::new();
     for (user, mechanism) in backup.scram.removed() {
         let mut nodes = config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers);
         if operator.principal.name == *user || nodes.any(|node| *node.user == **user) {

@@ -85,7 +85,8 @@ async fn run(
     features: Vec<Arc<dyn TopicBackup>>,
     peers: Peers,
 ) {
-    let (mut uploaded, mut last_owner) = (Uploaded::default(), None);
+    let mut uploaded = Uploaded::default();
+    let mut last_owner = None;
     loop {
         let interval = tier.tier_config().backup_interval;
         // A broker that has never reached the bucket still sends its offsets through another one.
@@ -132,7 +133,8 @@ async fn back_up_metadata(
     }
     let mut keys = list_metadata(tier.bucket()).await?;
     verify(tier, owner).await?;
-    let (generation, BackupPosition { term, index }) = (owner.generation, position);
+    let generation = owner.generation;
+    let BackupPosition { term, index } = position;
     let newest = keys.last().map(|key| (key.generation, key.term, key.index));
     if newest < Some((generation, term, index)) {
         if image.tier.announced_backup < position {
@@ -170,7 +172,8 @@ async fn back_up_offsets(
     owner: BucketOwner,
     uploaded: &mut Uploaded,
 ) -> Result<(), RestoreError> {
-    let (own_tier, groups) = (tier.clone(), groups.clone());
+    let own_tier = tier.clone();
+    let groups = groups.clone();
     let mut snapshots = tier.blocking(move || take_snapshots(&own_tier, &groups)).await?;
     snapshots.retain(|new| uploaded.offsets.get(&new.series) != Some(&(new.epoch, new.hash)));
     if snapshots.is_empty() {
@@ -272,7 +275,8 @@ async fn upload(
     }
     let mut obsolete: Vec<String> = later.iter().map(ToString::to_string).collect();
     if let Some(older) = replaced_keys(&earlier, new.is_empty) {
-        let (series, epoch) = (new.series.clone(), new.epoch);
+        let series = new.series.clone();
+        let epoch = new.epoch;
         let key = OffsetsKey { generation, series, epoch, sequence, time_ms: time_ms(tier) };
         tier.bucket().put(&key.to_string(), new.bytes.clone()).await?;
         obsolete.extend(older);
@@ -404,7 +408,8 @@ mod tests {
     #[test]
     fn a_new_backup_follows_the_listed_ones_and_the_attempts_that_may_still_arrive() {
         let keys = ["1/groups-7/0-9-10", "2/groups-7/1-3-90", "2/groups-8/1-9-90"].map(key);
-        let (series, mut uploaded) = (Series::Groups(7), Uploaded::default());
+        let series = Series::Groups(7);
+        let mut uploaded = Uploaded::default();
         let listed = last_sequence(&keys, 2, &series);
         assert_eq!(
             [listed, listed, 8].map(|listed| uploaded.next_sequence(&series, listed)),

@@ -63,7 +63,8 @@ pub(crate) fn decode_metadata(
         SnapshotError::Record(RecordError::NewerRecord(reason)) => newer(reason),
         other => corrupt(key, other.to_string()),
     })?;
-    let (level, max) = (image.features.level(BARNABAS_VERSION), supported_level(BARNABAS_VERSION));
+    let level = image.features.level(BARNABAS_VERSION);
+    let max = supported_level(BARNABAS_VERSION);
     if level > max {
         return Err(newer(format!(
             "it has {BARNABAS_VERSION} {level}, but this release supports it up to level {max}"
@@ -120,7 +121,8 @@ pub(crate) fn decode_topic(key: &str, bytes: &Bytes) -> Result<(i64, Bytes), Res
 fn encode_with(value: &impl Serialize, attachment: &[u8]) -> Result<Bytes, RestoreError> {
     let json =
         serde_json::to_vec(value).map_err(|error| RestoreError::Internal(error.to_string()))?;
-    let (format, length) = (FORMAT.to_le_bytes(), (json.len() as u64).to_le_bytes());
+    let format = FORMAT.to_le_bytes();
+    let length = (json.len() as u64).to_le_bytes();
     let mut out = [&MAGIC[..], &format[..], &length[..], &json[..], attachment].concat();
     let crc = crc32c::crc32c(&out);
     out.extend_from_slice(&crc.to_le_bytes());
@@ -133,7 +135,8 @@ fn split<'a, T: DeserializeOwned>(
 ) -> Result<(T, &'a [u8]), RestoreError> {
     let truncated = || corrupt(key, format!("it is truncated at {} bytes", bytes.len()));
     let (body, stored) = bytes.split_last_chunk::<4>().ok_or_else(truncated)?;
-    let (stored, computed) = (u32::from_le_bytes(*stored), crc32c::crc32c(body));
+    let stored = u32::from_le_bytes(*stored);
+    let computed = crc32c::crc32c(body);
     if stored != computed {
         return Err(corrupt(
             key,

@@ -60,9 +60,11 @@ impl RestoreGate {
     /// Starts looking for a backup, unless the cluster has claimed a bucket. A new cluster waits for the first attempt,
     /// so that its first clients are not rejected.
     pub(crate) async fn start(self: &Arc<Self>) {
-        let ((attempted, first_attempt), gate) = (oneshot::channel::<()>(), self.clone());
+        let (attempted, first_attempt) = oneshot::channel::<()>();
+        let gate = self.clone();
         self.tier.spawn(async move {
-            let (mut attempted, mut failures) = (Some(attempted), 0_u32);
+            let mut attempted = Some(attempted);
+            let mut failures = 0_u32;
             while may_be_unclaimed(&gate.tier.image().tier) {
                 // The ownership check reports the errors of the store.
                 if let Ok(backups) = list_metadata(gate.tier.bucket()).await {

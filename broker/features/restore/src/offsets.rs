@@ -53,7 +53,8 @@ pub(crate) async fn restore(
     generation: u64,
 ) -> Result<Option<String>, RestoreError> {
     let mut pending: Vec<GroupOffsets> = groups.iter().flat_map(split).collect();
-    let (mut rejected, mut deadline) = (BTreeSet::new(), Instant::now() + PROGRESS_TIMEOUT);
+    let mut rejected = BTreeSet::new();
+    let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
     while !pending.is_empty() {
         let count = pending.len();
         let mut last_failure = None;
@@ -91,7 +92,9 @@ fn split(group: &GroupOffsets) -> Vec<GroupOffsets> {
     let mut commits = Vec::new();
     for TopicOffsets { topic, topic_id, partitions, .. } in &group.topics {
         for chunk in partitions.chunks(OFFSETS_PER_COMMIT) {
-            let (topic, topic_id, partitions) = (topic.clone(), *topic_id, chunk.to_vec());
+            let topic = topic.clone();
+            let topic_id = *topic_id;
+            let partitions = chunk.to_vec();
             let topics =
                 vec![TopicOffsets { topic, topic_id, partitions, first_new_partition: None }];
             commits.push(GroupOffsets {

@@ -183,7 +183,8 @@ impl Inputs<'_> {
     ) -> Vec<GroupOffsets> {
         let restored: BTreeMap<&str, &TopicImage> =
             topics_to_restore(self.backup, self.current).map(|it| (&*it.name, it)).collect();
-        let (mut groups, mut clamped) = (Vec::new(), BTreeSet::new());
+        let mut groups = Vec::new();
+        let mut clamped = BTreeSet::new();
         for GroupOffsets { group, is_share, topics: committed } in &self.backup.groups {
             let mut topics = Vec::new();
             for TopicOffsets { topic: name, topic_id, partitions, first_new_partition } in committed
@@ -206,7 +207,8 @@ impl Inputs<'_> {
                     let known = known_ends.entry((topic.id, *index)).or_default();
                     *known = (*known).max(*offset);
                     let pointer = self.pointer((topic.id, *index)).unwrap_or_default();
-                    let (start, end) = (pointer.start_offset.0, pointer.end_offset.0);
+                    let start = pointer.start_offset.0;
+                    let end = pointer.end_offset.0;
                     // If the bucket lacks the oldest segments, `auto.offset.reset` could skip the others too.
                     let previous_start =
                         self.backup.image.tier.pointer((topic.id, *index)).start_offset;
@@ -232,7 +234,8 @@ impl Inputs<'_> {
             }
         }
         let count = groups.iter().map(|it| &it.group).collect::<BTreeSet<_>>().len();
-        (report.groups, report.clamped_groups) = (count, clamped.into_iter().collect());
+        report.groups = count;
+        report.clamped_groups = clamped.into_iter().collect();
         groups
     }
 

@@ -184,7 +184,8 @@ async fn preview(
             defaults.insert(key.clone(), value.clone());
         }
     }
-    let (current, generation) = (&*tier.image(), backup.key.generation + 1);
+    let current = &*tier.image();
+    let generation = backup.key.generation + 1;
     let inputs = Inputs { backup, manifests, current, topic_defaults: &defaults, generation };
     let plan::Plan { topics, mut report, .. } = inputs.plan()?;
     let warnings = &mut report.warnings;
@@ -202,7 +203,8 @@ async fn execute(
     request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
-    let (tier, controller) = (&**node.tier, node.tier.controller());
+    let tier = &**node.tier;
+    let controller = node.tier.controller();
     let owner = if request.mode == RestoreMode::ReadOnly { None } else { Some(fence(tier).await?) };
     let backup = &read_and_check(node).await?;
     let generation = owner.map_or(backup.key.generation + 1, |owner| owner.generation);
@@ -268,7 +270,9 @@ async fn fence(tier: &Tier) -> Result<BucketOwner, RestoreError> {
 }
 
 fn batches(topics: Vec<RestoredTopic>) -> Vec<Vec<RestoredTopic>> {
-    let (mut batches, mut batch, mut partitions) = (Vec::new(), Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut partitions = 0;
     for topic in topics {
         partitions += topic.partitions.len();
         batch.push(topic);
@@ -291,7 +295,8 @@ async fn submit(
 
 /// Keeps the report available if the response does not reach the operator.
 fn log(report: &RestoreReport, operator: Requester<'_>) {
-    let (principal, address) = (operator.principal, operator.address);
+    let principal = operator.principal;
+    let address = operator.address;
     let json = serde_json::to_string(report).unwrap_or_default();
     tracing::info!("{principal} from {address} restored the cluster from its bucket: {json}");
 }

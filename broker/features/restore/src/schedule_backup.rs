@@ -60,7 +60,9 @@ async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
             // The cluster has claimed an empty bucket, which lacks the earlier parts.
             copies.clear();
         }
-        let (tier, scheduler, peers) = (&*tier, &*scheduler, &peers);
+        let tier = &*tier;
+        let scheduler = &*scheduler;
+        let peers = &peers;
         let mut uploads = Vec::new();
         for led in led_partitions(tier, scheduler) {
             let mut state = copies.remove(&led.key).unwrap_or_default();

@@ -50,10 +50,12 @@ async fn restore_schedule(
     key: PartitionKey,
     epoch: LeaderEpoch,
 ) {
-    let (mut is_restored, mut failures) = (false, 0_u32);
+    let mut is_restored = false;
+    let mut failures = 0_u32;
     loop {
         // In this order, `end` includes no record of a client if the image still shows the restore.
-        let (end, image) = (partition.log().log_end_offset(), tier.image());
+        let end = partition.log().log_end_offset();
+        let image = tier.image();
         let state = image.topics.by_id(&key.0).and_then(|topic| topic.partition(key.1));
         // Replicas apply a change before its image is published.
         let is_current = state.is_some_and(|state| state.leader_epoch >= epoch);

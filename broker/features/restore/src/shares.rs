@@ -44,7 +44,8 @@ pub(crate) fn copy_offsets(
 
 /// Returns the key that selects the shard for an element of [`copy_offsets`].
 pub(crate) fn coordinator_id(offsets: &GroupOffsets) -> Option<String> {
-    let (group, topic) = (StrBytes::from(offsets.group.as_str()), offsets.topics.first()?);
+    let group = StrBytes::from(offsets.group.as_str());
+    let topic = offsets.topics.first()?;
     Some(ShareKey::new(&group, topic.topic_id, topic.partitions.first()?.0).coordinator_id())
 }
 
@@ -54,7 +55,8 @@ pub(crate) async fn commit(node: &Node<'_>, offsets: &GroupOffsets) -> Result<()
     for &TopicOffsets { ref topic, topic_id, ref partitions, .. } in &offsets.topics {
         let changed: BTreeSet<_> = partitions.iter().map(|it| (topic_id, it.0)).collect();
         let state_epoch = node.groups.bump_share_epoch(&group, changed).await?;
-        let (mut writes, mut initialized) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut initialized = Vec::new();
         for &(partition, start_offset, _) in partitions {
             let request = StateRequest::Initialize { state_epoch, start_offset };
             writes.push((node.change_share)(ShareKey::new(&group, topic_id, partition), request));

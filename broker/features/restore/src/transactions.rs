@@ -48,13 +48,15 @@ pub(crate) async fn find_incomplete(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(PartitionId, IncompleteTransaction)>, RestoreError> {
     let bucket = node.tier.bucket();
-    let (mut incomplete, mut lookups) = (Vec::new(), Vec::new());
+    let mut incomplete = Vec::new();
+    let mut lookups = Vec::new();
     for topic in topics {
         for (index, partition) in (0..).zip(&topic.partitions) {
             let Some(pointer) = partition.pointer.filter(ManifestPointer::has_records) else {
                 continue;
             };
-            let (id, name) = ((topic.id, index), format!("{}-{index}", topic.name));
+            let id = (topic.id, index);
+            let name = format!("{}-{index}", topic.name);
             let earlier = backup.tier.incomplete_transactions.get(&id).into_iter().flatten();
             let retained = earlier.filter(|txn| txn.end_offset > pointer.start_offset);
             incomplete.extend(retained.map(|txn| (id, *txn)));
@@ -64,7 +66,8 @@ pub(crate) async fn find_incomplete(
             });
         }
     }
-    let (mut aborted, mut unchecked) = (Vec::new(), Vec::new());
+    let mut aborted = Vec::new();
+    let mut unchecked = Vec::new();
     let mut lookups = stream::iter(lookups).buffered(CONCURRENT_REQUESTS_MAX);
     while let Some((id, name, found)) = lookups.try_next().await? {
         unchecked.extend(found.is_partial.then(|| name.clone()));
@@ -99,7 +102,8 @@ async fn is_on_disks(
     let topic = image.topics.by_id(&id.0).filter(|it| !image.tier.restored_topics.contains(&it.id));
     let Some(state) = topic.and_then(|topic| topic.partition(id.1)) else { return Ok(false) };
     let leader = state.leader.ok_or("it has no leader")?;
-    let (producer_id, offset) = (txn.producer_id.0, txn.end_offset.0);
+    let producer_id = txn.producer_id.0;
+    let offset = txn.end_offset.0;
     if leader == node.tier.node_id() {
         return has_commit_marker(node.tier, id, producer_id, offset).await;
     }

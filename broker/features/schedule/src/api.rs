@@ -115,7 +115,8 @@ async fn pending(
 ) -> Result<BrokerPending, ApiError> {
     let mut response = BrokerPending::default();
     for partition in partitions {
-        let (status, index) = (partition.status(), partition.topic_partition().partition);
+        let status = partition.status();
+        let index = partition.topic_partition().partition;
         if !status.is_loaded {
             continue;
         }

@@ -65,14 +65,15 @@ impl BackupCursor {
     fn read_chunk(&mut self, log: &Log, out: &mut Vec<u8>) -> Result<(), DeliveryError> {
         let (batches, end) = read_committed(log, self.end)?;
         for batch in &batches {
-            let (header, mut is_progress) = (batch.header(), false);
+            let header = batch.header();
+            let mut is_progress = false;
             let verified = batch.view().verify_checksum();
             verified.map_err(|error| DeliveryError::corrupt(Offset(header.base_offset), error))?;
             if may_be_progress(header) {
                 for_each_record(batch, |_, record, _| {
                     if record.key == Some(PROGRESS_KEY) {
-                        (self.progress, is_progress) =
-                            (record.value.unwrap_or_default().to_vec(), true);
+                        self.progress = record.value.unwrap_or_default().to_vec();
+                        is_progress = true;
                     }
                     Ok(())
                 })?;
@@ -190,7 +191,8 @@ impl SchedulePartition {
     /// Shows in the status whether the records of the backup are committed, or why an attempt has failed.
     pub fn set_restored(&self, result: Result<bool, String>) {
         let mut status = self.status.lock();
-        (status.is_loaded, status.error) = (result == Ok(true), result.err());
+        status.is_loaded = result == Ok(true);
+        status.error = result.err();
     }
 }
 

@@ -70,7 +70,8 @@ impl ScheduleComponent {
             is_current
         });
         for partition in self.replicas.topics().partitions() {
-            let (name, leadership) = (partition.topic_partition(), partition.leadership());
+            let name = partition.topic_partition();
+            let leadership = partition.leadership();
             if leadership.leader == Some(self.replicas.context().node_id)
                 && selected.contains(&partition.topic_id())
                 && !running.contains_key(name)

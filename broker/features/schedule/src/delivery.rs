@@ -191,7 +191,8 @@ impl<H: Host> Delivery<'_, H> {
     fn check_open_transaction(&mut self) -> Result<(), DeliveryError> {
         let log = &self.partition.log;
         // In this order, so that a concurrent commit does not look like an open transaction.
-        let (high_watermark, stable) = (log.high_watermark(), log.last_stable_offset());
+        let high_watermark = log.high_watermark();
+        let stable = log.last_stable_offset();
         let same = self.open_transaction.filter(|(first, _)| *first == stable);
         self.open_transaction =
             (stable < high_watermark).then(|| same.unwrap_or((stable, Instant::now())));
@@ -209,7 +210,8 @@ impl<H: Host> Delivery<'_, H> {
             return Ok(());
         }
         let log = &self.partition.log;
-        let (mut end, mut found) = (log.log_end_offset(), None);
+        let mut end = log.log_end_offset();
+        let mut found = None;
         for base in log.segment_offsets().into_iter().rev() {
             let mut next = base.max(log.log_start_offset());
             while next < end {
@@ -222,7 +224,8 @@ impl<H: Host> Delivery<'_, H> {
             end = base;
         }
         self.progress = found.unwrap_or_default();
-        (self.is_loaded, self.is_committed) = (true, self.progress.in_flight.is_none());
+        self.is_loaded = true;
+        self.is_committed = self.progress.in_flight.is_none();
         Ok(())
     }
 
@@ -245,7 +248,8 @@ impl<H: Host> Delivery<'_, H> {
     }
 
     fn publish_status(&self) {
-        let (index, in_flight) = (self.partition.index.lock(), self.progress.in_flight.as_ref());
+        let index = self.partition.index.lock();
+        let in_flight = self.progress.in_flight.as_ref();
         let mut status = self.partition.status.lock();
         let in_flight_count = in_flight.map_or(0, records_count).unsigned_abs();
         status.is_loaded = true;
@@ -257,8 +261,10 @@ impl<H: Host> Delivery<'_, H> {
 
     /// Moves the first due records from the index to the progress. Returns whether there were any.
     async fn prepare_batch(&mut self, barrier: Barrier) -> Result<bool, DeliveryError> {
-        let (scheduler, SchedulePartition { log, index, .. }) = (self.scheduler, self.partition);
-        let (first, not_due) = (index.lock().first(), barrier.first_not_due());
+        let scheduler = self.scheduler;
+        let SchedulePartition { log, index, .. } = self.partition;
+        let first = index.lock().first();
+        let not_due = barrier.first_not_due();
         self.is_contested = false;
         let Some(first) = first.filter(|first| *first < not_due) else { return Ok(false) };
         while index.lock().preview().end < barrier.end {
@@ -305,7 +311,8 @@ impl<H: Host> Delivery<'_, H> {
         let finished_before = index.first().map_or(before, |next| next.min(before));
         self.progress.finished.add(index.end, finished_before);
         self.progress.in_flight = built.in_flight;
-        (self.in_flight_due_ms, self.is_committed) = (built.due_ms, false);
+        self.in_flight_due_ms = built.due_ms;
+        self.is_committed = false;
         Ok(())
     }
 
@@ -314,7 +321,8 @@ impl<H: Host> Delivery<'_, H> {
         if self.is_committed {
             return Ok(());
         }
-        let (now_ms, mut builder) = (self.host.now_ms(), BatchBuilder::new());
+        let now_ms = self.host.now_ms();
+        let mut builder = BatchBuilder::new();
         let failed = |error: &dyn Error| DeliveryError::Progress(error.to_string());
         builder
             .append(now_ms, Some(PROGRESS_KEY), Some(&self.progress.encode()), &[])
@@ -346,9 +354,11 @@ impl<H: Host> Delivery<'_, H> {
         self.check_sequence(result).await?;
         result.map_err(|code| DeliveryError::Rejected(target.topic, code))?;
 
-        let (count, now_ms) = (records_count(&in_flight), self.host.now_ms());
+        let count = records_count(&in_flight);
+        let now_ms = self.host.now_ms();
         self.progress.sequence = increment_sequence(self.progress.sequence, count);
-        (self.progress.in_flight, self.is_committed) = (None, false);
+        self.progress.in_flight = None;
+        self.is_committed = false;
         self.partition.status.lock().delivered += u64::from(count.unsigned_abs());
         for due_ms in std::mem::take(&mut self.in_flight_due_ms) {
             let late_ms = u64::try_from(now_ms.saturating_sub(due_ms)).unwrap_or(0);
@@ -372,8 +382,9 @@ impl<H: Host> Delivery<'_, H> {
             >= SEQUENCE_GAP_TIMEOUT
         {
             self.progress.producer_id = Some(self.host.new_producer_id());
-            (self.progress.sequence, self.is_committed, self.sequence_rejected_since) =
-                (0, false, None);
+            self.progress.sequence = 0;
+            self.is_committed = false;
+            self.sequence_rejected_since = None;
             tracing::warn!(
                 partition = %self.partition.topic_partition(),
                 "Delayed delivery continues with a new producer ID, because the schedule partition or its \
@@ -413,7 +424,9 @@ fn build_batch(
     positions: &[Position],
     source: &TopicPartition,
 ) -> Result<BuiltBatch, DeliveryError> {
-    let (mut builder, mut built, mut first) = (BatchBuilder::new(), BuiltBatch::default(), None);
+    let mut builder = BatchBuilder::new();
+    let mut built = BuiltBatch::default();
+    let mut first = None;
     for position in positions {
         if let Some((record, compression)) = fetched.get(position.offset) {
             match append_delivered(&mut builder, &record, source, *position) {

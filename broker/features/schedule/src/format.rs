@@ -65,7 +65,8 @@ impl RequestedTime {
     /// # Errors
     /// A header is malformed, or both are present.
     pub fn of(record: &RecordView<'_>) -> Result<Self, TimeError> {
-        let (mut at, mut delay) = (None, None);
+        let mut at = None;
+        let mut delay = None;
         for header in record.headers {
             if header.key == DELIVER_AT.as_bytes() {
                 at = Some(header.value.unwrap_or_default());

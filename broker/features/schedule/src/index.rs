@@ -151,7 +151,8 @@ impl Index {
         };
         self.exhausted = Finished::default();
         self.exhausted.add(self.end, overflow.horizon);
-        (self.end, self.preview) = (overflow.first_offset, None);
+        self.end = overflow.first_offset;
+        self.preview = None;
         true
     }
 
@@ -235,7 +236,8 @@ mod tests {
         for seed in 0..300 {
             let mut random = SeededRng::new(seed);
             let log = random_log(&mut random);
-            let (mut index, mut delivered) = (Index::new(Offset::ZERO), Vec::new());
+            let mut index = Index::new(Offset::ZERO);
+            let mut delivered = Vec::new();
             loop {
                 index.set_capacity(random.index(12));
                 for (offset, (key, due_ms)) in

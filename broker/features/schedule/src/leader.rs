@@ -132,13 +132,14 @@ impl Host for Leader {
     }
 
     fn target(&self) -> Result<Target, DeliveryError> {
-        let (node, number) = (&self.context.node, self.partition.topic_partition().partition);
+        let node = &self.context.node;
+        let number = self.partition.topic_partition().partition;
         Target::find(&node.image(), &node.config(), &self.target, number)
     }
 
     async fn produce(&self, target: &Target, batch: Bytes) -> Result<(), ErrorCode> {
-        let (DelayedDelivery { node, local, .. }, to) =
-            (&*self.context, ((&*target.topic).into(), target.partition));
+        let DelayedDelivery { node, local, .. } = &*self.context;
+        let to = ((&*target.topic).into(), target.partition);
         produce_batch(node, local, target.leader, to, batch, REPLICATION_TIMEOUT).await
     }
 

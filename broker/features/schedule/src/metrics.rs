@@ -24,7 +24,8 @@ pub(crate) fn collect(scheduler: &Scheduler, now_ms: i64, out: &mut Exposition) 
         return;
     }
     for partition in &partitions {
-        let (name, status) = (partition.topic_partition(), partition.status());
+        let name = partition.topic_partition();
+        let status = partition.status();
         let index = name.partition.to_string();
         let labels = [("topic", &*name.topic), ("partition", index.as_str())];
         let help = "1 while an error blocks the delivery of the partition.";

@@ -58,7 +58,8 @@ pub(crate) fn for_each_record(
     batch: &Batch,
     mut visit: impl FnMut(Offset, &RecordView<'_>, &[u8]) -> Result<(), DeliveryError>,
 ) -> Result<usize, DeliveryError> {
-    let (view, header) = (batch.view(), batch.header());
+    let view = batch.view();
+    let header = batch.header();
     let base = Offset(header.base_offset);
     view.verify_checksum().map_err(|error| DeliveryError::corrupt(base, error))?;
     if header.attributes.is_control() {
@@ -117,7 +118,8 @@ pub(crate) fn read_committed(
         read.aborted.iter().map(|txn| ((txn.producer_id.0, txn.first_offset.0), txn.last_offset.0));
     let aborted: BTreeMap<_, _> = aborted.collect();
     let is_aborted = |header: &BatchHeader| {
-        let (producer, base) = (header.producer_id, header.base_offset);
+        let producer = header.producer_id;
+        let base = header.base_offset;
         let latest = aborted.range((producer, i64::MIN)..=(producer, base)).next_back();
         header.attributes.is_transactional() && latest.is_some_and(|(_, marker)| *marker >= base)
     };
@@ -200,7 +202,8 @@ impl FetchedRecords {
     ) -> Result<Self, DeliveryError> {
         let mut records: Vec<_> = offsets.map(|offset| (offset, 0..0, Compression::None)).collect();
         records.sort_unstable_by_key(|(offset, ..)| *offset);
-        let (mut bytes, mut next) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut next = 0;
         while let Some((from, ..)) = records.get(next) {
             // A bound within the batch would exclude the whole batch.
             let (batches, end) = read(log, *from..log.log_end_offset().max(*from + 1), 1)?;

@@ -81,7 +81,8 @@ impl Target {
         record: &RecordView<'_>,
         source: &TopicPartition,
     ) -> Result<(), String> {
-        let (size, max) = (BATCH_OVERHEAD + delivered_size(record, source), self.batch_bytes_max);
+        let size = BATCH_OVERHEAD + delivered_size(record, source);
+        let max = self.batch_bytes_max;
         if size <= max {
             return Ok(());
         }

@@ -101,7 +101,8 @@ impl ParsedSchema {
         text: &str,
         references: &[(String, Self)],
     ) -> Result<Self, InvalidSchema> {
-        let (mut files, mut texts) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut texts = Vec::new();
         for (name, schema) in references {
             match &*schema.definition {
                 _ if schema.format() != format => {

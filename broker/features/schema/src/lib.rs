@@ -199,7 +199,8 @@ impl Codec {
     }
 
     fn decode_with(&self, entry: &Entry, id: SchemaId, payload: Payload<'_>) -> Decoded {
-        let (body, bytes_max) = (payload.body, self.value_bytes_max);
+        let body = payload.body;
+        let bytes_max = self.value_bytes_max;
         let decoded = match &entry.schema {
             Ok(Schema::Avro(schema)) => schema.to_json(body, bytes_max).map(|json| (json, None)),
             Ok(Schema::Protobuf(schema)) => schema.to_json(body, bytes_max),

@@ -159,7 +159,8 @@ impl ProtobufSchema {
 
     /// Returns the JSON of the default value of the field at `path`, if messages omit the field when it has that value.
     pub(super) fn implicit_value(&self, name: Option<&str>, path: &[String]) -> Option<String> {
-        let (mut parent, mut steps) = (self.message_type(name)?, path.iter());
+        let mut parent = self.message_type(name)?;
+        let mut steps = path.iter();
         let field = loop {
             let mut field = parent.get_field_by_name(steps.next()?)?;
             if steps.len() == 0 {

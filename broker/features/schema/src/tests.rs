@@ -320,7 +320,8 @@ impl Source for Concurrent<'_> {
 #[test]
 fn no_lock_is_held_while_a_schema_is_fetched() {
     let codec = Codec::new(LIMIT);
-    let (source, data) = (Concurrent(&codec), [0, 0, 0, 0, 1, 2]);
+    let source = Concurrent(&codec);
+    let data = [0, 0, 0, 0, 1, 2];
     assert_eq!(codec.decode_cached(&source, &data), Err(SchemaId::Id(1)));
     let decoded = codec.decode(&source, &data);
     assert!(matches!(decoded, Decoded::Json(..)), "{decoded:?}");

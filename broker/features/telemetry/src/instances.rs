@@ -157,7 +157,8 @@ impl Instances {
         bytes: usize,
         now_ms: i64,
     ) {
-        let (owner, id) = (&client.principal, &client.instance_id);
+        let owner = &client.principal;
+        let id = &client.instance_id;
         // The stored names are those of the first request, and can be longer than those of `client`.
         let Some(instance) = self.by_id.get_mut(owner, id, now_ms) else { return };
         let bytes = bytes + heap_bytes(&instance.client);
@@ -191,7 +192,8 @@ impl Instances {
         subscription: &Subscription,
         now_ms: i64,
     ) -> Result<&mut Instance, ErrorCode> {
-        let (owner, id) = (&client.principal, client.instance_id);
+        let owner = &client.principal;
+        let id = client.instance_id;
         match self.by_id.owner(&id).map(|known| known == owner) {
             Some(true) => {}
             Some(false) => return Err(ErrorCode::InvalidRequest),

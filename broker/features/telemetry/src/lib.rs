@@ -56,10 +56,12 @@ impl TelemetryClient {
         // Copy the names, because the client id is a slice of the request buffer.
         let name =
             |text: &str| StrBytes::from(text.chars().take(NAME_CHARS_MAX).collect::<String>());
-        let (software_name, software_version) = (name(&software_name), name(&software_version));
+        let software_name = name(&software_name);
+        let software_version = name(&software_version);
         let id = name(&context.client_id());
         let peer = context.connection.peer;
-        let (address, port) = (peer.ip().to_string(), peer.port());
+        let address = peer.ip().to_string();
+        let port = peer.port();
         let principal = context.connection.principal().clone();
         Self { principal, instance_id, id, software_name, software_version, address, port }
     }

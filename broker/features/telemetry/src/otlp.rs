@@ -91,7 +91,8 @@ type Malformed = &'static str;
 /// # Errors
 /// The bytes are not valid Protobuf.
 pub(crate) fn read(bytes: &[u8]) -> Result<Samples, Malformed> {
-    let (mut samples, mut label_count) = (Samples::default(), 0);
+    let mut samples = Samples::default();
+    let mut label_count = 0;
     for resource_metrics in messages(bytes, 1) {
         let resource_metrics = resource_metrics?;
         let client = first(resource_metrics, 1)?.map(|resource| labels(resource, 1)).transpose()?;
@@ -128,7 +129,9 @@ fn read_metric(
             if samples.len() == SAMPLES_MAX || *label_count >= ALL_LABELS_MAX {
                 return Ok(());
             }
-            let (name, client, labels) = (name.clone(), client.clone(), labels(point, 7)?);
+            let name = name.clone();
+            let client = client.clone();
+            let labels = labels(point, 7)?;
             *label_count += client.len() + labels.len();
             samples.push(Sample { name, kind, client, labels, value });
         }

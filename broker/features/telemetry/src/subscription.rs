@@ -27,7 +27,8 @@ pub struct Subscription {
 
 /// Returns the subscription for `client`.
 pub fn for_client(configs: &ConfigsImage, client: &TelemetryClient) -> Subscription {
-    let (mut metrics, mut interval_ms) = (BTreeSet::new(), DEFAULT_INTERVAL_MS);
+    let mut metrics = BTreeSet::new();
+    let mut interval_ms = DEFAULT_INTERVAL_MS;
     let subscriptions = configs
         .iter()
         .filter(|(resource, _)| resource.kind == ConfigResourceType::ClientMetrics)

@@ -109,7 +109,8 @@ fn reserved_label_names_are_rewritten() {
 #[test]
 fn metrics_without_a_subscription_are_not_exported() {
     let telemetry = Telemetry::default();
-    let (active, ended) = (subscribed_to(&["*"], 1), subscribed_to(&[], 2));
+    let active = subscribed_to(&["*"], 1);
+    let ended = subscribed_to(&[], 2);
     push(&telemetry, &active, gauges(&[], 3), 0).unwrap();
     assert_eq!(exported(&telemetry, 0).len(), 3);
 
@@ -122,7 +123,8 @@ fn metrics_without_a_subscription_are_not_exported() {
 
 #[test]
 fn another_principal_cannot_evict_or_use_an_instance() {
-    let (telemetry, subscription) = (Telemetry::default(), subscribed_to(&["*"], 1));
+    let telemetry = Telemetry::default();
+    let subscription = subscribed_to(&["*"], 1);
     push(&telemetry, &subscription, gauges(&[], 3), 0).unwrap();
     let bob = TelemetryClient { principal: Principal::user("bob"), ..client() };
     assert_eq!(telemetry.subscribe(&bob, &subscription, 1), Err(ErrorCode::InvalidRequest));

@@ -149,7 +149,8 @@ impl Bootstrap for ReplicaBootstrap {
                 let error = format!("{replica} cannot start at the end of the remote log: {cause}");
                 tier.record_error(Some(self.key), &error);
                 self.failures = self.failures.saturating_add(1);
-                (self.download, self.retry_at) = (None, now + tier.backoff(self.failures));
+                self.download = None;
+                self.retry_at = now + tier.backoff(self.failures);
             }
         }
         pending_step(self.required_by.is_some(), self.failures > 0, now - self.started)
@@ -205,7 +206,8 @@ fn end_transactions(
     leader_epoch: LeaderEpoch,
     now_ms: i64,
 ) -> Result<(), Box<dyn Error>> {
-    let (end_offset, open) = (state.end_offset, &state.open_transactions);
+    let end_offset = state.end_offset;
+    let open = &state.open_transactions;
     // This comes first, because it can remove the only local snapshot.
     tiering::truncate_contradicting_markers(log, end_offset, open, leader_epoch)?;
     if let Some(snapshot) = &state.producer_snapshot {
@@ -243,7 +245,8 @@ fn start_download(
     key: PartitionKey,
     from: Offset,
 ) -> oneshot::Receiver<Result<RemoteState, String>> {
-    let ((mut sender, receiver), own) = (oneshot::channel(), Arc::clone(tier));
+    let (mut sender, receiver) = oneshot::channel();
+    let own = Arc::clone(tier);
     tier.spawn(async move {
         let result = tokio::select! {
             biased;
@@ -268,7 +271,8 @@ async fn download(
     drop(slot);
     // A restore aborts the open transactions in a step that follows the creation of their topic.
     loop {
-        let (image, mut aborted) = (tier.image(), Vec::new());
+        let image = tier.image();
+        let mut aborted = Vec::new();
         image.tier.add_aborted(key, state.end_offset - 1..state.end_offset, &mut aborted);
         for open in &mut state.open_transactions {
             open.is_committed &= aborted.iter().all(|txn| txn.producer_id != open.producer_id);

@@ -82,7 +82,8 @@ impl Scheduler {
     async fn due_partitions(&mut self) -> Vec<PartitionKey> {
         let led = self.tier.led_partitions();
         self.retries.retain(|key, _| led.binary_search_by_key(key, |led| led.key).is_ok());
-        let (mut due, mut max_ratio) = (Vec::new(), 0.0_f64);
+        let mut due = Vec::new();
+        let mut max_ratio = 0.0_f64;
         for key in led.into_iter().map(|partition| partition.key) {
             if self.retries.get(&key).is_some_and(|retry| Instant::now() < retry.not_before) {
                 continue;
@@ -102,7 +103,8 @@ impl Scheduler {
     }
 
     async fn compact_all(&mut self, due: Vec<PartitionKey>, threads: usize) {
-        let (mut due, mut runs) = (due.into_iter(), JoinSet::new());
+        let mut due = due.into_iter();
+        let mut runs = JoinSet::new();
         loop {
             while runs.len() < threads
                 && let Some(key) = due.next()

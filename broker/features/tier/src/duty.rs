@@ -82,7 +82,9 @@ impl Tier {
 
     /// Returns the age of the backups, or `None` if the cluster has no bucket to write to. It sends no request.
     pub fn backup_age(&self) -> Option<BackupAge> {
-        let (mut backups, image, now) = (self.backups.lock(), self.image(), Instant::now());
+        let mut backups = self.backups.lock();
+        let image = self.image();
+        let now = Instant::now();
         let owner = image.tier.writing_owner()?;
         if backups.owner.replace(owner).is_some_and(|previous| previous != owner) {
             *backups = Backups { owner: Some(owner), ..Backups::default() };

@@ -24,7 +24,8 @@ pub(crate) async fn run(tier: Arc<Tier>) {
 }
 
 async fn restore(tier: &Arc<Tier>, partition: &LedPartition) {
-    let (key, log) = (partition.key, &partition.log);
+    let key = partition.key;
+    let log = &partition.log;
     let pointer = tier.image().tier.pointer(key);
     let Some(id) = pointer.manifest else { return };
     match tier.manifest(key, id, pointer.end_offset).await {

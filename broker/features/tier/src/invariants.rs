@@ -87,8 +87,8 @@ mod tests {
             }
             let key = broker.key(partition);
             let writer = broker.tier.writer(key).await.unwrap();
-            let (mut manifest, mut pointer) =
-                (broker.manifest(partition), broker.pointer(partition));
+            let mut manifest = broker.manifest(partition);
+            let mut pointer = broker.pointer(partition);
             change(&mut manifest, &mut pointer);
             let objects = broker.store.keys();
             let message = writer.prepare(manifest, pointer).await.unwrap_err().to_string();

@@ -212,7 +212,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn callers_share_a_download_that_outlives_them() {
         let store = FaultyBackend::new();
-        let (bucket, object) = (store.bucket(), ID.manifest_key(KEY.0, KEY.1));
+        let bucket = store.bucket();
+        let object = ID.manifest_key(KEY.0, KEY.1);
         let cache = ManifestCache::new(bucket.clone());
         assert!(cache.get(KEY, ID, Offset::ZERO).await.unwrap_err().is_not_found());
         store.insert(&object, Bytes::from_static(b"not a manifest"));

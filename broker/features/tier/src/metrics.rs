@@ -17,7 +17,9 @@ struct TopicGauges {
 
 /// Writes all metrics of tiered storage. As in Kafka, a series without the label `topic` is the total of the broker.
 pub(crate) fn collect(tier: &Tier, out: &mut Exposition) {
-    let (status, image, reads) = (tier.status(), tier.image(), tier.reader().stats());
+    let status = tier.status();
+    let image = tier.image();
+    let reads = tier.reader().stats();
     let mut topics: BTreeMap<&str, TopicGauges> = BTreeMap::new();
     for partition in &status.partitions {
         let topic = topics.entry(&partition.topic_partition.topic).or_default();
@@ -25,7 +27,8 @@ pub(crate) fn collect(tier: &Tier, out: &mut Exposition) {
         topic.lag_bytes += partition.lag_bytes;
         topic.lag_segments += partition.lag_segments;
     }
-    let (remote_bytes, lag_bytes) = (status.remote_bytes, status.lag_bytes);
+    let remote_bytes = status.remote_bytes;
+    let lag_bytes = status.lag_bytes;
     TopicGauges { remote_bytes, lag_bytes, lag_segments: status.lag_segments }.collect(out, &[]);
     topics.iter().for_each(|(name, gauges)| gauges.collect(out, &[("topic", name)]));
 

@@ -78,7 +78,8 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Returns the partitions that have changed since their last check, or whose oldest segment has expired since.
     fn candidates(&mut self) -> Vec<Candidate> {
-        let (led, image) = (self.tier.led_partitions(), self.tier.image());
+        let led = self.tier.led_partitions();
+        let image = self.tier.image();
         self.checked.retain(|key, _| led.binary_search_by_key(key, |p| p.key).is_ok());
         let now_ms = self.tier.wall_ms();
         let owner = self.tier.owner_state();
@@ -165,7 +166,8 @@ impl Pass<'_> {
                     Err(error) => return self.tier.record_error(None, &TierError::from(error)),
                 };
             for (advance, result) in advances.iter().zip(results) {
-                let (key, start_offset) = (advance.partition, advance.start_offset);
+                let key = advance.partition;
+                let start_offset = advance.start_offset;
                 match result {
                     Ok(()) => tracing::info!(
                         topic_id = %key.0, partition = key.1, %start_offset,
@@ -201,13 +203,15 @@ async fn check(
     let now = retention::retention_clock(&candidate.partition.log, tier.now(), false);
     tier.blocking(move || {
         let Candidate { partition, inputs: Inputs { pointer, limits, .. } } = candidate;
-        let (log, mut spans) = (&partition.log, remote_spans(&pointer, manifest.as_deref()));
+        let log = &partition.log;
+        let mut spans = remote_spans(&pointer, manifest.as_deref());
         if !partition.is_active() {
             return Ok(None);
         }
         let high_watermark = log.high_watermark();
         for segment in tiering::local_segments(log).map_err(TierError::log)? {
-            let (end_offset, timestamp_ms) = (segment.end_offset, segment.largest_timestamp_ms);
+            let end_offset = segment.end_offset;
+            let timestamp_ms = segment.largest_timestamp_ms;
             let mut size = segment.size;
             if end_offset <= pointer.end_offset {
                 continue;

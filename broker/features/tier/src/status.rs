@@ -149,7 +149,8 @@ impl Tier {
 
     /// Returns the current status. It uses neither the disk nor the bucket.
     pub fn status(&self) -> TierStatus {
-        let (led, image) = (self.led_partitions(), self.image());
+        let led = self.led_partitions();
+        let image = self.image();
         let read_error =
             self.reader().last_error().map(|(time_ms, message)| LastError { time_ms, message });
         let mut activity = self.activity.lock();

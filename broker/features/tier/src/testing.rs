@@ -190,7 +190,8 @@ fn load_config(configs: &[&str]) -> Arc<LiveConfig> {
 }
 
 fn open_logs() -> Arc<LogManager> {
-    let (fs, log_dirs) = (MemFs::new(), vec!["/logs".into()]);
+    let fs = MemFs::new();
+    let log_dirs = vec!["/logs".into()];
     let dirs = DataDirsConfig { log_dirs, metadata_dir: None, node_id: NODE, cluster_id: None };
     let locked = LockedDirs::lock(&dirs, MetadataLocation::Remote, &fs).unwrap();
     let dirs = locked.format(Some("cluster".to_owned()), &fs).unwrap();
@@ -242,7 +243,8 @@ impl TestBroker {
         partitions: i32,
         configs: &[&str],
     ) -> Self {
-        let (config, logs) = (load_config(configs), open_logs());
+        let config = load_config(configs);
+        let logs = open_logs();
         let (handle, controller) = TestController::start(&config, &logs);
         register(&controller);
         let topics = vec![NewTopic {
@@ -254,7 +256,8 @@ impl TestBroker {
         }];
         let created = controller.submit(CreateTopics { topics, ..CreateTopics::default() });
         assert!(handle.image().is_tiered(TOPIC), "{created:?}");
-        let (started, tier_config) = (Instant::now(), config.load().tier.clone().unwrap());
+        let started = Instant::now();
+        let tier_config = config.load().tier.clone().unwrap();
         let tier = Tier::new(TierParts {
             node_id: NODE,
             bucket: store.bucket(),
@@ -273,7 +276,8 @@ impl TestBroker {
     pub(crate) fn add_node(&self, node_id: BrokerId) -> Arc<Tier> {
         let (handle, publisher) =
             ControllerHandle::manual(node_id, BrokerId(0), self.controller.clone()).unwrap();
-        let (logs, image) = (open_logs(), self.tier.image());
+        let logs = open_logs();
+        let image = self.tier.image();
         self.controller.update_logs(&logs, &image);
         publisher.publish(image);
         self.controller.others.lock().push((logs.clone(), publisher));
@@ -345,7 +349,8 @@ impl TestBroker {
 
     /// Appends a sealed, durable segment with one batch per record, and returns its bytes.
     pub(crate) fn append_segment(&self, partition: i32, records: usize, value: &[u8]) -> Bytes {
-        let (log, now_ms) = (self.log(partition), self.tier.wall_ms());
+        let log = self.log(partition);
+        let now_ms = self.tier.wall_ms();
         let mut builder = BatchBuilder::new();
         builder.append(now_ms, Some(b"key"), Some(value), &[]).unwrap();
         let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();

@@ -109,7 +109,8 @@ async fn isolated<T>(step: impl Future<Output = Result<T, TierError>>) -> Result
 impl Uploader {
     /// Queues the partitions that have work.
     fn scan(&mut self) {
-        let (led, image) = (self.tier.led_partitions(), self.tier.image());
+        let led = self.tier.led_partitions();
+        let image = self.tier.image();
         let is_led = |key: &PartitionKey| led.binary_search_by_key(key, |p| p.key).is_ok();
         self.tracked.retain(|key, tracked| tracked.is_busy || is_led(key));
         self.tier.activity.lock().prune(&image, &led);
@@ -147,7 +148,8 @@ impl Uploader {
         while self.uploads.len() < limit
             && let Some(key) = self.queue.pop_front()
         {
-            let (tier, mut state) = (self.tier.clone(), self.tracked.entry(key).or_default().state);
+            let tier = self.tier.clone();
+            let mut state = self.tracked.entry(key).or_default().state;
             state.must_list = self.unlisted.contains(&key);
             self.uploads.spawn(self.tier.until_stopped(async move {
                 let result = isolated(job::prepare(&tier, key, &mut state)).await;
@@ -176,7 +178,8 @@ impl Uploader {
         match &result {
             // The next scan finds the partition again if this is only temporary.
             Ok(_) | Err(TierError::NotLeader | TierError::NotOwner(_)) => {
-                (tracked.is_busy, tracked.failures) = (false, 0);
+                tracked.is_busy = false;
+                tracked.failures = 0;
             }
             Err(error) => {
                 tracked.failures = tracked.failures.saturating_add(1);

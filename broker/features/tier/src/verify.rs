@@ -79,7 +79,8 @@ impl Tier {
         let manifest = match manifests.get(key, id, pointer.end_offset).await {
             Ok(manifest) => manifest,
             Err(error) if error.is_not_found() || matches!(error, TierError::Corrupt { .. }) => {
-                let (end_offset, problem) = (pointer.end_offset, Some(error.to_string()));
+                let end_offset = pointer.end_offset;
+                let problem = Some(error.to_string());
                 return Ok(Some(VerifiedSegment { end_offset, bytes: 0, problem }));
             }
             Err(error) => return Err(error.to_string()),

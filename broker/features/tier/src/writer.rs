@@ -97,7 +97,8 @@ impl Tier {
 
     /// Checks that a commit for `partition` could still succeed, so that no request is wasted.
     fn check_writable(&self, partition: &LedPartition) -> Result<(), TierError> {
-        let (image, (topic_id, index)) = (self.image(), partition.key);
+        let image = self.image();
+        let (topic_id, index) = partition.key;
         let topic = image.topics.by_id(&topic_id).filter(|topic| image.is_tiered(&topic.name));
         let epoch = topic.and_then(|topic| topic.partition(index)).map(|state| state.leader_epoch);
         if epoch != Some(partition.leader_epoch) {
@@ -143,7 +144,8 @@ impl ManifestWriter {
     /// # Errors
     /// The manifest cannot be downloaded.
     pub async fn manifest(&self) -> Result<Manifest, TierError> {
-        let (key, end_offset) = (self.partition.key, self.pointer.end_offset);
+        let key = self.partition.key;
+        let end_offset = self.pointer.end_offset;
         match self.pointer.manifest.filter(|_| self.pointer.has_records()) {
             Some(id) => Ok(Manifest::clone(&*self.tier.manifest(key, id, end_offset).await?)),
             None => Ok(Manifest::default()),
@@ -215,8 +217,11 @@ impl PreparedCommit {
     /// Sends the commit until it has a result. The controller accepts the repetition of a commit that it has applied,
     /// so a lost response does not waste the upload.
     pub(crate) async fn commit(self) -> Result<(), TierError> {
-        let (tier, partition) = (&self.writer.tier, &self.writer.partition);
-        let (key, leader_epoch, pointer) = (partition.key, partition.leader_epoch, self.pointer);
+        let tier = &self.writer.tier;
+        let partition = &self.writer.partition;
+        let key = partition.key;
+        let leader_epoch = partition.leader_epoch;
+        let pointer = self.pointer;
         let mut failures = 0_u32;
         loop {
             tier.check_writable(partition)?;

@@ -252,7 +252,8 @@ impl Cluster {
                 SendTo::Broker(id) => Some(id),
                 SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
             };
-            let (started, mut resends) = (Instant::now(), self.0.config.resends_max);
+            let started = Instant::now();
+            let mut resends = self.0.config.resends_max;
             loop {
                 let result = match id {
                     Some(id) => self.broker(id).await?.exchange(version, request).await,

@@ -89,7 +89,8 @@ struct InFlight {
 
 impl Connection {
     pub(super) fn new(transport: Transport, peer: &Address, config: &ClientConfig) -> Self {
-        let (pool, budget) = (config.pool.clone(), config.budget.clone());
+        let pool = config.pool.clone();
+        let budget = config.budget.clone();
         Self {
             transport,
             input: Input::new(pool, budget, config.response_bytes_max),

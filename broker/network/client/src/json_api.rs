@@ -89,7 +89,8 @@ pub async fn call_each<T: DeserializeOwned + Send + 'static, R: JsonRequest>(
 ) -> Vec<(i32, Option<Result<T, ClusterError>>)> {
     let mut tasks = TaskSet::default();
     for id in brokers {
-        let (cluster, request) = (cluster.clone(), request.clone());
+        let cluster = cluster.clone();
+        let request = request.clone();
         tasks.spawn(async move {
             let response = call::<T, R>(&cluster, SendTo::Broker(id), &request);
             (id, tokio::time::timeout(timeout, response).await.ok())
@@ -124,7 +125,9 @@ pub fn decode_response<T: DeserializeOwned>(
 /// `INVALID_REQUEST`. The message does not quote the body, which may be large.
 pub fn parse_request<R: JsonRequest>(body: &[u8]) -> Result<R, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
-        let (api, line, column) = (<R::Message as Request>::KEY, error.line(), error.column());
+        let api = <R::Message as Request>::KEY;
+        let line = error.line();
+        let column = error.column();
         let message = format!(
             "the {api} request is invalid at line {line}, column {column}; use a client of the same release as the broker"
         );

@@ -327,8 +327,8 @@ mod tests {
         let (silent, _sockets) = silent_address().await;
         let config = ClientConfig::for_peer(&peers, Security::default());
         let client = Client::connect(Address::new("127.0.0.1", silent.port()), config);
-        let (mut link, expected) =
-            (client.link(), ConnectionState::Lost("no response within 70 ms".into()));
+        let mut link = client.link();
+        let expected = ConnectionState::Lost("no response within 70 ms".into());
         let lost = timeout(Duration::from_secs(60), link.wait_for(|link| *link == expected)).await;
         assert!(lost.is_ok_and(|lost| lost.is_ok()));
     }
@@ -355,7 +355,9 @@ mod tests {
     #[test]
     fn auth_failures_increase_the_backoff() {
         let attempts = |failure: ConnectError, seconds| {
-            let (mut time, mut backoff, mut attempts) = (Duration::ZERO, Duration::ZERO, 0);
+            let mut time = Duration::ZERO;
+            let mut backoff = Duration::ZERO;
+            let mut attempts = 0;
             while time < Duration::from_secs(seconds) {
                 backoff = next_backoff(backoff, failure.backoff_max(time));
                 time += backoff;

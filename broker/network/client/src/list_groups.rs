@@ -69,7 +69,8 @@ pub async fn groups(cluster: &Cluster, listing: &mut Listing) -> Result<(), Clus
     }
     let mut responses = tasks.join_all().await;
     responses.order_by_key(|(id, _)| *id);
-    let (mut brokers, mut result) = (Vec::new(), Ok(()));
+    let mut brokers = Vec::new();
+    let mut result = Ok(());
     for (id, listed) in responses {
         match listed {
             Ok((groups, leaderships)) => {
@@ -156,7 +157,8 @@ mod tests {
                 .map(|[before, after]| stable_leaderships(&view(*before), view(*after)));
             first_without_stable_leader(&brokers.collect::<Vec<_>>())
         };
-        let (leader, follower) = ([(2, true); 2], [(2, false); 2]);
+        let leader = [(2, true); 2];
+        let follower = [(2, false); 2];
         assert_eq!(unlisted(&[follower, leader, follower]), None);
         assert_eq!(unlisted(&[leader, [(1, true), (2, false)], [(1, false); 2]]), None);
         assert_eq!(unlisted(&[follower, follower]), Some(1));

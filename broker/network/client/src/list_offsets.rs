@@ -38,7 +38,8 @@ pub async fn list(
 pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offsets::Request {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (partition, timestamp) in led {
-        let (partition_index, timestamp) = (partition.partition, *timestamp);
+        let partition_index = partition.partition;
+        let timestamp = *timestamp;
         let entry = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
         topics.entry(&partition.topic).or_default().push(entry);
     }

@@ -97,7 +97,8 @@ impl KafkaListeners {
         let admits =
             |it: &ListenerInfo| !requires_certificate(config, it) || trusting(it).is_some();
         let mut methods = Methods { has_listener: !reachable.is_empty(), ..Methods::default() };
-        let (mut certified, mut anonymous) = (None, None);
+        let mut certified = None;
+        let mut anonymous = None;
         for listener in reachable {
             let preferred = if is_internal(listener) { for_clients.as_slice() } else { &[] };
             let client = ConnectionInfo::new(0, listener, addrs.peer);

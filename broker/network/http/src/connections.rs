@@ -91,7 +91,8 @@ async fn accept(
                     FdHeadroom::ForNodes | FdHeadroom::ForFiles => &reserve,
                 };
                 let connection = slots.admit(number, peer.ip()).await;
-                let (acceptor, router) = (acceptor.clone(), router.clone());
+                let acceptor = acceptor.clone();
+                let router = router.clone();
                 tokio::spawn(async move {
                     tokio::select! {
                         () = handle_connection(stream, acceptor, router, &connection) => {}
@@ -223,8 +224,10 @@ mod tests {
     /// Regression test: in a load test, 372 of 500 concurrent requests got no response.
     #[tokio::test]
     async fn busy_connections_are_not_evicted() {
-        let (release, started) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
-        let (seen, wait) = (started.clone(), release.clone());
+        let release = Arc::new(Semaphore::new(0));
+        let started = Arc::new(AtomicUsize::new(0));
+        let seen = started.clone();
+        let wait = release.clone();
         let work = move |Extension(connection): Extension<Connection>| {
             seen.fetch_add(1, Ordering::Relaxed);
             let wait = wait.clone();

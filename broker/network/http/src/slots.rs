@@ -226,7 +226,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_user_cannot_take_all_connections() {
         let slots = Slots::new(LIMITS);
-        let (mut connections, mut requests) = (Vec::new(), Vec::new());
+        let mut connections = Vec::new();
+        let mut requests = Vec::new();
         for number in 0..7 {
             connections.push(slots.admit(number, PEER).await);
             requests.extend(connections.last().unwrap().begin("alice"));

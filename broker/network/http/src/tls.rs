@@ -104,7 +104,8 @@ impl AsyncWrite for HttpsStream {
         ready!(this.poll_sent(cx))?;
         Poll::Ready(this.0.send(|plain| {
             let fitting = data.len().min(plain.len());
-            let (into, from) = (plain.get_mut(..fitting), data.get(..fitting));
+            let into = plain.get_mut(..fitting);
+            let from = data.get(..fitting);
             if let (Some(into), Some(from)) = (into, from) {
                 into.copy_from_slice(from);
             }

@@ -156,7 +156,8 @@ mod tests {
             security_protocol: protocol.code(),
             ..BrokerEndpoint::default()
         };
-        let (ssl, plaintext) = (SecurityProtocol::Ssl, SecurityProtocol::Plaintext);
+        let ssl = SecurityProtocol::Ssl;
+        let plaintext = SecurityProtocol::Plaintext;
         let endpoints = [endpoint("A", ssl), endpoint("B", plaintext)];
         for (listener, protocol, found) in [
             ("A", ssl, Some("A")),

@@ -77,7 +77,8 @@ fn encode(peer: &PeerInfo) -> QuorumNode {
 /// # Errors
 /// The peer has no quorum protocol version in common with this node.
 pub fn decode(hello: &QuorumNode) -> Result<PeerInfo, QuorumHandshakeError> {
-    let (min, max) = (hello.min_version, hello.max_version);
+    let min = hello.min_version;
+    let max = hello.max_version;
     if min > *VERSIONS.end() || max < *VERSIONS.start() {
         return Err(QuorumHandshakeError::Version { min, max });
     }
@@ -211,7 +212,8 @@ mod tests {
     fn peer_address_is_learned_from_its_handshake() {
         let voter = |id| Voter { node_id: BrokerId(id), directory_id: Uuid::ONE };
         let identity = |node_id| QuorumIdentity::new(voter(node_id), None);
-        let (unlisted, other) = (identity(4), identity(1));
+        let unlisted = identity(4);
+        let other = identity(1);
         let here = |port| Address::new("h", port);
         unlisted.merge_addresses(voter(4), [(BrokerId(4), here(2)), (BrokerId(5), here(9))]);
         other.merge_addresses(voter(3), [(BrokerId(4), here(1)), (BrokerId(5), here(5))]);

@@ -98,7 +98,8 @@ impl QuorumPeers {
 
     fn watch_peer(&self, peer: &QuorumPeer) {
         let Some(controller) = self.controller.get().cloned() else { return };
-        let (node_id, mut link) = (peer.node_id.clone(), peer.messages.link());
+        let node_id = peer.node_id.clone();
+        let mut link = peer.messages.link();
         self.runtime.spawn(async move {
             let is_lost = |link: &ConnectionState| matches!(link, ConnectionState::Lost(_));
             // Both waits end when the client is dropped at shutdown.
@@ -131,7 +132,8 @@ impl QuorumPeers {
         let mut ids: Vec<_> = clusters.flat_map(|it| &it.voters).map(|it| it.node_id).collect();
         ids.sort_unstable();
         ids.dedup();
-        let (listed, local) = (self.configured_ids(), self.identity.local_voter().node_id);
+        let listed = self.configured_ids();
+        let local = self.identity.local_voter().node_id;
         ids.retain(|id| *id != local && !listed.contains(id));
         let unlisted: Vec<_> = ids.into_iter().filter_map(|id| self.find(id)).collect();
         self.handshake(&unlisted).await

@@ -125,7 +125,8 @@ impl ClientQuotas {
         let throttle_ms = self.with_client(usage.connection, usage.client_id, now_ms, |client| {
             let charges = KEYS.into_iter().zip(&self.meters).zip(&client.charges);
             let times = charges.filter_map(|((key, meters), charge)| {
-                let (charge, amount) = (charge.as_ref()?, used(key)?);
+                let charge = charge.as_ref()?;
+                let amount = used(key)?;
                 if key == QuotaKey::RequestPercentage {
                     charge.meter.owe(amount, charge.limit, now_ms);
                 }

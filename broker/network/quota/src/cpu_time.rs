@@ -62,6 +62,7 @@ pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Fu
 /// Returns the CPU time of this thread, which is never 0.
 fn thread_time_ns() -> u64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
-    let (seconds, nanos) = (time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs());
+    let seconds = time.tv_sec.unsigned_abs();
+    let nanos = time.tv_nsec.unsigned_abs();
     (seconds * 1_000_000_000 + nanos).max(1)
 }

@@ -41,10 +41,8 @@ pub fn collect(quotas: &Quotas, out: &mut Exposition) {
             }
         }
     }
-    let (name, help) = (
-        "kafka_server_socket_server_metrics_connection_accept_rate",
-        "Connections accepted per second, by listener and by IP address with a quota.",
-    );
+    let name = "kafka_server_socket_server_metrics_connection_accept_rate";
+    let help = "Connections accepted per second, by listener and by IP address with a quota.";
     for metered in quotas.connections.listeners() {
         out.gauge(name, help, &[("listener", &*metered.share)], metered.per_second);
     }
@@ -74,7 +72,8 @@ mod tests {
         let record = MetadataRecord::ClientQuota { entity, key, value: Some(1.0) };
         let image = apply(&MetadataImage::default(), LogPosition::default(), &[record]).unwrap();
         quotas.update(&image.client_quotas);
-        let (name, protocol) = ("CLIENTS".into(), SecurityProtocol::Plaintext);
+        let name = "CLIENTS".into();
+        let protocol = SecurityProtocol::Plaintext;
         let listener = ListenerInfo { name, kind: ListenerKind::Broker, protocol };
         let peer = "127.0.0.1:1".parse().unwrap();
         quotas.connections.on_accept(std::net::SocketAddr::ip(&peer), &listener.name);

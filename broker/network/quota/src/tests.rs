@@ -73,7 +73,8 @@ fn ms(time: Duration) -> i64 {
 
 /// Returns the bytes that a producer writes until `until_ms`, if each request takes a millisecond.
 fn produced(quotas: &ClientQuotas, usage: &Usage<'_>, until_ms: i64) -> usize {
-    let (mut now_ms, mut bytes) = (0, 0);
+    let mut now_ms = 0;
+    let mut bytes = 0;
     while now_ms < until_ms {
         bytes += usage.request_bytes;
         now_ms += 1 + ms(quotas.record_at(usage, now_ms));
@@ -99,7 +100,8 @@ fn enforces_byte_rates_per_user() {
         (alice, QuotaKey::ProducerByteRate, MB as f64),
         (alice, QuotaKey::ConsumerByteRate, 2.0 * MB as f64),
     ]));
-    let (alice, bob) = (connection("alice"), connection("bob"));
+    let alice = connection("alice");
+    let bob = connection("bob");
     // Use whole windows. As in Kafka, an idle client may burst ten seconds' worth of its quota.
     let seconds = 33;
     let written = produced(&quotas, &produce(&alice, "p", MB / 8), seconds * 1000);
@@ -119,7 +121,9 @@ fn user_quota_is_shared_and_client_id_quotas_are_separate() {
         (&[("user", "alice")], QuotaKey::ProducerByteRate, 1000.0),
         (&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0),
     ]));
-    let (first, second, bob) = (connection("alice"), connection("alice"), connection("bob"));
+    let first = connection("alice");
+    let second = connection("alice");
+    let bob = connection("bob");
     assert_eq!(quotas.record_at(&produce(&first, "a", 10_000), 0), Duration::ZERO);
     // This is twice the quota for ten seconds.
     assert_eq!(quotas.record_at(&produce(&second, "b", 10_000), 0), Duration::from_secs(10));
@@ -137,7 +141,8 @@ fn only_user_quotas_apply_to_an_empty_client_id() {
         (&[("user", "alice"), ("client-id", "")], QuotaKey::ProducerByteRate, 1.0),
         (&[("user", "alice")], QuotaKey::ProducerByteRate, 1000.0),
     ]));
-    let (alice, bob) = (connection("alice"), connection("bob"));
+    let alice = connection("alice");
+    let bob = connection("bob");
     assert_eq!(quotas.record_at(&produce(&bob, "", 20_000), 0), Duration::ZERO);
     assert_eq!(quotas.record_at(&produce(&alice, "", 20_000), 0), Duration::from_secs(10));
 }
@@ -189,7 +194,8 @@ fn does_not_meter_unauthenticated_connections() {
 #[test]
 fn bounds_client_ids_per_user() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
-    let (alice, bob) = (connection("alice"), connection("bob"));
+    let alice = connection("alice");
+    let bob = connection("bob");
     for id in 0..25_000 {
         quotas.record_at(&produce(&alice, &format!("{id}"), 1), 0);
     }
@@ -238,7 +244,9 @@ fn expires_idle_client_ids() {
 /// `tests/java/Quotas.java` generated the expected values with Kafka's classes.
 #[test]
 fn rates_and_throttle_times_match_kafka() {
-    let (mut rate, mut windows, mut limit) = (None, WINDOWS, 0.0);
+    let mut rate = None;
+    let mut windows = WINDOWS;
+    let mut limit = 0.0;
     let mut compared = 0;
     for line in include_str!("tests/kafka.txt").lines() {
         let words: Vec<&str> = line.split(' ').collect();
@@ -282,7 +290,8 @@ fn uses_configured_quota_windows() {
 #[test]
 fn quota_precedence_matches_kafka() {
     let key = QuotaKey::ProducerByteRate;
-    let (user, client_id) = (|name| ("user", name), |name| ("client-id", name));
+    let user = |name| ("user", name);
+    let client_id = |name| ("client-id", name);
     let entities = [
         vec![client_id("")],
         vec![client_id("c")],
@@ -316,7 +325,8 @@ fn quota_precedence_matches_kafka() {
 async fn cpu_time_excludes_waiting() {
     let alice = connection("alice");
     let limited = quotas(&image(&[(&[("user", "")], QuotaKey::RequestPercentage, 1.0)]));
-    let (worked, waited) = (Duration::from_millis(20), Duration::from_millis(200));
+    let worked = Duration::from_millis(20);
+    let waited = Duration::from_millis(200);
     let mut spent = Duration::ZERO;
     let serving = async {
         while spent < worked {

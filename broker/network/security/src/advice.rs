@@ -203,7 +203,8 @@ fn has_scram(config: &BrokerConfig, scram: &ScramImage, user: &str) -> bool {
 
 /// Warns about a bootstrap user whose password was changed or that was deleted.
 fn stale_bootstrap_user(user: &BootstrapUser, scram: &ScramImage) -> Option<String> {
-    let (name, mechanism) = (user.name(), user.mechanism().code());
+    let name = user.name();
+    let mechanism = user.mechanism().code();
     let (reason, command) = match scram.get(name, mechanism) {
         Some(known) if !user.has_password_of(known) => ("now has a different password", "password"),
         None if scram.is_removed(name, mechanism) => ("was deleted", "add"),

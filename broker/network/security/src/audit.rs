@@ -132,7 +132,8 @@ pub(super) fn log_decision(
     match (rule.decision(), purpose) {
         (Decision::Denied, Purpose::Act) => {
             let connection = &request.connection;
-            let (principal, host) = (connection.principal().clone(), connection.peer.ip());
+            let principal = connection.principal().clone();
+            let host = connection.peer.ip();
             let client = repeats::Client { principal, host };
             repeats::for_client(client, || {
                 if is_known() {

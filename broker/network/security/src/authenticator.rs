@@ -142,7 +142,8 @@ impl Authenticator {
             self.validators.reconfigure(config);
             self.config.store(Arc::new(config.clone()));
             for (listener, user) in before.users_missing_in(config) {
-                let (listener, user) = (listener.into(), user.into());
+                let listener = listener.into();
+                let user = user.into();
                 self.revocations.revoke(Credential::Configured { listener, user }, position);
             }
         }
@@ -164,7 +165,8 @@ impl Authenticator {
                 |image: &MetadataImage| image.scram.is_removed(&own.user, mechanism.code());
             let is_found = is_first && image.scram.get(&own.user, mechanism.code()).is_some();
             if is_found || (is_removed(image) && !is_removed(before)) {
-                let (listener, user) = (listener.into(), (&*own.user).into());
+                let listener = listener.into();
+                let user = (&*own.user).into();
                 let credential = Credential::Configured { listener, user };
                 self.revocations.revoke(credential, image.last_applied.index);
             }
@@ -331,7 +333,8 @@ impl Authenticator {
             Recorded::Counted => return,
             Recorded::Uncounted => {}
             Recorded::First => {
-                let (failures, source) = (self.failures.clone(), source.clone());
+                let failures = self.failures.clone();
+                let source = source.clone();
                 spawn(async move {
                     tokio::time::sleep(failures::WINDOW).await;
                     log_repeats(&source, failures.end(&source), "");

@@ -30,7 +30,8 @@ pub trait Logged: Command {
 /// Logs the changes that a request made.
 pub fn log_changes(request: &RequestContext, changes: &[String]) {
     let connection = &request.connection;
-    let (principal, host) = (connection.principal(), connection.peer.ip());
+    let principal = connection.principal();
+    let host = connection.peer.ip();
     for change in changes {
         tracing::info!("{principal} from {host} {change}");
     }
@@ -51,9 +52,11 @@ pub fn log_revoked_tokens(
     let is_deleted = |principal: &str| {
         principal.strip_prefix("User:").is_some_and(|user| deleted.contains(user))
     };
-    let (principal, host) = (request.connection.principal(), request.connection.peer.ip());
+    let principal = request.connection.principal();
+    let host = request.connection.peer.ip();
     for token in before.delegation_tokens.iter() {
-        let (id, owner) = (&token.token_id, &token.owner);
+        let id = &token.token_id;
+        let owner = &token.owner;
         if (is_deleted(owner) || is_deleted(&token.requester))
             && after.delegation_tokens.get(id).is_none()
         {

@@ -169,7 +169,8 @@ mod tests {
 
     #[test]
     fn exports_outcomes_of_every_mechanism() {
-        let (metrics, now) = (LoginMetrics::default(), Instant::now());
+        let metrics = LoginMetrics::default();
+        let now = Instant::now();
         let clients: Arc<str> = "CLIENTS".into();
         metrics.register(&clients, "PLAIN", now);
         for outcome in [

@@ -132,7 +132,8 @@ impl Authorizer for StandardAuthorizer {
             None => MatchingRule::NotReady,
         };
         let is_known = || {
-            let (kind, name) = (resource.kind(), resource.name());
+            let kind = resource.kind();
+            let name = resource.name();
             let exists = kind == ResourceType::Topic && self.topics.load().by_name(name).is_some();
             exists || loaded.as_deref().is_some_and(|loaded| loaded.index.has_literal(kind, name))
         };

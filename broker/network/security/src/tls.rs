@@ -128,7 +128,8 @@ impl ServerTls {
     /// Returns the names in the certificate if it does not match `host`, in which case hostname verification would
     /// fail.
     pub fn hostname_mismatch(&self, host: &str) -> Option<String> {
-        let (chain, host) = (&self.0.load().chain, hosts::server_name(host).ok()?);
+        let chain = &self.0.load().chain;
+        let host = hosts::server_name(host).ok()?;
         match hosts::check(&renewal::leaf(chain)?, &host) {
             Err(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented,
@@ -224,7 +225,8 @@ impl ClientTls {
         &self,
         host: &str,
     ) -> Result<(Arc<ClientConfig>, ServerName<'static>), InvalidDnsNameError> {
-        let (mut config, name) = (self.0.load_full(), hosts::server_name(host)?);
+        let mut config = self.0.load_full();
+        let name = hosts::server_name(host)?;
         if ServerName::try_from(host).is_err() {
             // The name is a placeholder, which the server must not see.
             Arc::make_mut(&mut config).enable_sni = false;

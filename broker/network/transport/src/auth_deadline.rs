@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn counts_only_time_spent_waiting_for_client() {
-        let (mut deadline, start) = (AuthDeadline::default(), Instant::now());
+        let mut deadline = AuthDeadline::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         assert_eq!(deadline.ends_at(), None);
         deadline.resume(start);

@@ -326,7 +326,9 @@ mod tests {
     async fn huge_frames_of_other_principals_do_not_delay_an_ordinary_frame() {
         let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
         let principal = || MemoryBudget { share: Arc::new(Share::new(1024)), ..budget.clone() };
-        let (first, second, third) = (principal(), principal(), principal());
+        let first = principal();
+        let second = principal();
+        let third = principal();
         let _capacity = budget.try_reserve(budget.capacity_bytes()).unwrap();
         let _huge = (first.reserve(1, 100 << 20).await, second.reserve(1, 100 << 20).await);
         assert!(is_ready(third.reserve(1, 1 << 20)).await);

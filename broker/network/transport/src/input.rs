@@ -455,7 +455,8 @@ mod tests {
 
     #[tokio::test]
     async fn authentication_releases_unauthenticated_budget() {
-        let (unauth, budget) = (MemoryBudget::new(16 << 20), MemoryBudget::new(16 << 20));
+        let unauth = MemoryBudget::new(16 << 20);
+        let budget = MemoryBudget::new(16 << 20);
         let (mut client, mut input) = send_partial(&unauth, &[0, 0, 0]).await;
         assert_ne!(unauth.used_bytes(), 0);
         input.set_limits(budget.clone(), 1 << 20);

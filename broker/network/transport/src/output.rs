@@ -276,7 +276,8 @@ impl Output {
 
     /// Returns the size of the small pieces at the front that fit into one write, or `None` if none is a file region.
     fn bytes_to_gather(&self) -> Option<usize> {
-        let (mut len, mut has_region) = (0, false);
+        let mut len = 0;
+        let mut has_region = false;
         for piece in &self.pieces {
             if piece.bytes() > READ_REGION_BYTES_MAX || len + piece.bytes() > GATHERED_BYTES_MAX {
                 break;
@@ -480,7 +481,8 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for sendfile")]
     async fn reads_a_large_region_before_sendfile_only_if_it_is_not_cached() {
         let dir = tempfile::tempdir().unwrap();
-        let (warm, cold) = (FaultyFs::new(Arc::new(RealFs)), FaultyFs::new(Arc::new(RealFs)));
+        let warm = FaultyFs::new(Arc::new(RealFs));
+        let cold = FaultyFs::new(Arc::new(RealFs));
         cold.add(FaultRule::next(Op::CacheLookup, usize::MAX, Fault::NotCached));
         check(&warm, &dir.path().join("warm")).await;
         check(&cold, &dir.path().join("cold")).await;
@@ -491,7 +493,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_small_region_of_a_large_response_takes_one_read_and_no_sendfile() {
-        let (dir, files) = (tempfile::tempdir().unwrap(), FaultyFs::new(Arc::new(RealFs)));
+        let dir = tempfile::tempdir().unwrap();
+        let files = FaultyFs::new(Arc::new(RealFs));
         let content: Vec<u8> = (0..1_600_000_u32).map(|i| (i % 253) as u8).collect();
         let file = files.open(&dir.path().join("log"), OpenMode::Create).unwrap();
         fs::write_all_at(&*file, &mut [IoSlice::new(&content)], 0).unwrap();
@@ -502,7 +505,8 @@ mod tests {
             output.push_region(FileRegion { file: file.clone(), position, len: 15_960 });
         }
         assert_eq!(output.bytes_to_gather(), Some(16 * 16_000 + 40));
-        let ((mut client, mut server), mut received) = (connect().await, vec![0; content.len()]);
+        let (mut client, mut server) = connect().await;
+        let mut received = vec![0; content.len()];
         tokio::try_join!(output.write_all(&mut server), client.read_exact(&mut received)).unwrap();
         assert!(received == content && output.is_empty());
         // A cache lookup precedes each `sendfile`.

@@ -194,7 +194,8 @@ impl ProcessingBudget {
         share: &'a Pool,
         demand: Demand,
     ) -> [(&'a Arc<Semaphore>, u32, &'a AtomicUsize); 5] {
-        let (total, listings) = (&self.total, u32::from(demand.is_listing));
+        let total = &self.total;
+        let listings = u32::from(demand.is_listing);
         let memory = units(demand.bytes).min(self.share_units);
         let oversized = u32::from(units(demand.bytes) > self.share_units);
         [
@@ -239,7 +240,8 @@ mod tests {
     fn listings_that_wait_for_their_own_share_do_not_block_other_principals() {
         let budget = ProcessingBudget::new(2 << 20);
         let connections = [connection(1), connection(2)];
-        let (mut held, mut queued) = (Vec::new(), Vec::new());
+        let mut held = Vec::new();
+        let mut queued = Vec::new();
         for connection in &connections {
             held.push(
                 budget.try_charge(connection, Demand { bytes: 1, is_listing: false }).unwrap(),

@@ -153,7 +153,8 @@ fn validate_broker_changes(
             *occurrences.entry(change.resource.clone()).or_default() += 1;
         }
     }
-    let (config, image) = (broker.live_config(), broker.image());
+    let config = broker.live_config();
+    let image = broker.image();
     let limits_threads = context.connection.kind == ListenerKind::Broker;
     for entry in changes {
         let Ok(change) = &*entry else { continue };
@@ -181,7 +182,8 @@ fn authorize_dead_letters(
     if change.resource.kind != ConfigResourceType::Group {
         return Ok(());
     }
-    let (image, changes) = (broker.image(), whole_values(change));
+    let image = broker.image();
+    let changes = whole_values(change);
     let values_of = |key: &'static str| {
         changes.iter().filter(move |(name, _)| *name == key).map(|entry| entry.1)
     };

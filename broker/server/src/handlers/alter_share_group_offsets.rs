@@ -45,7 +45,8 @@ pub(crate) async fn handle(
         Ok(epoch) => epoch,
         Err(error) => return failed(error, &request.group_id),
     };
-    let (mut responses, mut initialized) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let mut responses = Vec::with_capacity(request.topics.len());
+    let mut initialized = Vec::new();
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let altered = alter(broker, context, &request.group_id, state_epoch, topic).await;
         let done = altered.partitions.iter().filter(|partition| partition.error_code == 0);
@@ -82,7 +83,8 @@ async fn state_epoch(
 }
 
 fn failed(error: StatesError, group: &str) -> Response {
-    let (error_code, error_message) = (ErrorCode::from(error).into(), group_message(error, group));
+    let error_code = ErrorCode::from(error).into();
+    let error_message = group_message(error, group);
     Response { error_code, error_message, ..Default::default() }
 }
 

@@ -53,7 +53,9 @@ pub(crate) async fn handle(
 /// Removes from the request, and returns, the users whose deletion would remove the credentials that nodes use between
 /// each other. That would disconnect the cluster irrecoverably.
 fn protect_node_users(broker: &Broker, request: &mut Request) -> BTreeSet<StrBytes> {
-    let (config, image, id) = (broker.config(), broker.image(), broker.node_id());
+    let config = broker.config();
+    let image = broker.image();
+    let id = broker.node_id();
     let is_alone = image.brokers.iter().all(|other| other.id == id)
         && image.voters.voters.iter().all(|other| other.node_id == id);
     if is_alone {
@@ -102,7 +104,8 @@ async fn change(
 fn credential(upsertion: ScramCredentialUpsertion) -> ScramCredential {
     let ScramCredentialUpsertion { name, mechanism, iterations, salt, salted_password, .. } =
         upsertion;
-    let (user, salt) = (Arc::from(&*name), salt.to_vec());
+    let user = Arc::from(&*name);
+    let salt = salt.to_vec();
     let supported = ScramMechanism::from_code(mechanism);
     let keys = supported.map(|supported| {
         ScramKeys::from_salted_password(supported, &salted_password, salt.clone(), 0)

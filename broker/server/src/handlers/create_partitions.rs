@@ -46,7 +46,8 @@ pub(crate) async fn handle(
     }));
     let repeated = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     for (name, _) in counts.into_iter().filter(|(_, count)| *count > 1) {
-        let (name, result) = (Arc::from(&*name), Err(repeated.clone()));
+        let name = Arc::from(&*name);
+        let result = Err(repeated.clone());
         results.push(to_topic_result(CreatePartitionsResult { name, result }));
     }
     Response { results, throttle_time_ms }

@@ -46,7 +46,8 @@ fn split_by_authorization(
     let may_delete_all = broker.is_visible(context, Operation::Delete, Resource::Cluster);
     // A topic id that is not in the local metadata yet has no name to authorize.
     let image = broker.image();
-    let (mut allowed, mut rejected) = (Vec::with_capacity(topics.len()), Vec::new());
+    let mut allowed = Vec::with_capacity(topics.len());
+    let mut rejected = Vec::new();
     for topic in topics {
         let by_id = topic.name.is_none() && !topic.id.is_zero();
         let found = image.topics.by_id(&topic.id).filter(|_| by_id);

@@ -26,7 +26,8 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let (image, replicas) = (broker.image(), broker.replicas().topics());
+    let image = broker.image();
+    let replicas = broker.replicas().topics();
     // A small request can return thousands of producers, so each partition is described only once.
     let mut seen = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());

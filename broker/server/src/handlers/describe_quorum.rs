@@ -101,7 +101,8 @@ fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
 /// Returns the controller listener endpoints of the voters. A voter without one is a single node, and is reported with
 /// the listener on which the request arrived.
 fn nodes(broker: &Broker, status: &QuorumStatus, listener: &str) -> Vec<Node> {
-    let (image, config) = (broker.image(), broker.config());
+    let image = broker.image();
+    let config = broker.config();
     let quorum_listener = config.listeners.to_controllers.as_deref();
     let node = |voter: &controller::VoterStatus| {
         let reported =

@@ -17,8 +17,8 @@ pub(crate) async fn handle(
 ) -> Response {
     let may_describe_all = broker.is_visible(context, Operation::Describe, Resource::Cluster);
     // Any client can send a million filters, so they are applied here and not in the coordinator.
-    let (states, types) =
-        (NameFilter::new(&request.states_filter), NameFilter::new(&request.types_filter));
+    let states = NameFilter::new(&request.states_filter);
+    let types = NameFilter::new(&request.types_filter);
     let led = broker.node().led_partitions(OFFSETS_TOPIC);
     let mut response = broker.groups().list_groups(&led).await;
     response.groups.retain(|group| {

@@ -31,7 +31,8 @@ pub(crate) async fn handle(
     drop(turn);
     // A filter with only unknown states matches nothing.
     let any_state = request.state_filters.is_empty();
-    let (mut states, mut unknown_state_filters) = (Vec::new(), Vec::new());
+    let mut states = Vec::new();
+    let mut unknown_state_filters = Vec::new();
     for name in request.state_filters {
         match TransactionState::from_name(&name) {
             Some(state) if states.contains(&state) => {}

@@ -39,7 +39,8 @@ pub(crate) async fn handle(
     if let Err(error) = authorize_topics(broker, context, topics.iter().copied()) {
         return error_response(error, None);
     }
-    let (client, connection) = (client(context), context.connection.id);
+    let client = client(context);
+    let connection = context.connection.id;
     let groups = broker.groups().on_behalf_of(context.connection.principal());
     let result = groups.streams_group_heartbeat(client, connection, request).await;
     let StreamsResponse { mut response, missing } = result;

@@ -46,7 +46,8 @@ mod tests {
 
     fn image(brokers: &[(i32, u16, bool)]) -> Arc<MetadataImage> {
         let broker = |(id, port, fenced): &(i32, u16, bool)| {
-            let (name, host) = ("PLAINTEXT".into(), "localhost".into());
+            let name = "PLAINTEXT".into();
+            let host = "localhost".into();
             let endpoint = BrokerEndpoint { name, host, port: *port, security_protocol: 0 };
             MetadataRecord::RegisterBroker(BrokerRegistration {
                 id: BrokerId(*id),

@@ -64,7 +64,9 @@ pub(super) fn open(config: &BrokerConfig, fs: &dyn Fs) -> Clock {
 pub(super) async fn run(node: Arc<NodeContext>, fs: Arc<dyn Fs>) {
     let clock = node.clock;
     let mut saver = Saver::default();
-    let (mut surveyed_at, mut last_inputs, mut was_suspect) = (Instant::now(), None, false);
+    let mut surveyed_at = Instant::now();
+    let mut last_inputs = None;
+    let mut was_suspect = false;
     let mut known = PeerClocks::new();
     while !node.is_draining() {
         let confirm_ms = node.config().clock_confirm_ms;
@@ -106,7 +108,8 @@ fn log_change(problem: Option<String>) {
 
 /// Returns the inter-broker addresses of the other brokers that are online.
 fn peers(node: &NodeContext) -> Vec<Address> {
-    let (image, listener) = (node.image(), node.config().listeners.inter_broker.clone());
+    let image = node.image();
+    let listener = node.config().listeners.inter_broker.clone();
     let others = image.brokers.iter().filter(|other| other.id != node.node_id && other.is_active());
     let endpoints = others.filter_map(|other| other.endpoint(&listener));
     endpoints.map(|endpoint| Address::new(endpoint.host.clone(), endpoint.port)).collect()
@@ -138,7 +141,8 @@ async fn survey(node: &NodeContext, peers: &[Address], known: &mut PeerClocks) {
             ..ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone())
         };
         requests.spawn(async move {
-            let (client, request) = (Client::connect(address.clone(), config), clock_request());
+            let client = Client::connect(address.clone(), config);
+            let request = clock_request();
             let response = timeout(REQUEST_TIMEOUT, client.call(VERSION, &request)).await;
             Some((address, response.ok()?.ok()?, boot_ms()))
         });
@@ -169,7 +173,9 @@ impl Saver {
             return;
         }
         let Some(saved) = node.clock.with_trust(|trust| trust.saved()).flatten() else { return };
-        let (fs, path, has_failed) = (fs.clone(), path(&node.config()), self.has_failed.clone());
+        let fs = fs.clone();
+        let path = path(&node.config());
+        let has_failed = self.has_failed.clone();
         let write = move || {
             let result = save(&*fs, &path, saved);
             if let (false, Err(error)) =
@@ -235,7 +241,8 @@ mod tests {
     #[test]
     fn first_saved_time_survives_a_power_failure() {
         for has_empty_file in [false, true] {
-            let (fs, path) = (MemFs::new(), Path::new("/").join(FILE));
+            let fs = MemFs::new();
+            let path = Path::new("/").join(FILE);
             if has_empty_file {
                 fs.open(&path, OpenMode::Create).unwrap();
             }

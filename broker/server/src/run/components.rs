@@ -24,7 +24,8 @@ pub(super) fn topic_extensions(validation: &Validation) -> Vec<Box<dyn TopicExte
 
 /// Creates the components in the order of their startup.
 pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn Component>> {
-    let (node, replicas) = (broker.node(), broker.replicas());
+    let node = broker.node();
+    let replicas = broker.replicas();
     let mut list: Vec<Arc<dyn Component>> = vec![
         Arc::new(Coordinators(broker.clone())),
         Arc::new(ScheduleComponent::new(delayed_delivery(broker), replicas.clone())),

@@ -141,7 +141,8 @@ async fn round(
 /// Adds the start offsets of share groups, and removes their partitions that have none yet.
 async fn add_share_offsets(broker: &Broker, image: &MetadataImage, groups: &mut [GroupSample]) {
     let deadline = Instant::now() + TIMEOUT;
-    let (mut tasks, mut results) = (TaskSet::default(), Vec::new());
+    let mut tasks = TaskSet::default();
+    let mut results = Vec::new();
     for (number, group) in groups.iter().enumerate() {
         for key in group.partitions.keys() {
             let topic = image.topics.by_name(&key.0);
@@ -149,7 +150,8 @@ async fn add_share_offsets(broker: &Broker, image: &MetadataImage, groups: &mut 
                 break;
             };
             let share_key = ShareKey::new(&group.id, topic.id, key.1);
-            let (context, key) = (broker.share_context().clone(), key.clone());
+            let context = broker.share_context().clone();
+            let key = key.clone();
             tasks.spawn(async move {
                 let summary = timeout_at(deadline, persister::summarize(&context, &share_key));
                 Some((number, key, summary.await.ok()?.ok()?))
@@ -211,7 +213,9 @@ async fn query_leaders(
     broker: &Broker,
     requests: BTreeMap<BrokerId, Request>,
 ) -> Vec<(Request, Response)> {
-    let (mut tasks, mut local, mut responses) = (TaskSet::default(), None, Vec::new());
+    let mut tasks = TaskSet::default();
+    let mut local = None;
+    let mut responses = Vec::new();
     for (leader, request) in requests {
         if leader == broker.node_id() {
             local = Some(request);
@@ -261,7 +265,8 @@ fn publish_causes(
     };
     // A group without a history can only be found stopped or inactive, so the most active groups get theirs first.
     groups.order_by_key(|group| Reverse((group.members > 0, group.last_commit_ms)));
-    let (mut before, mut room) = (std::mem::take(histories), HISTORIES_MAX);
+    let mut before = std::mem::take(histories);
+    let mut room = HISTORIES_MAX;
     let mut causes = BTreeMap::new();
     for group in &*groups {
         let mut history = before.remove(&group.id).unwrap_or_default();
@@ -294,7 +299,8 @@ fn publish_lag(broker: &Broker, image: &MetadataImage, groups: &[GroupSample]) {
     lags.sort_by_cached_key(|group| (group.is_inactive, Reverse(total_lag(group))));
     lags.truncate(RESOURCES_MAX);
     let mut history = broker.metrics().load.write();
-    (history.groups, history.lag) = (lags, is_complete.then_some(total));
+    history.groups = lags;
+    history.lag = is_complete.then_some(total);
 }
 
 /// Returns whether every group has a coordinator, and this broker has loaded its own groups.

@@ -103,7 +103,8 @@ impl BrokerMetadataListener {
         // An interrupted transfer finds its position by comparing this log with the source's.
         if image.topics.by_name(topic).is_some_and(|it| image.mirrors.has_transfer(&it.id)) {
             // `retention_ms` must stay, because restoring it would count as the operator's consent to a clock jump.
-            (log.cleanup_policy.delete, log.cleanup_policy.compact) = (false, false);
+            log.cleanup_policy.delete = false;
+            log.cleanup_policy.compact = false;
             log.retention_bytes = -1;
         }
         log

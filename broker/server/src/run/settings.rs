@@ -146,7 +146,8 @@ mod tests {
         let opened = LogManager::open(log_manager(&config), dirs, Arc::new(RealFs), 0, &|_| ());
         let manager = opened.unwrap().0;
         manager.tick(0);
-        let (partition, id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
+        let partition = TopicPartition::new("t", 0);
+        let id = Uuid::from_bytes([1; 16]);
         let log =
             manager.get_or_create(&partition, id, config.log.clone(), Placement::Any).unwrap();
         let mut batch = BatchBuilder::new();

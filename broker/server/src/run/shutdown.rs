@@ -172,7 +172,8 @@ pub(super) async fn stop(mut node: Node) {
         -1 => node.stopped_epoch.unwrap_or(-1),
         epoch => epoch,
     };
-    let (logs, scrubber) = (node.logs.clone(), node.scrubber);
+    let logs = node.logs.clone();
+    let scrubber = node.scrubber;
     let log_dirs = settings::data_dirs(&config).log_dirs;
     let broker = node.broker.clone();
     let close = move || {

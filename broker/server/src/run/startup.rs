@@ -211,7 +211,8 @@ pub(super) async fn start(
     let locked =
         logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
     let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
-    let (responders, authorizer) = (sockets.startup_responders(), &guards.authorizer);
+    let responders = sockets.startup_responders();
+    let authorizer = &guards.authorizer;
     let format = FormatOptions::read(&*fs, &config)?;
     let search = ClusterSearch {
         config: &config,
@@ -237,7 +238,8 @@ pub(super) async fn start(
         recovery.failed.is_empty() && !recovery.may_miss_logs && !recovery.has_lost_writes;
     let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_intact));
 
-    let (node_id, config) = (config.node_id, Arc::new(LiveConfig::new(config)));
+    let node_id = config.node_id;
+    let config = Arc::new(LiveConfig::new(config));
     let outgoing = to_peers.clone();
     config.subscribe(Box::new(move |_, new| outgoing.update_credentials(&new.sasl)));
     let epoch = BrokerEpoch::default();
@@ -361,7 +363,8 @@ impl Node {
 
     /// Logs the warnings that depend on the metadata: about security configs, voters and internal topics.
     fn log_config_warnings(&self) {
-        let (config, image) = (self.broker.config(), self.broker.image());
+        let config = self.broker.config();
+        let image = self.broker.image();
         for line in advice::advice(&config, self.broker.tls(), &image.scram) {
             tracing::warn!("{line}");
         }
@@ -384,7 +387,8 @@ impl Node {
 
     /// Registers the broker and starts accepting clients.
     async fn start_broker(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
-        let (broker, logs) = (&self.broker, &self.logs);
+        let broker = &self.broker;
+        let logs = &self.logs;
         spawn(clock_monitor::run(broker.node().clone(), self.host.fs()));
         logs::report_strays(logs, broker);
         // Compaction and retention need the topic configs, which are only available now.
@@ -428,14 +432,16 @@ impl Node {
     }
 
     async fn skip_used_epochs(&self) -> Result<(), StartError> {
-        let (controller, node_id) = (self.broker.controller(), self.broker.node_id());
+        let controller = self.broker.controller();
+        let node_id = self.broker.node_id();
         let skipping = super::lifecycle::skip_used_epochs(controller, &self.logs, node_id);
         Ok(self.respond_while(skipping).await?)
     }
 
     /// Awaits `waiting` while responding to connections that this node is alive but not serving yet.
     async fn respond_while<T>(&self, waiting: impl Future<Output = T>) -> T {
-        let (identity, authorizer) = (self.broker.identity(), self.broker.authorizer());
+        let identity = self.broker.identity();
+        let authorizer = self.broker.authorizer();
         respond_during(self.sockets.startup_responders(), identity, authorizer, waiting).await
     }
 
@@ -459,7 +465,8 @@ impl Node {
     }
 
     fn heartbeater(&self) -> Result<Heartbeater, StartError> {
-        let (controller, config) = (self.broker.controller(), self.broker.config());
+        let controller = self.broker.controller();
+        let config = self.broker.config();
         let broker_id = self.broker.node_id();
         let registration = RegisterBroker {
             broker_id,

@@ -63,7 +63,8 @@ async fn routes_requests_to_every_kind_of_target() {
 async fn resends_after_a_closed_connection_only_if_configured() {
     let node = TestNode::start(&[]).await;
     for resends_max in [0, 1] {
-        let (proxy, target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), node.address());
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = node.address();
         let seeds = [seed(proxy.local_addr().unwrap())];
         let mut tasks = TaskSet::default();
         tasks.spawn(async move {

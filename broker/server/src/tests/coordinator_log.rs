@@ -23,7 +23,8 @@ async fn round_trip(broker: &Broker, topic: &'static str, batches: &[Bytes]) -> 
             None => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     };
-    let (replicas, config) = (broker.replicas().clone(), broker.live_config().clone());
+    let replicas = broker.replicas().clone();
+    let config = broker.live_config().clone();
     let log = ReplicaLog::new(topic, replicas, config, broker.clock());
     for batch in batches {
         let (sender, appended) = oneshot::channel();

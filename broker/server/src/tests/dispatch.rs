@@ -124,8 +124,8 @@ async fn denied_requests_get_kafka_error_codes() {
     let guards = RequestGuards { authorizer: authorizer.clone(), ..RequestGuards::default() };
     let node = TestNode::start_guarded(&[], guards).await;
     let mut client = Client::connect(&node).await;
-    let (cluster, group) =
-        (ErrorCode::ClusterAuthorizationFailed.code(), ErrorCode::GroupAuthorizationFailed.code());
+    let cluster = ErrorCode::ClusterAuthorizationFailed.code();
+    let group = ErrorCode::GroupAuthorizationFailed.code();
     let log_dirs = client.call(5, &describe_log_dirs::Request::default()).await;
     assert_eq!((log_dirs.error_code, log_dirs.results.len()), (cluster, 0));
     let quorum = client.call(2, &describe_quorum::Request::default()).await;

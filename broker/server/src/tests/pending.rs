@@ -18,12 +18,14 @@ use std::task::Context;
 #[tokio::test(flavor = "multi_thread")]
 async fn no_response_follows_a_missing_one() {
     let node = TestNode::start(&[]).await;
-    let (net, context) = (node.net(), RequestContext::internal(ApiKey::Produce, 9));
+    let net = node.net();
+    let context = RequestContext::internal(ApiKey::Produce, 9);
     let mut requests = InFlightRequests::new(&net.waiting, &context.connection, node.broker());
     let later = CompletedRequest::from(Reply::Response(Response::bare(b"later")));
     for result in [Err(Fault::SlowValidation), Ok(later)] {
         let api = broker_data_plane::api::find(ApiKey::Produce).unwrap();
-        let (metrics, future) = (node.broker().metrics(), Box::pin(std::future::ready(result)));
+        let metrics = node.broker().metrics();
+        let future = Box::pin(std::future::ready(result));
         let request = InFlightRequest::new(api, 0, metrics, RequestTrace::new(&context), future);
         requests.start(request, &mut Context::from_waker(Waker::noop()));
     }
@@ -40,7 +42,8 @@ async fn no_response_follows_a_missing_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_request_starts_behind_a_failed_one() {
     let node = TestNode::start(&[]).await;
-    let (broker, context) = (node.broker(), RequestContext::internal(ApiKey::Produce, 9));
+    let broker = node.broker();
+    let context = RequestContext::internal(ApiKey::Produce, 9);
     let api = broker_data_plane::api::find(ApiKey::Produce).unwrap();
     let mut requests = InFlightRequests::new(&node.net().waiting, &context.connection, broker);
     for fails in [false, true] {

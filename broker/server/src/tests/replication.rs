@@ -190,7 +190,8 @@ async fn reassigned_replica_is_removed() {
     assert!(replicas.partition("t", 0).is_some(), "the new leader has not fsynced its log yet");
     let image = fixture.node.broker().image();
     let state = image.topics.by_name("t").unwrap().partition(0).unwrap();
-    let (broker_id, broker_epoch) = (FOLLOWER, fixture.follower_epoch);
+    let broker_id = FOLLOWER;
+    let broker_epoch = fixture.follower_epoch;
     let partitions = vec![IsrChange {
         topic_id: fixture.topic_id,
         partition_id: 0,
@@ -291,7 +292,8 @@ async fn out_of_sync_replicas_are_throttled() {
     };
     let fetching = &broker.replicas().throttles().follower;
     let may_fetch = || {
-        let (node, end) = (broker.node(), protocol_codec::Offset(1));
+        let node = broker.node();
+        let end = protocol_codec::Offset(1);
         let transfer = Transfer::received(1000, 1, end);
         fetching.record(node, &partition, node.node_id, transfer);
         fetching.delay(node, &partition, node.node_id, end).is_zero()
@@ -360,7 +362,8 @@ impl Wake for EndOffsetProbe {
 async fn a_produce_request_wakes_a_fetch_only_after_its_last_batch() {
     let fixture = Fixture::new(&[]).await;
     let partition = fixture.node.broker().replicas().partition("t", 0).unwrap();
-    let (changes, (sender, wakeups)) = (Arc::<ChangedPartitions>::default(), mpsc::channel());
+    let changes = Arc::<ChangedPartitions>::default();
+    let (sender, wakeups) = mpsc::channel();
     partition.purgatory().watch(&changes, 0, OffsetKind::LogEnd);
     let waker = Waker::from(Arc::new(EndOffsetProbe(partition.log().unwrap().clone(), sender)));
     let mut fetch = pin!(changes.wait());
@@ -384,9 +387,11 @@ async fn a_produce_request_wakes_a_fetch_only_after_its_last_batch() {
 async fn a_delayed_assignment_is_corrected() {
     let data = tempfile::tempdir().unwrap();
     let node = TestNode::start(&[&format!("log.dirs={0}/a,{0}/b", data.path().display())]).await;
-    let (broker, controller) = (node.broker(), node.broker().controller());
+    let broker = node.broker();
+    let controller = node.broker().controller();
     let assignments = vec![(0, vec![broker.node_id()])];
-    let (num_partitions, replication_factor) = (-1, -1);
+    let num_partitions = -1;
+    let replication_factor = -1;
     let topic = NewTopic {
         name: "t".into(),
         num_partitions,
@@ -424,7 +429,8 @@ async fn a_delayed_assignment_is_corrected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_waits_while_a_leader_is_suspected() {
     let node = TestNode::start(&[]).await;
-    let (broker, suspects) = (node.broker(), SuspectedLeaders::default());
+    let broker = node.broker();
+    let suspects = SuspectedLeaders::default();
     let _at_once = suspects.await_resolved(broker.controller()).await;
     suspects.suspect(broker.node_id(), &broker.image());
     let mut waiting = Box::pin(suspects.await_resolved(broker.controller()));
@@ -437,7 +443,8 @@ async fn metadata_waits_while_a_leader_is_suspected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_does_not_wait_after_the_controller_has_stopped() {
     let node = TestNode::start(&["controlled.shutdown.enable=false"]).await;
-    let (broker, suspects) = (node.broker(), SuspectedLeaders::default());
+    let broker = node.broker();
+    let suspects = SuspectedLeaders::default();
     broker.controller().shutdown().await;
     suspects.suspect(broker.node_id(), &broker.image());
     // A busy loop would use up Tokio's cooperative budget and return `Pending`.
@@ -450,7 +457,8 @@ async fn metadata_does_not_wait_after_the_controller_has_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_ends_when_the_leader_changes() {
     let node = TestNode::start(&[]).await;
-    let (broker, partitions) = (node.broker(), [("t".into(), 0)]);
+    let broker = node.broker();
+    let partitions = [("t".into(), 0)];
     let client =
         Client::connect(Address::new("127.0.0.1", node.address().port()), ClientConfig::default());
     let topic = create_topics::CreatableTopic {

@@ -194,7 +194,8 @@ async fn records_are_delivered_exclusively_until_accepted() {
     for batch in 0..3 {
         produce(&client, batch * 10..batch * 10 + 10).await;
     }
-    let (mut a, mut b) = (Member::new(&node, "a", topic_id), Member::new(&node, "b", topic_id));
+    let mut a = Member::new(&node, "a", topic_id);
+    let mut b = Member::new(&node, "b", topic_id);
     let data = a.fetch(12, &[]).await;
     assert_eq!(batches(data.records.as_ref()), (2, 0), "only the batches with acquired records");
     assert_eq!(b.get(100, &[]).await, [(12, 29, 1)]);

@@ -27,7 +27,8 @@ async fn state_topic_and_max_timeout_follow_config() {
     let coordinator_keys = vec![ID.into()];
     let find = find_coordinator::Request { key_type: 1, coordinator_keys, ..Default::default() };
     while client.call(4, &find).await.unwrap().coordinators[0].error_code != 0 {}
-    let (broker, image) = (node.broker(), node.broker().image());
+    let broker = node.broker();
+    let image = node.broker().image();
     let topic = image.topics.by_name(TRANSACTION_STATE_TOPIC).unwrap();
     assert_eq!(topic.partition_count(), 3);
     let config = broker.config().topic_log_config(&image.configs, TRANSACTION_STATE_TOPIC);
@@ -57,7 +58,9 @@ async fn fenced_producer_offsets_are_rejected_without_reload() {
         let find = find_coordinator::Request { key_type, coordinator_keys, ..Default::default() };
         while client.call(4, &find).await.unwrap().coordinators[0].error_code != 0 {}
     }
-    let (name, num_partitions, replication_factor) = ("t".into(), 1, 1);
+    let name = "t".into();
+    let num_partitions = 1;
+    let replication_factor = 1;
     let topic = create_topics::CreatableTopic {
         name,
         num_partitions,

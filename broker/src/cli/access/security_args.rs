@@ -62,7 +62,8 @@ pub(in crate::cli) struct SecurityArgs {
 /// unambiguous. The long names remain as aliases.
 pub(in crate::cli) fn shorten_credential_flags(command: Command) -> Command {
     let has = |long: &str| command.get_arguments().any(|arg| arg.get_long() == Some(long));
-    let (has_own_user, sets_password) = (has("user"), has("password-file"));
+    let has_own_user = has("user");
+    let sets_password = has("password-file");
     let command = command.mut_subcommands(shorten_credential_flags);
     if has_own_user {
         return command;

@@ -166,8 +166,8 @@ impl ListArgs {
 
 impl AddArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let (users, hosts) =
-            (self.user.iter().map(|entry| principal(entry)).collect(), self.host.clone());
+        let users = self.user.iter().map(|entry| principal(entry)).collect();
+        let hosts = self.host.clone();
         let common = AclEntries {
             operation: self.operation.clone(),
             producer: self.produce,
@@ -232,7 +232,8 @@ impl Printable for Vec<Acl> {
                 if entry.is_prefixed { format!("{}...", entry.name) } else { entry.name.clone() };
             let allowed =
                 if entry.allows { Style::Good.paint("yes") } else { Style::Bad.paint("no") };
-            let (principal, operation) = (entry.principal.clone(), entry.operation.clone());
+            let principal = entry.principal.clone();
+            let operation = entry.operation.clone();
             vec![principal, allowed, operation, entry.resource.clone(), name, entry.host.clone()]
         }));
         let mut out = String::new();

@@ -79,7 +79,8 @@ impl ExportArgs {
                         .map(|(key, value)| (key, spanned(value)))
                         .collect_btree(),
                 );
-                let (partitions, replicas) = (Some(topic.partitions), Some(topic.replicas));
+                let partitions = Some(topic.partitions);
+                let replicas = Some(topic.replicas);
                 file.topics.push(spanned(TopicEntry { name, partitions, replicas, configs }));
             }
         }

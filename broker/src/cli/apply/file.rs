@@ -154,12 +154,13 @@ impl ResourceFile {
         };
         for Spanned { value, referenced, .. } in self.topics {
             // Kafka does not allow two topics that differ only in these characters.
-            let (line, key) =
-                (referenced.line(), format!("topic {}", value.name.replace('.', "_")));
+            let line = referenced.line();
+            let key = format!("topic {}", value.name.replace('.', "_"));
             note(line, Some(key), value.resolve().map(|topic| desired.topics.push((line, topic))));
         }
         for Spanned { value, referenced, .. } in self.users {
-            let (line, key) = (referenced.line(), format!("user {}", value.name));
+            let line = referenced.line();
+            let key = format!("user {}", value.name);
             note(
                 line,
                 Some(key),
@@ -170,13 +171,15 @@ impl ResourceFile {
             note(referenced.line(), None, value.resolve().map(|acls| desired.acls.extend(acls)));
         }
         for Spanned { value, referenced, .. } in self.quotas {
-            let (line, key) = (referenced.line(), format!("quota {:?}", value.entity()));
+            let line = referenced.line();
+            let key = format!("quota {:?}", value.entity());
             note(line, Some(key), value.resolve().map(|quota| desired.quotas.push((line, quota))));
         }
         if let Some(entries) = self.policies {
             let policies = desired.policies.insert(Vec::new());
             for Spanned { value, referenced, .. } in entries {
-                let (line, key) = (referenced.line(), format!("policy {}", value.name));
+                let line = referenced.line();
+                let key = format!("policy {}", value.name);
                 note(line, Some(key), value.check().map(|()| policies.push((line, value))));
             }
         }
@@ -272,7 +275,8 @@ impl UserEntry {
             Err(message) if passwords == Passwords::All => return Err(message),
             result => result,
         };
-        let (min, max) = (ScramMechanism::ITERATIONS_MIN, ScramMechanism::ITERATIONS_MAX);
+        let min = ScramMechanism::ITERATIONS_MIN;
+        let max = ScramMechanism::ITERATIONS_MAX;
         if let Some(count) = self.iterations.filter(|count| !(min..=max).contains(count)) {
             return Err(format!("iterations is {count}, but must be between {min} and {max}"));
         }

@@ -37,7 +37,8 @@ impl PolicyStep {
         let mut new = old.clone();
         new.retain(|(name, _), _| !prunes && desired.iter().all(|(_, it)| it.name != *name));
         new.extend(desired.iter().flat_map(|(_, entry)| entry.qualified_rules()));
-        let (policies, is_pending) = (parse(&new), old != new);
+        let policies = parse(&new);
+        let is_pending = old != new;
         let diff = RuleDiff { old, new };
         if is_pending
             && let Err(error) = Change::AlterPolicies(diff.clone()).validate(cluster).await

@@ -146,7 +146,8 @@ fn detects_a_lockout_of_the_caller() {
     let denied = format!(
         "{all}, {{principal: 'User:*', resource: cluster, operations: [Alter], deny: true}}"
     );
-    let (alter, local) = (all.replace("All", "Alter"), all.replace('}', ", host: 10.0.0.1}"));
+    let alter = all.replace("All", "Alter");
+    let local = all.replace('}', ", host: 10.0.0.1}");
     for (old, new, expected) in [
         (all, "", [true, false, true]),
         (all, alter.as_str(), [false; 3]),

@@ -214,7 +214,8 @@ pub(super) fn changes(
             shell::operand_with(name, &format!("--replicas {count}"))
         ));
     }
-    let (old, new) = (current.partitions, partitions.unwrap_or(current.partitions));
+    let old = current.partitions;
+    let new = partitions.unwrap_or(current.partitions);
     if new < old {
         return Err(format!(
             "topic {name} has {old} partitions, but the file has {new}; partitions cannot be removed, so correct the file"

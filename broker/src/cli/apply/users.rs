@@ -74,7 +74,8 @@ pub(super) async fn plan(
         };
         // A credential that can be verified is written last, so that the next run detects an interrupted change.
         credentials.order_by_key(|(scram, _)| for_login(*scram).is_some());
-        let (user, password) = (user.name.clone(), password.clone());
+        let user = user.name.clone();
+        let password = password.clone();
         plan.changes.push(Change::SetPassword(PasswordChange {
             user,
             password,

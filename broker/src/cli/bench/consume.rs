@@ -69,7 +69,8 @@ impl ConsumeArgs {
         let mut consumer = Consumer::new(cluster, topic, sections, ISOLATION, timeout);
         let limit = self.records.unwrap_or(u64::MAX);
         let work = async {
-            let (mut records, mut bytes) = (0_u64, 0_u64);
+            let mut records = 0_u64;
+            let mut bytes = 0_u64;
             while records < limit
                 && let Some(fetched) = consumer.next().await?
             {

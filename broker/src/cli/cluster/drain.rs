@@ -86,7 +86,8 @@ impl DrainArgs {
 
     /// Starts the drains, unless they are already running with these options. Returns false for a dry run.
     async fn start(&self, cluster: &Cluster, status: Status) -> Result<bool, Failure> {
-        let (subject, drains) = (self.subject(), self.drains(&status).unwrap_or_default());
+        let subject = self.subject();
+        let drains = self.drains(&status).unwrap_or_default();
         let mut options = DrainOptions {
             allow_fewer_replicas: self.allow_fewer_replicas,
             allow_fewer_racks: self.plan.allow_fewer_racks,

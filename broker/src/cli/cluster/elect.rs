@@ -163,7 +163,8 @@ impl Printable for Vec<LeaderChange> {
         let id = |id: Option<i32>, none: &str| id.map_or(none.to_owned(), |id| id.to_string());
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "LEADER", "NEW"])];
         rows.extend(self.iter().map(|item| {
-            let (old, new) = (id(item.leader, "none"), id(item.new_leader, "any"));
+            let old = id(item.leader, "none");
+            let new = id(item.new_leader, "any");
             vec![item.topic.clone(), item.partition.to_string(), old, new]
         }));
         let mut out = String::new();

@@ -301,7 +301,8 @@ async fn watch(cluster: &Cluster, mut moves: Vec<DirectoryMove>) -> Result<(), F
             let _ = write!(io::stderr(), "\r\x1b[K{line}");
         }
     };
-    let (total, mut failed) = (moves.len(), 0);
+    let total = moves.len();
+    let mut failed = 0;
     loop {
         let mut running = Vec::new();
         for own in moves.chunk_by(|a, b| a.broker == b.broker) {

@@ -73,7 +73,8 @@ pub(super) async fn wait(
             let _ = write!(io::stderr(), "\r\x1b[K{line}");
         }
     };
-    let (mut reported, mut progressed_at) = (Vec::new(), Instant::now());
+    let mut reported = Vec::new();
+    let mut progressed_at = Instant::now();
     loop {
         let status = status(cluster).await;
         draw("");

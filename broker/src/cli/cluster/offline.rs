@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn timeout_restarts_after_broker_returns() {
-        let (start, timeout) = (Instant::now(), Duration::from_secs(30));
+        let start = Instant::now();
+        let timeout = Duration::from_secs(30);
         let mut tracker = OfflineTracker::default();
         let mut update = |offline: &[i32], seconds| {
             let offline = offline.iter().copied().collect();

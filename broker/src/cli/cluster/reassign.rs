@@ -223,7 +223,8 @@ impl ReassignArgs {
     async fn wait_for(&self, cluster: &Cluster, selection: &Selection) -> Result<(), Failure> {
         moves::wait(cluster, self.cluster.timeout(), |status| {
             // Any move that the status omits may be one of the selected.
-            let (unlisted, mut moves) = (moves::unlisted(&status), status.moves);
+            let unlisted = moves::unlisted(&status);
+            let mut moves = status.moves;
             let count_blocked =
                 |moves: &[MoveStatus]| moves.iter().filter(|entry| entry.blocked.is_some()).count();
             let unlisted_blocked = status.blocked.saturating_sub(count_blocked(&moves));

@@ -136,8 +136,8 @@ fn plan(
         after.iter().filter(|voter| !is_available(voter)).map(|voter| voter.id).collect();
     let mut voters_after: Vec<i32> = after.into_iter().map(|voter| voter.id).collect();
     voters_after.sort_unstable();
-    let (available, majority) =
-        (voters_after.len() - unavailable.len(), voters_after.len() / 2 + 1);
+    let available = voters_after.len() - unavailable.len();
+    let majority = voters_after.len() / 2 + 1;
     let Some(tolerated_failures) = available.checked_sub(majority) else {
         return Err(Failure::new(format!(
             "the voters {} would have no majority, because controller {} is offline or lagging; start \

@@ -40,7 +40,8 @@ impl CheckArgs {
 
 impl Printable for CheckReport {
     fn text(&self) -> String {
-        let (error, warning) = (Style::Bad.paint("error"), Style::Warning.paint("warning"));
+        let error = Style::Bad.paint("error");
+        let warning = Style::Warning.paint("warning");
         let errors = self.errors.iter().map(|message| format!("{error}: {message}\n"));
         let warnings = self.warnings.iter().map(|message| format!("{warning}: {message}\n"));
         let text: String = errors.chain(warnings).collect();

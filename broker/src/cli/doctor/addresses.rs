@@ -41,7 +41,9 @@ enum ProbeError {
 pub(super) async fn check(view: &ClusterView, security: &Security) -> Vec<Finding> {
     let mut attempts = TaskSet::default();
     for broker in view.brokers.iter().filter(|broker| !broker.is_fenced) {
-        let (id, advertised, security) = (broker.id, broker.address.clone(), security.clone());
+        let id = broker.id;
+        let advertised = broker.address.clone();
+        let security = security.clone();
         attempts
             .spawn(async move { (id, probe(&advertised, id, security).await.err(), advertised) });
     }

@@ -40,7 +40,8 @@ mod tests {
     #[test]
     fn only_a_change_after_the_start_script_needs_a_restart() {
         let proc = tempfile::tempdir().unwrap();
-        let (process, path) = (proc.path().join("7"), proc.path().join("server.properties"));
+        let process = proc.path().join("7");
+        let path = proc.path().join("server.properties");
         fs::write(proc.path().join("uptime"), "9000.25 17000.00\n").unwrap();
         for (thread, start_s) in [("7", 1000), ("8", 3000), ("9", 8000)] {
             let thread = process.join("task").join(thread);

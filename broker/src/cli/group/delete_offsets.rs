@@ -36,7 +36,8 @@ impl DeleteOffsetsArgs {
                          see the topics of each group"
                     )));
                 };
-                (entry.lag, entry.time_lag_ms) = (only.lag, only.time_lag_ms);
+                entry.lag = only.lag;
+                entry.time_lag_ms = only.time_lag_ms;
             }
             if self.consent.confirm(&plan, &self.output, "Delete these offsets?")? {
                 let described = groups::describe(&cluster, group).await?;

@@ -87,14 +87,16 @@ impl SkipArgs {
                     counted(skip.earlier_records, "record")
                 )));
             }
-            let (formats, isolation) = (RecordFormats::default(), Isolation::ReadUncommitted);
+            let formats = RecordFormats::default();
+            let isolation = Isolation::ReadUncommitted;
             let record =
                 browse::read_record_as(&cluster, partition, offset, formats, isolation, None).await?;
             let preview = self.preview(&cluster, skip, record);
             let prompt = format!("Skip {}?", counted(preview.skip.earlier_records + 1, "record"));
             if self.consent.confirm(&preview, &self.output, &prompt)? {
                 preview.skip.apply(&cluster, &group).await?;
-                let (topic, number) = (&partition.topic, partition.partition);
+                let topic = &partition.topic;
+                let number = partition.partition;
                 let undo = format!("--topic {topic}:{number} --to {resume_offset}");
                 print_done(&format!(
                     "Skipped offset {offset} of {partition}. To undo this, run barnabas group seek {}",

@@ -176,7 +176,8 @@ async fn describe_passwords(
                 format!("{}=iterations={}", credential.mechanism, credential.iterations)
             })
             .collect();
-        let (user, credentials) = (&user.name, credentials.join(", "));
+        let user = &user.name;
+        let credentials = credentials.join(", ");
         let _ = writeln!(
             text,
             "SCRAM credential configs for user-principal '{user}' are {credentials}"

@@ -184,7 +184,9 @@ impl Format {
 }
 
 fn info(file: PathBuf) -> Result<(), Failure> {
-    let (mut found, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);
+    let mut found = Vec::new();
+    let mut problems = Vec::new();
+    let mut metadata = None;
     for dir in directories(&load(file)?) {
         let path = dir.display();
         match read_meta_properties(&dir)? {

@@ -113,7 +113,8 @@ fn verify_metadata(log_dir: &Path, report: &mut VerifyReport) -> Result<(), Insp
     };
     match result {
         Err(InspectError::Node(error)) if error.is_corruption() => {
-            let (description, remedy) = (error.to_string(), Remedy::RestoreMetadata);
+            let description = error.to_string();
+            let remedy = Remedy::RestoreMetadata;
             report.corruptions.push(Corruption {
                 file: folder,
                 position: None,

@@ -66,7 +66,8 @@ pub(in crate::cli) struct ChangeArgs {
 
 impl PromoteArgs {
     pub(super) async fn promote(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let (TopicsTarget { selected, target }, idle_ms) = (&self.change.topics, self.idle);
+        let TopicsTarget { selected, target } = &self.change.topics;
+        let idle_ms = self.idle;
         let request = |dry_run| MirrorRequest::Promote {
             mirror: target.name.clone(),
             topics: selected.selection(),

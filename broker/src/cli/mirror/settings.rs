@@ -59,7 +59,8 @@ pub(super) fn matcher(selection: &Selection) -> Result<impl Fn(&str) -> bool + u
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| Failure::usage(format!("invalid pattern: {error}")))
     };
-    let (include, exclude) = (compile(&selection.include)?, compile(&selection.exclude)?);
+    let include = compile(&selection.include)?;
+    let exclude = compile(&selection.exclude)?;
     Ok(move |name: &str| {
         let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches(name));
         (include.is_empty() || any(&include)) && !any(&exclude)

@@ -56,7 +56,8 @@ impl OnlyVoter {
     /// Runs the command and returns its report. Nothing has changed if it fails.
     pub(in crate::cli) fn run(self) -> Result<String, String> {
         let loaded = BrokerConfig::load(&self.sources).map_err(|error| error.to_string())?;
-        let (config, fs) = (loaded.config, RealFs);
+        let config = loaded.config;
+        let fs = RealFs;
         let dirs = LockedDirs::lock(&settings::data_dirs(&config), MetadataLocation::Local, &fs);
         let dirs = dirs.map_err(|error| error.to_string())?;
         let dir = &config.controller.metadata_log_dir;
@@ -107,7 +108,8 @@ fn check_stopped(survivor: &UnsafeRecovery, config: &BrokerConfig) -> Result<(),
 /// Describes the change and the data that is lost.
 fn report(survivor: &UnsafeRecovery, id: BrokerId, dry_run: bool) -> String {
     let gone: Vec<String> = survivor.lost_voters().iter().map(BrokerId::to_string).collect();
-    let (verb, known) = (if dry_run { "would be" } else { "is" }, survivor.image());
+    let verb = if dry_run { "would be" } else { "is" };
+    let known = survivor.image();
     let mut text = format!(
         "Node {id} {verb} the only voter. The former voters {} must never be started with their \
          old directories again. Brokers that were not voters must be restarted: stop them before \
@@ -116,7 +118,8 @@ fn report(survivor: &UnsafeRecovery, id: BrokerId, dry_run: bool) -> String {
         gone.join(", "),
         known.last_applied.index
     );
-    let (mut lost, mut behind) = (Vec::new(), Vec::new());
+    let mut lost = Vec::new();
+    let mut behind = Vec::new();
     for topic in known.topics.iter() {
         for (number, partition) in topic.numbered_partitions() {
             let losing = match survivor.loss(partition) {

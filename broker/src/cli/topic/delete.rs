@@ -103,8 +103,8 @@ impl DeleteArgs {
     /// Looks up all topics first, so that nothing is deleted if one does not exist.
     async fn find(&self, cluster: &Cluster) -> Result<Vec<TopicToDelete>, Failure> {
         // The list is needed only for warnings, so its failure must not prevent a deletion.
-        let (mut found, schedules) =
-            (Vec::new(), schedule::list(cluster).await.unwrap_or_default());
+        let mut found = Vec::new();
+        let schedules = schedule::list(cluster).await.unwrap_or_default();
         let names = self.names(cluster).await?;
         for name in &names {
             match topics::describe(cluster, &[name]).await {

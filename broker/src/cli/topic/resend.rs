@@ -87,7 +87,8 @@ impl ResendArgs {
                 .as_deref()
                 .map_or(Destination::Origins(&self.return_to), Destination::Topic);
             let plan = resend::plan(&cluster, &self.topic, &selection, to, None).await?;
-            let (records, unsendable) = (plan.records(), selection.0.len() - plan.records());
+            let records = plan.records();
+            let unsendable = selection.0.len() - plan.records();
             let prompt = format!("Send {}?", counted(records, "record"));
             if records == 0 {
                 self.output.show(&plan)?;
@@ -130,7 +131,8 @@ impl ResendArgs {
         while let Some(response) = consumer.next().await? {
             for (name, fetched) in response {
                 selector.start_topic(&name, None).map_err(Failure::new)?;
-                let (mut records, partition) = (fetched.records(), fetched.partition);
+                let mut records = fetched.records();
+                let partition = fetched.partition;
                 while let Some(record) = records.next_record().map_err(|error| {
                     let before = fetched.next_offset;
                     Failure::new(format!("partition {partition}, before offset {before}: {error}"))
@@ -150,7 +152,8 @@ impl ResendArgs {
 
     /// After Ctrl-C, it waits for the responses, so that the outcome is known.
     async fn send(&self, cluster: &Cluster, plan: &Plan) -> Result<Outcome, Failure> {
-        let (mut stop, is_cancelled) = (StopSignal::new(true)?, AtomicBool::new(false));
+        let mut stop = StopSignal::new(true)?;
+        let is_cancelled = AtomicBool::new(false);
         let mut sending = pin!(plan.send(cluster, self.cluster.timeout(), &is_cancelled));
         tokio::select! {
             outcome = &mut sending => return Ok(outcome),
@@ -200,8 +203,8 @@ impl Printable for Plan {
         if !self.targets.is_empty() {
             let mut rows = vec![heading(&["TO TOPIC", "PARTITION", "RECORDS", "FROM OFFSETS"])];
             rows.extend(self.targets.iter().map(|target| {
-                let (partition, records) =
-                    (target.partition.to_string(), target.records.to_string());
+                let partition = target.partition.to_string();
+                let records = target.records.to_string();
                 vec![target.topic.clone(), partition, records, shorten(&target.offsets)]
             }));
             table(&mut out, &rows);

@@ -103,7 +103,8 @@ pub async fn list(cluster: &Cluster, query: &ClientQuery) -> Result<ClientList, 
     let (results, fenced) =
         tokio::join!(cluster.send_to_each_within(requests, TIMEOUT), brokers::fenced(cluster));
     let principal = query.principal.as_ref().map(ToString::to_string);
-    let (mut table, mut errors) = (ClientTable::default(), Vec::new());
+    let mut table = ClientTable::default();
+    let mut errors = Vec::new();
     let queried = results.len();
     for (broker, result) in results {
         let code = ErrorCode::ClusterAuthorizationFailed;
@@ -118,7 +119,8 @@ pub async fn list(cluster: &Cluster, query: &ClientQuery) -> Result<ClientList, 
         };
         for mut row in rows {
             if query.by_principal {
-                (row.client_id, row.address) = (None, None);
+                row.client_id = None;
+                row.address = None;
             }
             if principal.is_none() || principal.as_deref() == row.principal.as_deref() {
                 table.add(row);
@@ -160,7 +162,8 @@ fn ranked(mut table: ClientTable, query: &ClientQuery) -> Vec<Client> {
 fn client(row: &ClientLoad) -> Client {
     let name = |name: &Option<StrBytes>| name.as_deref().map(str::to_owned);
     let text = |text: &StrBytes| (!text.is_empty()).then(|| text.to_string());
-    let (error, api) = (row.last_error, row.last_error_api);
+    let error = row.last_error;
+    let api = row.last_error_api;
     Client {
         principal: name(&row.principal),
         client_id: name(&row.client_id),

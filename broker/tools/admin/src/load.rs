@@ -163,7 +163,8 @@ async fn collect(
     request: Request,
 ) -> (Vec<Response>, ClusterLoad) {
     let requests = brokers.iter().map(|id| (*id, request.clone())).collect();
-    let (mut responses, mut load) = (Vec::new(), ClusterLoad::default());
+    let mut responses = Vec::new();
+    let mut load = ClusterLoad::default();
     for (id, result) in cluster.monitoring().send_to_each_within(requests, TIMEOUT).await {
         match result {
             Ok(response) if response.is_sampling => {

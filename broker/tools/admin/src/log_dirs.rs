@@ -54,7 +54,8 @@ pub async fn describe(cluster: &Cluster, broker: i32) -> Result<Vec<LogDirectory
     let response = cluster.send(SendTo::Broker(broker), &request).await?;
     check(response.error_code, None)?;
     let directory = |result: &describe_log_dirs::DescribeLogDirsResult| {
-        let (mut replicas, mut future_replicas) = (Vec::new(), Vec::new());
+        let mut replicas = Vec::new();
+        let mut future_replicas = Vec::new();
         for topic in &result.topics {
             for entry in &topic.partitions {
                 let list = if entry.is_future_key { &mut future_replicas } else { &mut replicas };

@@ -221,7 +221,8 @@ pub fn plan<'a>(
 ) -> ClusterFuture<'a, Plan> {
     Box::pin(async move {
         Topic::find(cluster, topic).await?;
-        let (mut resolver, mut topics) = (Resolver::new(cluster, topic, to, user), Topics::new());
+        let mut resolver = Resolver::new(cluster, topic, to, user);
+        let mut topics = Topics::new();
         let mut targets: BTreeMap<(String, i32), Selection> = BTreeMap::new();
         let mut unsendable: BTreeMap<String, Selection> = BTreeMap::new();
         for &position in &selection.0 {
@@ -291,7 +292,8 @@ impl Plan {
     ) -> Result<(), String> {
         let Some(Target { topic: name, .. }) = targets.first() else { return Ok(()) };
         let failed = |error: ProduceError| format!("topic {name}: {error}");
-        let (acks, compression) = (Acks::All, Compression::None);
+        let acks = Acks::All;
+        let compression = Compression::None;
         let config =
             ProducerConfig { acks, compression, compression_level: None, delivery_timeout };
         let open = async {

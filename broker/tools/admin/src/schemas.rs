@@ -213,8 +213,10 @@ pub async fn compatibility(
 
 /// Indents JSON. Parsing and printing it would reorder properties and round numbers.
 fn indent(json: &str) -> String {
-    let (mut out, mut depth) = (String::new(), 0_usize);
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut out = String::new();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     for character in json.chars() {
         if is_quoted {
             is_quoted = is_escaped || character != '"';
@@ -222,7 +224,8 @@ fn indent(json: &str) -> String {
         } else if character.is_ascii_whitespace() {
             continue;
         } else {
-            let (has_opened, closes) = (out.ends_with(['{', '[']), matches!(character, '}' | ']'));
+            let has_opened = out.ends_with(['{', '[']);
+            let closes = matches!(character, '}' | ']');
             depth = (depth + usize::from(has_opened)).saturating_sub(usize::from(closes));
             if has_opened != closes || out.ends_with(',') {
                 out.push('\n');
@@ -260,7 +263,9 @@ impl ClusterSource {
 
 impl Destination for ClusterSource {
     fn send(&self, method: &str, path: &str, body: &Value) -> Result<String, ClusterError> {
-        let (method, path, body) = (method.to_owned(), path.to_owned(), body.clone());
+        let method = method.to_owned();
+        let path = path.to_owned();
+        let body = body.clone();
         let cluster = self.cluster.clone();
         let (sender, receiver) = mpsc::sync_channel(1);
         // `Handle::block_on` would panic in the CLI, whose main thread is already inside the runtime.

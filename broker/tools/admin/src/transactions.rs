@@ -122,7 +122,8 @@ pub async fn in_progress(
         ..Default::default()
     };
     let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
-    let (mut describes, mut errors) = (Vec::new(), BrokerErrors::new());
+    let mut describes = Vec::new();
+    let mut errors = BrokerErrors::new();
     for (broker, response) in cluster.send_to_each_within(requests, timeout).await {
         match response.and_then(|response| check(response.error_code, None).map(|()| response)) {
             Ok(response) if response.transaction_states.is_empty() => {}

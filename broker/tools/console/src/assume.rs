@@ -35,7 +35,8 @@ pub(super) async fn connect(
     address: IpAddr,
     config: ClientConfig,
 ) -> Option<Result<Cluster, ClusterError>> {
-    let (image, listener) = (broker.image(), broker.config().listeners.inter_broker.clone());
+    let image = broker.image();
+    let listener = broker.config().listeners.inter_broker.clone();
     let endpoint = image.brokers.get(broker.node_id())?.endpoint(&listener)?;
     let own = Address { host: endpoint.host.clone(), port: endpoint.port };
     let seed = Seed { address: own.clone(), security: broker.inter_broker_security().clone() };

@@ -93,7 +93,8 @@ where
             .cloned()
             .ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
         let config = Arc::<Broker>::from_ref(state).config();
-        let (sender, proxies) = (addrs.peer.ip().to_canonical(), &config.http.trusted_proxies);
+        let sender = addrs.peer.ip().to_canonical();
+        let proxies = &config.http.trusted_proxies;
         let peer =
             if is_forwarded(sender, &parts.headers, proxies) { Arc::default() } else { peer };
         let address = client_address(sender, &parts.headers, proxies);

@@ -92,7 +92,8 @@ fn too_large(limit: usize, unit: &str) -> ApiError {
 
 /// Returns an upper bound for the number of array elements and object members in `json`, without parsing it.
 fn nested_json_values(json: &[u8]) -> usize {
-    let (mut values, mut is_in_string) = (0, false);
+    let mut values = 0;
+    let mut is_in_string = false;
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match byte {

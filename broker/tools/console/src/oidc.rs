@@ -138,7 +138,8 @@ impl SingleSignOn {
         let now_ms = self.broker.clock().wall_ms();
         let grant = blocking::allow(|| self.party.complete(code, verifier, now_ms))
             .map_err(|error| api_error(&error))?;
-        let (config, user) = (self.broker.config(), Principal::user(&grant.user.name));
+        let config = self.broker.config();
+        let user = Principal::user(&grant.user.name);
         if config.http.oidc.as_ref().is_some_and(|it| it.username_prefix.is_empty())
             && config.authorizer.as_ref().is_some_and(|it| it.super_users.contains(&user))
         {
@@ -169,7 +170,8 @@ impl SingleSignOn {
 
     /// With `SameSite=Strict`, the browser would omit the cookie when it returns from the provider.
     fn cookie(&self, value: &str, seconds: u32) -> String {
-        let (name, secure) = (self.cookie_name(), if self.is_secure { "; Secure" } else { "" });
+        let name = self.cookie_name();
+        let secure = if self.is_secure { "; Secure" } else { "" };
         format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Lax{secure}")
     }
 
@@ -180,7 +182,8 @@ impl SingleSignOn {
     /// Logs and counts a failed login, and returns the page that explains it.
     fn failure(&self, caller: &Caller, error: &ApiError) -> Response {
         self.record(LoginOutcome::Failure);
-        let (host, reason) = (caller.address(), error.message());
+        let host = caller.address();
+        let reason = error.message();
         repeats::for_client(Client { principal: Principal::anonymous(), host }, || {
             tracing::warn!(peer = %host, "Single sign-on failed: {reason:?}");
         });

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn evicts_idle_entries_and_the_oldest_of_the_largest_user() {
-        let (map, start) = (PerUser::new(Duration::from_secs(1000)), Instant::now());
+        let map = PerUser::new(Duration::from_secs(1000));
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for key in 0..=ENTRIES_MAX as u64 {
             map.insert(key, if key == 0 { "alice" } else { "bob" }, key, at(key));

@@ -252,7 +252,8 @@ impl ConsoleUsers {
             (has_passwords, true) if user.is_empty() || !has_passwords => None,
             _ => Some(user),
         };
-        let (peer, now_ms) = ((caller.address(), 0).into(), self.broker.clock().wall_ms());
+        let peer = (caller.address(), 0).into();
+        let now_ms = self.broker.clock().wall_ms();
         let failure = match self
             .broker
             .authenticator()
@@ -312,7 +313,8 @@ impl ConsoleUsers {
         repeats::for_client(Client { principal: Principal::user(user), host }, || {
             tracing::info!(peer = %host, "{user:?} logged in to the web console");
         });
-        let (name, id) = (self.cookie_name(), self.sessions.start(user, credential));
+        let name = self.cookie_name();
+        let id = self.sessions.start(user, credential);
         format!("{name}={id}; HttpOnly; SameSite=Strict{}", if is_secure { "; Secure" } else { "" })
     }
 

@@ -277,7 +277,8 @@ async fn page_once(
         by_leader(cluster, &partitions),
     )?;
     let leaderless = leaderless_partitions(cluster, topic, &partitions, &leaders).await?;
-    let (mut sources, mut skipped) = (Vec::new(), 0);
+    let mut sources = Vec::new();
+    let mut skipped = 0;
     for (leader, led) in leaders {
         for partition in led {
             let (Some(&from), Some(&to)) = (starts.get(&partition), ends.get(&partition)) else {
@@ -356,7 +357,8 @@ async fn complete_schema_data(
     records: &mut [Record],
     query: &PageQuery,
 ) -> Result<(), ClusterError> {
-    let (mut read_bytes, mut kept_bytes) = (0, 0);
+    let mut read_bytes = 0;
+    let mut kept_bytes = 0;
     for record in records {
         if read_bytes < SEARCH_PARTITIONS * PARTITION_BYTES_MIN
             && kept_bytes < KEPT_BYTES
@@ -399,7 +401,8 @@ async fn scan_sources(
     }
     let is_back = matches!(cursor, Cursor::Backward(_));
     let fetches = Arc::new(Semaphore::new(CONCURRENT_PARTITIONS));
-    let (mut scans, mut tasks) = (Vec::new(), TaskSet::default());
+    let mut scans = Vec::new();
+    let mut tasks = TaskSet::default();
     for (index, source) in sources.iter().enumerate() {
         let Source { leader, available, position, .. } = *source;
         let partition = source.partition.clone();
@@ -409,7 +412,9 @@ async fn scan_sources(
             continue;
         }
         let span = span(cursor, position, available, &query, count);
-        let (cluster, query, fetches) = (cluster.clone(), query.clone(), fetches.clone());
+        let cluster = cluster.clone();
+        let query = query.clone();
+        let fetches = fetches.clone();
         tasks.spawn(async move {
             let _permit = fetches.acquire().await;
             let broker = cluster.broker(leader).await?;

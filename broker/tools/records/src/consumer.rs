@@ -222,7 +222,9 @@ impl Consumer {
             }
         };
         let mut fetched = Vec::new();
-        let (mut retriable_error, mut early_end, mut is_readable) = (None, None, false);
+        let mut retriable_error = None;
+        let mut early_end = None;
+        let mut is_readable = false;
         for entry in response.responses {
             // The topic may have been deleted since the request was sent.
             let topic = self.topics.identify(&entry.topic, entry.topic_id);
@@ -239,7 +241,10 @@ impl Consumer {
         // A partition that ends early must not delay the others.
         match retriable_error.or(early_end.filter(|_| !is_readable && fetched.is_empty())) {
             Some(error) => self.handle_error(error).await?,
-            None => (self.stall, self.backoff) = (None, RETRY_BACKOFF),
+            None => {
+                self.stall = None;
+                self.backoff = RETRY_BACKOFF;
+            }
         }
         if !self.ranges.is_empty() {
             // Any error recurs in the next call.
@@ -258,7 +263,8 @@ impl Consumer {
     /// # Errors
     /// The offset lookup failed.
     pub async fn end_at(&mut self, position: Position) -> Result<(), ClusterError> {
-        (self.reads_new_partitions, self.new_topics) = (false, None);
+        self.reads_new_partitions = false;
+        self.new_topics = None;
         let mut ends = HashMap::new();
         for (name, topic) in self.topics.iter() {
             let positions: Vec<_> =
@@ -313,7 +319,8 @@ impl Consumer {
     async fn send_fetches(&mut self) -> Result<(), ClusterError> {
         let (wanted, missing) = self.fetchable();
         for (leader, mut topics) in wanted {
-            let (round, first) = (self.rotation / topics.len(), self.rotation % topics.len());
+            let round = self.rotation / topics.len();
+            let first = self.rotation % topics.len();
             topics.rotate_left(first);
             for topic in &mut topics {
                 let first = round % topic.partitions.len();

@@ -100,8 +100,10 @@ impl RecordFilter {
         formats: &RecordFormats,
         implicit_value: ImplicitValue<'_>,
     ) -> bool {
-        let ([key_part, value_part], header_format) = (parts, formats.header);
-        let (key, value) = (key_part.view(record.key), value_part.view(record.value));
+        let [key_part, value_part] = parts;
+        let header_format = formats.header;
+        let key = key_part.view(record.key);
+        let value = value_part.view(record.value);
         let has_key = |expected: &String| match key {
             FieldView::Raw(key) => key.is_some_and(|key| equals(key, expected)),
             FieldView::Json(json) => {
@@ -141,7 +143,8 @@ fn unescaped(data: &[u8]) -> Option<Vec<u8>> {
     if !data.contains(&b'\\') || !data.contains(&b'"') {
         return None;
     }
-    let (mut text, mut rest) = (Vec::with_capacity(data.len()), data);
+    let mut text = Vec::with_capacity(data.len());
+    let mut rest = data;
     while let Some((byte, tail)) = rest.split_first() {
         if let Some((character, length)) = leading_escape(rest) {
             text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());

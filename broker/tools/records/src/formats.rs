@@ -161,7 +161,8 @@ impl RecordFormats {
         record: &ConsumerRecord<'_>,
         with_schema: &mut dyn FnMut(usize, &[u8]) -> Decoded,
     ) -> [DecodedPart; 2] {
-        let ([key, value], [key_data, value_data]) = (self.apply(record), schema_encoded(record));
+        let [key, value] = self.apply(record);
+        let [key_data, value_data] = schema_encoded(record);
         [(0, key, key_data), (1, value, value_data)].map(|(part, formatted, data)| {
             let (text, schema, error) = match (formatted, data) {
                 (Some(Ok(text)), _) => (Some(text), None, None),

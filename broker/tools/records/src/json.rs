@@ -26,7 +26,8 @@ pub enum FieldView<'a> {
 /// Returns the key and the value if they identify a schema. An identifier in a header is prepended to the data.
 pub fn schema_encoded<'a>(record: &ConsumerRecord<'a>) -> [Option<Cow<'a, [u8]>>; 2] {
     [(KEY_HEADER, record.key), (VALUE_HEADER, record.value)].map(|(name, data)| {
-        let (header, data) = (last_header(record.headers, name), data?);
+        let header = last_header(record.headers, name);
+        let data = data?;
         wire::find(header, data)?;
         Some(header.map_or(Cow::Borrowed(data), |header| Cow::Owned([header, data].concat())))
     })

@@ -70,7 +70,8 @@ impl<'a> LineSender<'a> {
     pub fn check_first(&mut self, block: &InputBlock) -> Result<(), LineError> {
         let Some(parsed) = self.parser.records(&block.bytes).next() else { return Ok(()) };
         let encoded = parsed.and_then(|mut parsed| {
-            let (key, value) = (parsed.key.take(), parsed.value.take());
+            let key = parsed.key.take();
+            let value = parsed.value.take();
             self.schemas.write(RecordPart::Key, key, &parsed.headers())?;
             self.schemas.write(RecordPart::Value, value, &parsed.headers())
         });
@@ -103,7 +104,8 @@ impl<'a> LineSender<'a> {
             *line += 1;
             let invalid = |reason: String| invalid(block, *line, &reason);
             let mut parsed = parsed.map_err(invalid)?;
-            let (key, value) = (parsed.key.take(), parsed.value.take());
+            let key = parsed.key.take();
+            let value = parsed.value.take();
             let mut headers = parsed.headers();
             let key = schemas.write(RecordPart::Key, key, &headers).map_err(invalid)?;
             let value = schemas.write(RecordPart::Value, value, &headers).map_err(invalid)?;

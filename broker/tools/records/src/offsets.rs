@@ -130,7 +130,8 @@ impl Position {
             }
         };
         let within = |(entry, offset): (TopicPartition, i64)| {
-            let (start, end) = (starts.get(&entry).copied()?, ends.get(&entry).copied()?);
+            let start = starts.get(&entry).copied()?;
+            let end = ends.get(&entry).copied()?;
             Some((entry, offset.min(end).max(start)))
         };
         Ok(targets.into_iter().filter_map(within).collect_btree())

@@ -190,7 +190,8 @@ impl TierImage {
         let Some(incomplete) = self.incomplete_transactions.get(&partition) else { return };
         for &IncompleteTransaction { producer_id, first_offset, end_offset } in incomplete {
             if first_offset < offsets.end && offsets.start < end_offset {
-                let (last_offset, last_stable_offset) = (end_offset - 1, end_offset);
+                let last_offset = end_offset - 1;
+                let last_stable_offset = end_offset;
                 aborted.push(AbortedTxn {
                     producer_id,
                     first_offset,
@@ -236,7 +237,8 @@ impl TierImage {
                 self.pointers.insert(partition, pointer);
             }
             TierRecord::Owner { owner, claimant } => {
-                (self.owner, self.claimant) = (Some(owner), claimant);
+                self.owner = Some(owner);
+                self.claimant = claimant;
             }
             TierRecord::ReadOnly => {
                 self.is_read_only = true;

@@ -18,7 +18,8 @@ pub(super) fn set_aside(dir: &Path, select: &dyn Fn(&str) -> bool) -> Result<(),
     let folder = dir.join(DAMAGED);
     let keeps = reserve::has_space(dir, 0, false);
     for name in super::files::names(dir)?.iter().filter(|name| select(name)) {
-        let (from, to) = (dir.join(name), folder.join(name));
+        let from = dir.join(name);
+        let to = folder.join(name);
         let moved = remove(&to).and_then(|()| {
             if keeps {
                 fs::create_dir_all(&folder).and_then(|()| fs::rename(&from, &to))

@@ -74,7 +74,8 @@ impl SledStore {
         files::create_private(&path).map_err(files::io("create", &path))?;
         damaged::expire(&path);
         let space = Loan::take(&path, RESERVE_BYTES / 4);
-        let (mark, copy) = (DurableMark::open(&path)?, CopyContents::read(&path)?);
+        let mark = DurableMark::open(&path)?;
+        let copy = CopyContents::read(&path)?;
         if !mark.is_idle() {
             files::rewrite(&path.join(SLED_DIR).join("db"))?;
         }
@@ -156,7 +157,8 @@ impl SledStore {
     /// Fails if the primary copy has lost a durable write. sled treats a corrupt page as the torn end of its log, and
     /// drops everything after it.
     fn check(self, mark: &DurableMark, copy: &CopyContents) -> Result<Self, StoreError> {
-        let (found, durable) = (self.sequence, mark.sequence());
+        let found = self.sequence;
+        let durable = mark.sequence();
         if found < durable {
             return Err(self.corrupt(format!(
                 "the log ends at write {found}, but write {durable} was durable"

@@ -267,7 +267,8 @@ fn files_without_an_fsync_may_be_lost_after_the_first_durable_write() {
 #[test]
 fn origin_survives_a_restart_but_not_a_copy() {
     for origin in [StoreOrigin::Original, StoreOrigin::Restored, StoreOrigin::RolledBack] {
-        let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let copy = tempfile::tempdir().unwrap();
         SledStore::open(dir.path()).unwrap().set_origin(origin).unwrap();
         assert_eq!(SledStore::open(dir.path()).unwrap().origin(), origin);
         // Creation times are coarse, so a copy can have the same one.

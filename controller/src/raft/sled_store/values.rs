@@ -73,7 +73,8 @@ pub(super) fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], Chec
     let Some((value, stored)) = stored.split_last_chunk::<CRC_SIZE>() else {
         return Err(ChecksumError::TooShort { key: name(key) });
     };
-    let (stored, computed) = (u32::from_le_bytes(*stored), crc(key, value));
+    let stored = u32::from_le_bytes(*stored);
+    let computed = crc(key, value);
     if stored != computed {
         return Err(ChecksumError::Mismatch { key: name(key), stored, computed });
     }

@@ -120,7 +120,8 @@ fn only_a_heartbeat_after_fencing_unfences() {
 fn a_new_leader_does_not_fence_a_node_that_restarted_long_ago() {
     let mut world = serving();
     let leader = world.leader().unwrap();
-    let (first, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let first = leader % 3 + 1;
+    let other = (leader + 1) % 3 + 1;
     world.blocked = [(first, other), (other, first)].into();
     for (from, to) in [(first, other), (other, first)] {
         world.node(from).peer_lost(0, BrokerId(to)).unwrap();

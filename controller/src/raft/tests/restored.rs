@@ -6,7 +6,8 @@ use crate::raft::node::RaftNodeError;
 
 /// Commits one entry on the leader.
 fn commit(world: &mut QuorumSimulation) {
-    let (leader, before) = (ready_leader(world), world.acknowledged.lock().len());
+    let leader = ready_leader(world);
+    let before = world.acknowledged.lock().len();
     world.command(leader);
     world.run_until("a commit", |world| world.acknowledged.lock().len() > before);
 }
@@ -42,7 +43,8 @@ fn a_voter_with_an_empty_store_and_its_old_directory_id_rejoins() {
 fn a_restored_voter_does_not_elect_a_leader_that_lacks_a_committed_entry() {
     let mut world = three_voters();
     let leader = ready_leader(&mut world);
-    let (restored, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let restored = leader % 3 + 1;
+    let lagging = (leader + 1) % 3 + 1;
     world.back_up(restored);
     world.kill(lagging);
     commit(&mut world);
@@ -63,7 +65,8 @@ fn a_restored_voter_does_not_elect_a_leader_that_lacks_a_committed_entry() {
 fn a_voter_stops_if_the_quorum_has_lost_an_entry_that_it_has_committed() {
     let mut world = three_voters();
     let leader = ready_leader(&mut world);
-    let (restored, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let restored = leader % 3 + 1;
+    let lagging = (leader + 1) % 3 + 1;
     world.back_up(restored);
     world.kill(lagging);
     commit(&mut world);

@@ -93,7 +93,8 @@ fn simulate(seed: u64) {
             world.command(leader);
         }
     }
-    (world.loss, world.delay_max) = (0, 1);
+    world.loss = 0;
+    world.delay_max = 1;
     world.blocked.clear();
     for node_id in 1..=3 {
         if world.machines[&node_id].node.is_none() {

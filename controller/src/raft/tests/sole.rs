@@ -279,7 +279,8 @@ fn an_idle_node_writes_nothing() {
     let handle = start(store.clone());
     block_on(handle.ready()).unwrap();
     block_on(register_and_unfence(&handle, 1));
-    let (appends, applied) = (store.appends(), handle.image().last_applied);
+    let appends = store.appends();
+    let applied = handle.image().last_applied;
     // A command that changes nothing wakes the node but causes no write.
     let unknown = AnyCommand::DeleteTopics(DeleteTopics { topics: Vec::new() });
     block_on(handle.submit_any(unknown)).unwrap();
@@ -334,8 +335,8 @@ fn panicking_command_does_not_stop_the_controller() {
     };
     let alter = AlterConfigs { changes: vec![change], validate_only: false };
     block_on(node.submit_any(AnyCommand::AlterConfigs(alter))).unwrap();
-    let (broker_id, broker_epoch) =
-        (BrokerId(1), node.image().brokers.get(BrokerId(1)).unwrap().epoch);
+    let broker_id = BrokerId(1);
+    let broker_epoch = node.image().brokers.get(BrokerId(1)).unwrap().epoch;
     let fence = AnyCommand::FenceBroker(FenceBroker { broker_id, broker_epoch });
     let rejected = block_on(node.submit_any(fence));
     assert!(matches!(rejected, Err(ControllerError::Internal(_))), "{rejected:?}");

@@ -262,7 +262,8 @@ impl QuorumSimulation {
     /// Does the work of a node's driver and checks the invariants.
     fn process(&mut self, node_id: i32) {
         let machine = self.machines.get_mut(&node_id).unwrap();
-        let (local, node) = (machine.voter.raft_id(), machine.node.as_mut().unwrap());
+        let local = machine.voter.raft_id();
+        let node = machine.node.as_mut().unwrap();
         node.process(0).unwrap();
         node.take_publication().send_replies();
         if let Some((image, writer)) = node.snapshot_due(false) {

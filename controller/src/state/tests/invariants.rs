@@ -147,7 +147,8 @@ impl ReplicationModel {
             ClusterAction::Open { partition, broker } => self.open(PARTITIONS[*partition], *broker),
         }
         for name in PARTITIONS {
-            let (before, now) = (partition(&before, name), partition(&self.cluster.image, name));
+            let before = partition(&before, name);
+            let now = partition(&self.cluster.image, name);
             let drops_copy = before.isr.iter().any(|id| !now.has_replica(*id));
             assert!(
                 !drops_copy || now.isr.len() >= 2 || matches!(step, ClusterAction::Flush { .. }),

@@ -225,7 +225,8 @@ fn leader_epochs_stay_above_those_of_the_source() {
     for (index, epoch, code) in
         [(0, 550, OK), (1, 550, OK), (0, i32::MAX, ErrorCode::InvalidRequest)]
     {
-        let (partition, source_epoch) = ((ID, index), LeaderEpoch(epoch));
+        let partition = (ID, index);
+        let source_epoch = LeaderEpoch(epoch);
         assert_eq!(cluster.mirror(MirrorChange::RaiseEpoch { partition, source_epoch }), code);
     }
     let epochs = [0, 0, 7].map(LeaderEpoch).to_vec();

@@ -388,8 +388,11 @@ fn bypass(words: &[&str]) -> AnyCommand {
 /// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14] [stall=14:MS] [cordoned]`.
 /// Without `applied`, the broker has applied all metadata.
 fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> AnyCommand {
-    let (mut applied, mut intent) = (u64::MAX, BrokerIntent::Serve);
-    let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut applied = u64::MAX;
+    let mut intent = BrokerIntent::Serve;
+    let mut offline_dirs = Vec::new();
+    let mut full_dirs = Vec::new();
+    let mut hung_dirs = Vec::new();
     let mut dir_stalls_ms = Vec::new();
     let directories = |dirs: &str| dirs.split(',').map(|dir| directory(number(dir))).collect();
     for word in words {

@@ -104,7 +104,8 @@ pub(super) fn outcome(outcome: &AnyOutcome) -> String {
             }
         }
         AnyOutcome::CreateDelegationToken(Ok(token)) => {
-            let (expires, max) = (token.expiration_timestamp_ms, token.max_timestamp_ms);
+            let expires = token.expiration_timestamp_ms;
+            let max = token.max_timestamp_ms;
             writeln!(out, "token of {}: until {expires}, at most {max}", token.owner).unwrap();
         }
         AnyOutcome::CreateDelegationToken(Err(error)) => {
@@ -236,7 +237,8 @@ pub(super) fn show(image: &MetadataImage, subject: &str) -> String {
         }
         "users" => {
             for credential in image.scram.iter() {
-                let (user, mechanism) = (&credential.user, credential.mechanism);
+                let user = &credential.user;
+                let mechanism = credential.mechanism;
                 writeln!(out, "{user} {mechanism} {}", credential.iterations).unwrap();
             }
         }

@@ -61,7 +61,8 @@ impl ScenarioCluster {
     }
 
     fn advance(&mut self, partition: PartitionId, epoch: i32, start: i64) -> ErrorCode {
-        let (leader_epoch, start_offset) = (LeaderEpoch(epoch), Offset(start));
+        let leader_epoch = LeaderEpoch(epoch);
+        let start_offset = Offset(start);
         self.tier(AdvanceStartOffsets(vec![StartAdvance { partition, leader_epoch, start_offset }]))
     }
 

@@ -51,7 +51,8 @@ impl<'a> Stream<'a> {
                 self.member = Some(Crc::new());
                 continue;
             };
-            let (read, written) = (inflate.total_in(), inflate.total_out());
+            let read = inflate.total_in();
+            let written = inflate.total_out();
             let status = inflate
                 .decompress(self.input, window, FlushDecompress::None)
                 .map_err(|_| corrupt("invalid deflate data"))?;

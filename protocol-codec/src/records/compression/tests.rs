@@ -107,7 +107,8 @@ fn lz4_descriptors() {
     let good = compressed(Compression::Lz4, b"some text");
     let with = |flags: u8, block: u8| {
         let mut bytes = good.clone();
-        (bytes[4], bytes[5]) = (flags, block);
+        bytes[4] = flags;
+        bytes[5] = block;
         bytes[6] = (twox_hash::XxHash32::oneshot(0, &bytes[4..6]) >> 8) as u8;
         decompress(Compression::Lz4, &bytes, 100)
     };

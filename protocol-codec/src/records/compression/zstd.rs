@@ -46,7 +46,8 @@ impl<'a> Stream<'a> {
             let hint = context
                 .decompress_stream(&mut to, &mut from)
                 .map_err(|code| corrupt(zstd::zstd_safe::get_error_name(code)))?;
-            let (read, written) = (from.pos(), to.pos());
+            let read = from.pos();
+            let written = to.pos();
             self.input = self.input.get(read..).unwrap_or_default();
             self.inside_frame = hint != 0;
             self.more = self.inside_frame && written == WINDOW;

@@ -17,7 +17,8 @@ fn kafka_messages(magic: u8) -> Vec<Vec<u8>> {
 
 /// Sets the length and the checksum.
 fn seal(mut message: Vec<u8>) -> Vec<u8> {
-    let (length, crc) = (message.len() as u32 - 12, crc32(&message[16..]));
+    let length = message.len() as u32 - 12;
+    let crc = crc32(&message[16..]);
     message[8..16].copy_from_slice(&[length.to_be_bytes(), crc.to_be_bytes()].concat());
     message
 }
@@ -45,7 +46,8 @@ fn records(input: Vec<u8>) -> Vec<(i64, i64, Option<Vec<u8>>)> {
     let mut records = Vec::new();
     for batch in split_batches(convert(input.into(), 7).unwrap()) {
         let batch = batch.unwrap();
-        let (header, view) = (batch.header(), batch.view());
+        let header = batch.header();
+        let view = batch.view();
         view.verify_checksum().unwrap();
         assert_eq!(header.partition_leader_epoch, 7);
         for record in view.plain_records(WRAPPER_BYTES_MAX).unwrap().iter().map(Result::unwrap) {

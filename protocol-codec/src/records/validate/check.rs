@@ -72,7 +72,8 @@ impl RecordCheck {
             && max <= self.latest
             && max > NO_TIMESTAMP;
         if is_valid {
-            (self.max_timestamp, self.max_timestamp_delta) = (max, sum.index_of_max);
+            self.max_timestamp = max;
+            self.max_timestamp_delta = sum.index_of_max;
         }
         is_valid
     }
@@ -129,7 +130,8 @@ impl RecordCheck {
 
     #[cold]
     fn check_slow(&mut self, index: i32, timestamp: i64, has_key: bool) {
-        let (earliest, latest) = (self.earliest, self.latest);
+        let earliest = self.earliest;
+        let latest = self.latest;
         if self.needs_key && !has_key {
             self.rejected.add(index, RejectionReason::NoKey);
         } else if self.create_time && timestamp != NO_TIMESTAMP {

@@ -50,7 +50,8 @@ fn summarize(view: &BatchView<'_>) -> Option<RecordsSummary> {
         let delta = record.timestamp_delta;
         sum.min_timestamp_delta = sum.min_timestamp_delta.min(delta);
         if delta > sum.max_timestamp_delta {
-            (sum.max_timestamp_delta, sum.index_of_max) = (delta, index);
+            sum.max_timestamp_delta = delta;
+            sum.index_of_max = index;
         }
         sum.all_have_keys &= record.has_key;
     }

@@ -38,7 +38,8 @@ pub(super) fn recompress(
     let mut packed = Vec::new();
     compress(kind, level, &plain, &mut packed)
         .map_err(|error| RecordError::Recompress(error.to_string()))?;
-    let (size, max) = (BATCH_OVERHEAD + packed.len(), rules.max_message_bytes);
+    let size = BATCH_OVERHEAD + packed.len();
+    let max = rules.max_message_bytes;
     if size > max {
         return Err(RecordError::TooLarge { size, max });
     }

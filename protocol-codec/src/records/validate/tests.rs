@@ -37,7 +37,8 @@ fn wrap_records(records: &[u8], count: i32, kind: Compression) -> Bytes {
     let empty = BatchBuilder::new().compression(kind, None).build().unwrap();
     let mut header = BatchHeader::read(&empty).unwrap();
     header.batch_length = (payload.len() + 49) as i32;
-    (header.records_count, header.last_offset_delta) = (count, count - 1);
+    header.records_count = count;
+    header.last_offset_delta = count - 1;
     header.crc = header.checksum(&payload);
     [header.to_bytes().as_slice(), &payload].concat().into()
 }
@@ -141,12 +142,18 @@ fn rejects_invalid_headers() {
     assert_eq!(changed(|h| h.batch_length = i32::MAX), RecordError::NoBatch);
     assert_eq!(validate(&Bytes::new()).unwrap_err(), RecordError::NoBatch);
     for (delta, count) in [(2, 2), (2, 4), (2, 0), (-1, 0), (2, -1), (i32::MAX, i32::MIN)] {
-        let bytes = with_header(&good, |h| (h.last_offset_delta, h.records_count) = (delta, count));
+        let bytes = with_header(&good, |h| {
+            h.last_offset_delta = delta;
+            h.records_count = count;
+        });
         let expected = RecordError::Count { last_offset_delta: delta, count };
         assert_eq!(validate(&bytes).unwrap_err(), expected);
     }
     assert_eq!(changed(|h| h.attributes = h.attributes.with_control(true)), RecordError::Control);
-    let no_sequence = |h: &mut BatchHeader| (h.producer_id, h.producer_epoch) = (5, 0);
+    let no_sequence = |h: &mut BatchHeader| {
+        h.producer_id = 5;
+        h.producer_epoch = 0;
+    };
     assert_eq!(changed(no_sequence), RecordError::Sequence { sequence: -1, producer_id: 5 });
     let unknown = with_header(&good, |h| h.attributes = Attributes::from_bits(5));
     assert_eq!(code(&unknown), ErrorCode::UnsupportedCompressionType);
@@ -334,7 +341,8 @@ fn header_check_skips_compressed_records() {
     let rules =
         ProduceRules { compressed_check: CompressedCheck::Header, ..ProduceRules::default() };
     let garbage = with_header(&wrap_records(b"not records", 3, Compression::Zstd), |h| {
-        (h.base_timestamp, h.max_timestamp) = (NOW, NOW + 5);
+        h.base_timestamp = NOW;
+        h.max_timestamp = NOW + 5;
     });
     let valid = validate_produce(&garbage, &rules, NOW).unwrap();
     assert_eq!((valid.header().max_timestamp, valid.max_timestamp_delta()), (NOW + 5, 2));

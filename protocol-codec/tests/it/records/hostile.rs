@@ -184,7 +184,8 @@ fn bombs_inside_one_record_stop_at_the_budget_too() {
         let empty = BatchBuilder::new().compression(kind, None).build().unwrap();
         let mut header = BatchHeader::read(&empty).unwrap();
         header.batch_length = (BATCH_OVERHEAD + packed.len() - 12) as i32;
-        (header.records_count, header.last_offset_delta) = (1, 0);
+        header.records_count = 1;
+        header.last_offset_delta = 0;
         header.crc = header.checksum(&packed);
         let bytes: Bytes = [header.to_bytes().as_slice(), &packed].concat().into();
         let rules = ProduceRules {
@@ -212,7 +213,8 @@ fn huge_counts_allocate_nothing() {
         for count in [1, i32::MAX] {
             let mut header = BatchHeader::read(&empty).unwrap();
             header.batch_length = (BATCH_OVERHEAD + payload.len() - 12) as i32;
-            (header.records_count, header.last_offset_delta) = (count, count - 1);
+            header.records_count = count;
+            header.last_offset_delta = count - 1;
             header.crc = header.checksum(&payload);
             let bytes: Bytes = [header.to_bytes().as_slice(), &payload].concat().into();
             let (result, peak) = peak_of(|| validate(&bytes).map(|_| ()));
@@ -269,7 +271,8 @@ proptest! {
         let empty = BatchBuilder::new().compression(kind, None).build().unwrap();
         let mut header = BatchHeader::read(&empty).unwrap();
         header.batch_length = (BATCH_OVERHEAD + payload.len() - 12) as i32;
-        (header.records_count, header.last_offset_delta) = (count, count - 1);
+        header.records_count = count;
+        header.last_offset_delta = count - 1;
         header.crc = header.checksum(&payload);
         read_all(&[header.to_bytes().as_slice(), &payload].concat().into());
     }

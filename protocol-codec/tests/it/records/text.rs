@@ -39,8 +39,8 @@ pub(crate) fn format_batches(bytes: &Bytes) -> String {
         .unwrap();
         for record in &view.plain_records(LIMIT).unwrap() {
             let record = record.unwrap();
-            let (offset, time) =
-                (h.offset_of(record.offset_delta), h.timestamp_of(record.timestamp_delta));
+            let offset = h.offset_of(record.offset_delta);
+            let time = h.timestamp_of(record.timestamp_delta);
             write!(text, "- {offset} {time} {} {}", field(record.key), field(record.value))
                 .unwrap();
             for header in record.headers {

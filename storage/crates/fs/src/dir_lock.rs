@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn in_memory_file_system_has_no_locks() {
-        let (fs, dir) = (MemFs::new(), Path::new("/logs"));
+        let fs = MemFs::new();
+        let dir = Path::new("/logs");
         fs.create_dir_all(dir).unwrap();
         let _held = DirLock::acquire(&fs, dir).unwrap();
         DirLock::acquire(&fs, dir).unwrap();

@@ -260,7 +260,8 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resu
 /// `InvalidData` if a [bad block](is_bad_block) keeps failing, so that callers treat it like other corruption. Any other
 /// I/O error is returned unchanged.
 pub fn read_at_most(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
-    let (mut filled, mut attempts) = (0, 1);
+    let mut filled = 0;
+    let mut attempts = 1;
     while let Some(rest) = buf.get_mut(filled..).filter(|rest| !rest.is_empty()) {
         let at = position + filled as u64;
         match file.read_at(rest, at) {

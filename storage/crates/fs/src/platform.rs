@@ -245,7 +245,9 @@ mod linux {
             ) -> c_int;
         }
         let bytes = c_int::try_from(bytes).unwrap_or(c_int::MAX);
-        let (socket, value, len) = (socket.as_raw_fd(), (&raw const bytes).cast(), c_int::BITS / 8);
+        let socket = socket.as_raw_fd();
+        let value = (&raw const bytes).cast();
+        let len = c_int::BITS / 8;
         // SAFETY: The socket is open, and `value` points to `len` bytes that the call only reads.
         let result = unsafe { setsockopt(socket, IPPROTO_TCP, TCP_WINDOW_CLAMP, value, len) };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
@@ -268,7 +270,8 @@ mod linux {
             WritebackMode::Start => 2,
             WritebackMode::StartAndWait => 7,
         };
-        let (position, bytes) = (position.cast_signed(), bytes.cast_signed());
+        let position = position.cast_signed();
+        let bytes = bytes.cast_signed();
         // SAFETY: The file is open, and the call takes no pointers.
         let result = unsafe { sync_file_range(file.as_raw_fd(), position, bytes, flags) };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }

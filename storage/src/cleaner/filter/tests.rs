@@ -131,8 +131,10 @@ fn drops_superseded_records_and_preserves_offsets_and_timestamps() {
         assert_eq!(fixture.retained(&original), expected, "{kind:?}");
         let (result, out) = fixture.run(&original);
         assert_eq!((result.records_read, result.records_kept), (4, 2));
-        let (old, new) = (Batch::read(&original).unwrap(), Batch::read(&out).unwrap());
-        let (old, new) = (old.header(), new.header());
+        let old = Batch::read(&original).unwrap();
+        let new = Batch::read(&out).unwrap();
+        let old = old.header();
+        let new = new.header();
         assert_eq!((new.base_offset, new.last_offset()), (100, 103));
         assert_eq!((new.base_timestamp, new.max_timestamp, new.records_count), (1010, 1020, 2));
         assert_eq!((new.producer_id, new.producer_epoch, new.base_sequence), (9, 3, 70));

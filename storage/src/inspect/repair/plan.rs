@@ -50,8 +50,8 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairErr
     }
     let fs = &*restored;
     let read = |name| offsets::read(fs, dir, name).unwrap_or_default();
-    let (mut recovery_points, log_starts) =
-        (read(RECOVERY_POINT_CHECKPOINT), read(LOG_START_CHECKPOINT));
+    let mut recovery_points = read(RECOVERY_POINT_CHECKPOINT);
+    let log_starts = read(LOG_START_CHECKPOINT);
     for (partition, durable_end) in durable_ends {
         let known = recovery_points.entry(partition).or_default();
         *known = durable_end.max(*known);

@@ -126,7 +126,8 @@ fn truncates_corrupt_log_and_saves_removed_bytes() {
     let (mem, fs) = stopped();
     let third = "/logs/orders-0/00000000000000000016.log";
     let position = corrupt(&mem);
-    let (second, last) = (content(&mem, SECOND), content(&mem, third));
+    let second = content(&mem, SECOND);
+    let last = content(&mem, third);
     let before = all_files(&mem);
 
     let repair = plan(&fs);
@@ -297,7 +298,8 @@ fn accepts_a_sealed_segment_that_has_lost_whole_batches() {
     use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 
     let (mem, fs) = stopped();
-    let (dir, mut checksums) = (Path::new(PARTITION_DIR), SealedChecksums::default());
+    let dir = Path::new(PARTITION_DIR);
+    let mut checksums = SealedChecksums::default();
     for (name, checksum) in checksum_segment(&mem, dir, Offset(8)).unwrap() {
         checksums.set(name, checksum);
     }

@@ -265,7 +265,8 @@ fn a_new_segment_is_checksummed_without_reading_its_records() {
         leader.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
     }
     let records = leader.read(Offset(0), usize::MAX, Offset(7), true).unwrap().to_bytes().unwrap();
-    let (partition, config) = (TopicPartition::new("orders", 1), LogConfig::default());
+    let partition = TopicPartition::new("orders", 1);
+    let config = LogConfig::default();
     let follower = manager.get_or_create(&partition, Uuid::ONE, config, Placement::Any).unwrap();
     follower.become_follower(LeaderEpoch(1));
     follower.append_as_follower(&records, LeaderEpoch(1), 0).unwrap();
@@ -286,8 +287,8 @@ fn checksums_from_before_a_truncation_are_discarded() {
     let (manager, log) = start(&fs);
     append_segments(&log, 2);
     let (segment, _) = repair::sealed_segments(&log).remove(0);
-    let (truncations, outdated) =
-        (segment.truncations(), checksum_segment(&fs, log.path(), Offset(0)));
+    let truncations = segment.truncations();
+    let outdated = checksum_segment(&fs, log.path(), Offset(0));
     log.force_truncate_to(5).unwrap();
     append_segments(&log, 1);
     assert!(repair::is_sealed(&log, &segment));

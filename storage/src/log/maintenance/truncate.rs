@@ -21,7 +21,8 @@ use crate::{Violation, ensure_invariant, producers};
 
 impl Maintenance<'_> {
     pub(super) fn truncate(&self, offset: Offset, epoch: LeaderEpoch) -> Result<bool, ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         let _no_sync = log.sync_lock.lock();
         if !self.is_longer_than(offset, epoch)? {
             return Ok(false);
@@ -70,7 +71,8 @@ impl Maintenance<'_> {
     }
 
     pub(super) fn restart(&self, restart: Restart) -> Result<(), ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         let Restart { offset, lost_from, leader_epoch, inherited } = restart;
         let _no_sync = log.sync_lock.lock();
         drop(self.follower(leader_epoch)?);
@@ -135,7 +137,8 @@ impl Maintenance<'_> {
 
     /// Durably lowers the recovery point and the compacted offset to `limit`.
     fn lower_recovery_point(&self, limit: Offset) -> Result<(), ChangeError> {
-        let (log, files) = (self.log, self.log.files());
+        let log = self.log;
+        let files = self.log.files();
         files.check_space_to_truncate()?;
         Writer::lock(log).update_durability(|it| it.lower_recovery_point(limit));
         if !log.dir().lower_recovery_points(files.fs(), &[(log.topic_partition.clone(), limit)]) {

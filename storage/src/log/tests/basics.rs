@@ -423,7 +423,8 @@ fn log_append_time_is_read_under_the_lock_and_follows_a_corrected_clock() {
             at_ms
         };
         let time = crate::AppendTime { now_ms: 0, clock: Some(&clock) };
-        let (batch, checks) = (idempotent(7, sequence, 1), crate::Verification::Off);
+        let batch = idempotent(7, sequence, 1);
+        let checks = crate::Verification::Off;
         let appended =
             log.append_verified(&batch, checks, LeaderEpoch(0), RequiredAcks::Leader, time);
         appended.unwrap().log_append_time_ms

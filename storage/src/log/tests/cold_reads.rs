@@ -23,7 +23,8 @@ fn observe(latency: Latency, call: &mut dyn FnMut()) {
         return call();
     }
     let (fs, in_long_calls) = OBSERVED.take().unwrap();
-    let (hook, before) = (set_blocking_hook(None), disk_calls(&fs));
+    let hook = set_blocking_hook(None);
+    let before = disk_calls(&fs);
     call();
     set_blocking_hook(hook);
     let in_long_calls = in_long_calls + disk_calls(&fs) - before;
@@ -33,7 +34,8 @@ fn observe(latency: Latency, call: &mut dyn FnMut()) {
 /// Returns the number of opens and reads that `work` performs outside and inside long calls.
 fn short_and_long(disk: &TestDisk, work: impl FnOnce()) -> (usize, usize) {
     OBSERVED.set(Some((disk.faulty.clone(), 0)));
-    let (hook, before) = (set_blocking_hook(Some(observe)), disk_calls(&disk.faulty));
+    let hook = set_blocking_hook(Some(observe));
+    let before = disk_calls(&disk.faulty);
     work();
     set_blocking_hook(hook);
     let (_, long) = OBSERVED.take().unwrap();
@@ -51,7 +53,8 @@ fn restarted_log() -> (TestDisk, Arc<Log>) {
         append(&log, &batch(3, at * 10));
     }
     log.close().unwrap();
-    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    disk.recovery_point = log.recovery_point();
+    disk.clean = true;
     let mut context = disk.context();
     context.fs = WatchedFs::wrap(&context.fs, context.dir.io(), context.dir.path()).unwrap();
     let (log, _) = crate::recovery::open(context, &disk.open_log()).unwrap();

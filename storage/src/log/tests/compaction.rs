@@ -341,11 +341,13 @@ fn truncation_and_retention_abort_cleaning_safely() {
     let log = disk.create();
     fill(&log);
     let before = committed(&log);
-    let (low, high) = (log.segment_offsets()[3], log.segment_offsets()[5]);
+    let low = log.segment_offsets()[3];
+    let high = log.segment_offsets()[5];
     let now_ms = 10_000;
     let range = cleanable(&log_summary::cleaner_summary(&log, now_ms).unwrap(), now_ms);
     let run = |pace: &dyn Fn(u64) -> bool| {
-        let (log, limits) = (&log, &limits());
+        let log = &log;
+        let limits = &limits();
         CompactionRun {
             log,
             range,

@@ -14,7 +14,8 @@ fn copying(disk: &TestDisk) -> Arc<Log> {
 
 /// Returns a batch of two records for each base offset and epoch.
 fn source(batches: &[(i64, i32)]) -> Bytes {
-    let (batch, mut bytes) = (batch(2, 0), Vec::new());
+    let batch = batch(2, 0);
+    let mut bytes = Vec::new();
     for (offset, epoch) in batches {
         bytes.extend_from_slice(&batch.head(*offset, *epoch));
         bytes.extend_from_slice(batch.payload());
@@ -70,7 +71,8 @@ fn rejects_invalid_epochs_and_adds_missing_ones() {
 fn skipped_offsets_reach_followers_and_survive_a_power_failure() {
     for end in [1, 1_000, 5_000_000_000].map(Offset) {
         let disk = TestDisk::new();
-        let (log, follower) = (copying(&disk), TestDisk::new().create());
+        let log = copying(&disk);
+        let follower = TestDisk::new().create();
         mirroring::skip_to(&log, end, None, EPOCH, 0).unwrap();
         log.flush().unwrap();
         follower.become_follower(EPOCH);

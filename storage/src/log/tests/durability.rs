@@ -251,7 +251,8 @@ fn a_follower_acknowledges_only_after_its_required_fsync() {
     ];
     for (durability, flush_messages, expected) in cases {
         let disk = TestDisk::with(|config| {
-            (config.durability, config.flush_messages) = (durability, flush_messages);
+            config.durability = durability;
+            config.flush_messages = flush_messages;
         });
         let log = disk.create();
         log.become_follower(LeaderEpoch(1));
@@ -362,7 +363,8 @@ fn append_concurrently(is_disk_slow: bool) -> usize {
             scope.spawn(|| {
                 for _ in 0..APPENDS / 4 {
                     let appended = append_all(&log, &batch(1, 0));
-                    let (end, sender) = (appended.last_offset + 1, sender.clone());
+                    let end = appended.last_offset + 1;
+                    let sender = sender.clone();
                     let done = move |result: Result<Durable, _>| {
                         sender.send(result.unwrap().end() >= end).unwrap();
                     };

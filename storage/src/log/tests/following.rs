@@ -33,8 +33,10 @@ fn wait_for(log: &Arc<Log>, end: i64, epoch: i32) -> mpsc::Receiver<Result<i64, 
 
 #[test]
 fn appends_fetched_batches_unchanged_in_one_write() {
-    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
-    let (leader, log) = (leader_disk.create(), follower(&disk));
+    let leader_disk = TestDisk::new();
+    let disk = TestDisk::new();
+    let leader = leader_disk.create();
+    let log = follower(&disk);
     for number in 0..5 {
         append(&leader, &idempotent(9, number * 2, 2));
     }
@@ -79,8 +81,10 @@ fn appends_fetched_batches_unchanged_in_one_write() {
 
 #[test]
 fn rejects_corrupt_and_out_of_order_batches() {
-    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
-    let (leader, log) = (leader_disk.create(), follower(&disk));
+    let leader_disk = TestDisk::new();
+    let disk = TestDisk::new();
+    let leader = leader_disk.create();
+    let log = follower(&disk);
     append(&leader, &batch(2, 0));
     let mut records = fetched(&leader, 0).to_vec();
     *records.last_mut().unwrap() ^= 1;
@@ -91,7 +95,8 @@ fn rejects_corrupt_and_out_of_order_batches() {
     log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 0).unwrap();
     truncation::truncate_to(LogJob(&log), Offset(2), LeaderEpoch(0)).unwrap();
     append(&leader, &batch(2, 0));
-    let (first, later) = (fetched(&leader, 0), fetched(&leader, 4));
+    let first = fetched(&leader, 0);
+    let later = fetched(&leader, 4);
     let reordered = [&later[..], &first[..]].concat();
     let rejected = log.append_as_follower(&reordered.into(), LeaderEpoch(0), 0);
     assert!(matches!(
@@ -103,8 +108,10 @@ fn rejects_corrupt_and_out_of_order_batches() {
 
 #[test]
 fn rejects_batch_with_overflowing_offsets() {
-    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
-    let (leader, log) = (leader_disk.create(), follower(&disk));
+    let leader_disk = TestDisk::new();
+    let disk = TestDisk::new();
+    let leader = leader_disk.create();
+    let log = follower(&disk);
     append(&leader, &batch(3, 0));
     let mut records = fetched(&leader, 0).to_vec();
     // The CRC does not cover the base offset.
@@ -143,8 +150,10 @@ fn offsets_may_leave_gaps() {
 
 #[test]
 fn fences_operations_of_earlier_leader_epoch() {
-    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
-    let (leader, log) = (leader_disk.create(), follower(&disk));
+    let leader_disk = TestDisk::new();
+    let disk = TestDisk::new();
+    let leader = leader_disk.create();
+    let log = follower(&disk);
     append(&leader, &batch(2, 0));
     let records = fetched(&leader, 0);
     log.become_follower(LeaderEpoch(3));
@@ -232,7 +241,8 @@ fn replication_replaces_fsync_unless_sole_replica() {
         || log.append_as_leader(&batch(2, 0), LeaderEpoch(1), RequiredAcks::All, 0).unwrap();
     append();
     append();
-    let (first, second) = (wait_for(&log, 2, 1), wait_for(&log, 4, 1));
+    let first = wait_for(&log, 2, 1);
+    let second = wait_for(&log, 4, 1);
     log.set_committed(CommitLimit::UpTo(Offset(2)));
     assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), Offset(2)));
     log.set_committed(CommitLimit::UpTo(Offset(1)));
@@ -298,7 +308,8 @@ fn sole_replica_fsyncs_and_waits_for_joining_replica() {
         || log.append_as_leader(&batch(2, 0), LeaderEpoch(1), RequiredAcks::All, 0).unwrap();
     append();
     append();
-    let (first, second) = (wait_for(&log, 2, 1), wait_for(&log, 4, 1));
+    let first = wait_for(&log, 2, 1);
+    let second = wait_for(&log, 4, 1);
     assert_eq!(
         (first.try_recv().is_err(), log.high_watermark()),
         (true, Offset(0)),
@@ -384,8 +395,10 @@ fn old_batches_that_expire_do_not_share_a_segment_with_much_newer_ones() {
     }
     for (delete, retention_ms, segments) in [(true, 16 * 4000, 4), (true, -1, 1), (false, 0, 1)] {
         let log = follower(&TestDisk::with(|config| {
-            (config.segment_ms, config.segment_bytes) = (100, 1 << 20);
-            (config.cleanup_policy.delete, config.retention_ms) = (delete, retention_ms);
+            config.segment_ms = 100;
+            config.segment_bytes = 1 << 20;
+            config.cleanup_policy.delete = delete;
+            config.retention_ms = retention_ms;
         }));
         log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 50_000).unwrap();
         assert_eq!(log.segment_count(), segments, "retention.ms={retention_ms}");

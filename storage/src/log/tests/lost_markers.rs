@@ -24,7 +24,10 @@ pub(super) const OUTCOMES: [UploadedTransaction; 2] = [
 ];
 
 fn tiered() -> TestDisk {
-    TestDisk::with(|config| (config.remote_storage_enable, config.tier_max_lag_ms) = (true, -1))
+    TestDisk::with(|config| {
+        config.remote_storage_enable = true;
+        config.tier_max_lag_ms = -1;
+    })
 }
 
 /// Returns the range that the leader of `commit_epoch` has uploaded. Its markers at offsets 4 and 5 have `marker_epoch`.

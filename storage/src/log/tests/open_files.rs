@@ -266,7 +266,9 @@ fn run(steps: &[HandleStep]) {
 fn frees_descriptors_when_most_files_are_unsynced() {
     let append = |records| HandleStep::Append { records, all: false };
     let hold = |at| HandleStep::ReadAndHold { at };
-    let (one, two, three) = (append(1), append(2), append(3));
+    let one = append(1);
+    let two = append(2);
+    let three = append(3);
     run(&[
         one.clone(),
         one.clone(),

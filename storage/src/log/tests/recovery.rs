@@ -104,7 +104,8 @@ fn corrupt_durable_data_fails_without_modifying_files() {
     for position in [0, 8, 16, 17, 23, 62, 80] {
         let (mut disk, size) = killed();
         overwrite(&disk, LOG, 2 * size + position, &[0xee]);
-        let (before, names) = (content(&disk, LOG), disk.names());
+        let before = content(&disk, LOG);
+        let names = disk.names();
         disk.durable_end = Offset(5);
         let error = disk.try_open().unwrap_err();
         assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: Offset(5), .. }));
@@ -239,7 +240,8 @@ fn only_segments_beyond_the_recovery_point_are_scanned() {
     // Corruption in a sealed segment is found only if that segment is scanned.
     overwrite(&disk, LOG, size as u64 + 70, b"!");
     assert!(disk.try_open().is_ok());
-    (disk.recovery_point, disk.durable_end) = (Offset(2), Offset(12));
+    disk.recovery_point = Offset(2);
+    disk.durable_end = Offset(12);
     assert!(matches!(disk.try_open().unwrap_err(), OpenLogError::DurableDataCorrupt { .. }));
 }
 
@@ -360,7 +362,8 @@ fn rejects_start_offset_beyond_end_after_clean_shutdown() {
     let log = disk.open();
     let log = disk.restart(log);
     log.close().unwrap();
-    (disk.log_start_offset, disk.clean) = (Offset(50), true);
+    disk.log_start_offset = Offset(50);
+    disk.clean = true;
     let error = disk.try_open().unwrap_err();
     assert!(error.to_string().contains("starts at offset 50, but it ends at offset 10"), "{error}");
     disk.log_start_offset = Offset(0);
@@ -531,7 +534,8 @@ fn the_last_batch_overrules_the_epoch_checkpoint_unless_its_epoch_is_impossible(
     for (in_batch, loaded) in [(1, 4), (4 + high_bit, 4)].into_iter().chain(possible) {
         let mut disk = TestDisk::with(|config| config.segment_bytes = batch(1, 0).size() as i32);
         write_epochs(&disk, &[2, 4]);
-        (disk.recovery_point, disk.clean) = (Offset(2), true);
+        disk.recovery_point = Offset(2);
+        disk.clean = true;
         overwrite(&disk, "/logs/topic-0/00000000000000000001.log", 12, &i32::to_be_bytes(in_batch));
         assert_eq!(loaded_epochs(&disk), [2, loaded], "{in_batch}");
     }

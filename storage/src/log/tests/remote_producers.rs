@@ -8,7 +8,8 @@ use crate::{Export, RemoteRange, checkpoint, retention, tiering, truncation};
 
 fn tiered() -> TestDisk {
     TestDisk::with(|config| {
-        (config.remote_storage_enable, config.tier_max_lag_ms) = (true, -1);
+        config.remote_storage_enable = true;
+        config.tier_max_lag_ms = -1;
         config.retention_ms = 1;
     })
 }

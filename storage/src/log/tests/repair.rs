@@ -96,8 +96,10 @@ fn a_batch_of_another_leader_epoch_is_not_used() {
 
 #[test]
 fn a_wrong_leader_epoch_checkpoint_is_rebuilt_instead_of_the_batches() {
-    let (mut disk, intact) = (TestDisk::new(), TestDisk::new());
-    let (log, source) = (replica(&disk), replica(&intact));
+    let mut disk = TestDisk::new();
+    let intact = TestDisk::new();
+    let log = replica(&disk);
+    let source = replica(&intact);
     log.become_leader(LeaderEpoch(3));
     log.append_as_leader(&batch(1, 9), LeaderEpoch(3), RequiredAcks::Leader, 0).unwrap();
     log.close().unwrap();
@@ -105,7 +107,8 @@ fn a_wrong_leader_epoch_checkpoint_is_rebuilt_instead_of_the_batches() {
     for (text, is_found_at_startup) in [("0\n1\n0 0\n", true), ("0\n2\n0 0\n3 6\n", false)] {
         crate::files::checkpoint::epochs::write(&disk.mem, &path, text.as_bytes(), replace_file)
             .unwrap();
-        (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+        disk.recovery_point = log.recovery_point();
+        disk.clean = true;
         let log = crate::recovery::open(disk.context(), &disk.open_log()).unwrap().0;
         log.set_view(ReplicationView { is_replicated: true, ..log.view() });
         repair::scrub_unsealed(&log, &|_| true).unwrap();
@@ -127,7 +130,8 @@ fn no_flipped_bit_in_the_checkpoint_changes_a_leader_epoch() {
             .unwrap();
     }
     log.close().unwrap();
-    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    disk.recovery_point = log.recovery_point();
+    disk.clean = true;
     let expected = Writer::lock(&log).epochs.clone();
     let path = TestDisk::path().join("leader-epoch-checkpoint");
     let intact = read_file(&disk.mem, &path, u64::MAX).unwrap();
@@ -144,7 +148,8 @@ fn no_flipped_bit_in_the_checkpoint_changes_a_leader_epoch() {
 /// A gap looks like a damaged base offset, but Kafka's compaction leaves it without any other trace.
 #[test]
 fn a_gap_alone_is_no_damage() {
-    let (disk, intact) = (TestDisk::new(), TestDisk::new());
+    let disk = TestDisk::new();
+    let intact = TestDisk::new();
     let all = read_checked(&replica(&intact), Offset::ZERO);
     let without_second = [&all[..all.len() / 4], &all[all.len() / 2..]].concat();
     disk.mem.create_dir_all(TestDisk::path()).unwrap();
@@ -167,7 +172,8 @@ fn producer_state_is_never_replayed_across_lost_batches() {
         append(&log, &idempotent(1, sequence, 1));
     }
     log.close().unwrap();
-    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    disk.recovery_point = log.recovery_point();
+    disk.clean = true;
     let mut checksums = SealedChecksums::default();
     for (name, checksum) in checksum_segment(&disk.mem, TestDisk::path(), Offset(1)).unwrap() {
         checksums.set(name, checksum);
@@ -231,7 +237,8 @@ fn a_flipped_bit_in_an_offset_index_skips_no_record() {
 
 #[test]
 fn producer_state_is_never_read_from_a_damaged_batch() {
-    let (mut disk, intact) = (TestDisk::new(), TestDisk::new());
+    let mut disk = TestDisk::new();
+    let intact = TestDisk::new();
     let [log, source] = [&disk, &intact].map(|disk| {
         let log = disk.create();
         log.set_view(ReplicationView { is_replicated: true, ..log.view() });
@@ -254,7 +261,8 @@ fn producer_state_is_never_read_from_a_damaged_batch() {
 
 #[test]
 fn the_indexes_reveal_the_lost_batches_of_a_segment_without_a_checksum() {
-    let (disk, intact) = (TestDisk::new(), TestDisk::new());
+    let disk = TestDisk::new();
+    let intact = TestDisk::new();
     let source = replica(&intact);
     replica(&disk).close().unwrap();
     let bytes = file_of(&disk, 0);
@@ -314,7 +322,8 @@ fn a_truncation_at_a_lost_segment_keeps_its_compacted_predecessor() {
     log.roll().unwrap();
     append(&log, &batch(2, 4));
     log.close().unwrap();
-    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    disk.recovery_point = log.recovery_point();
+    disk.clean = true;
     let path = |base| names::path(TestDisk::path(), Offset(base), LOG_SUFFIX);
     let first = file_of(&disk, 0);
     let compacted = &first[first.len() / 2..];

@@ -139,7 +139,8 @@ impl ReplicaPair {
     }
 
     fn run(&mut self, step: &ReplicaStep) {
-        let (leader, epoch) = (Arc::clone(self.logs().0), self.epoch);
+        let leader = Arc::clone(self.logs().0);
+        let epoch = self.epoch;
         let append = |builder, records| {
             let batch = build(builder, records, i64::from(epoch.0));
             leader.append_as_coordinator(&batch, epoch, RequiredAcks::All, 0).unwrap();
@@ -151,8 +152,9 @@ impl ReplicaPair {
             }
             ReplicaStep::End(id, committed) => {
                 let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
-                let (producer_id, producer_epoch, version) =
-                    (ProducerId(id), 0, TransactionVersion(1));
+                let producer_id = ProducerId(id);
+                let producer_epoch = 0;
+                let version = TransactionVersion(1);
                 let end =
                     EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
                 leader.append_end_transaction(&end, epoch, RequiredAcks::All, 0).unwrap();

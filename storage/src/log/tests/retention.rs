@@ -124,7 +124,8 @@ fn appends_continue_during_retention_fsyncs() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let watched = (Arc::downgrade(&log), Arc::clone(&seen));
     disk.faulty.on_each_sync(move || {
-        let (log, seen) = (watched.0.upgrade().unwrap(), &watched.1);
+        let log = watched.0.upgrade().unwrap();
+        let seen = &watched.1;
         let free = log.free_locks();
         seen.lock().push(free);
         if free >= FreeLocks::AllButSync {
@@ -193,7 +194,8 @@ fn a_crash_during_the_deletion_of_a_part_of_a_segment_keeps_the_rest() {
     let disk = disk(1_000, -1);
     let log = with_uncommitted_tail(&disk);
     let states = Arc::new(Mutex::new(Vec::new()));
-    let (captured, mem) = (Arc::clone(&states), disk.mem.clone());
+    let captured = Arc::clone(&states);
+    let mem = disk.mem.clone();
     disk.faulty.on_each_sync(move || {
         let seeded =
             PowerFailure::ALL.into_iter().flat_map(|kind| (0..6).map(move |seed| (kind, seed)));

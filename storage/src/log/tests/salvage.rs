@@ -140,7 +140,8 @@ fn ignores_a_start_offset_only_beyond_the_recovery_point() {
 /// DeleteRecords can precede the first checkpoint of the recovery point.
 #[test]
 fn the_last_copy_keeps_a_start_offset_beyond_the_recovery_point() {
-    let (log_start_offset, recovery_point) = (Offset(3), Offset::ZERO);
+    let log_start_offset = Offset(3);
+    let recovery_point = Offset::ZERO;
     let disk = TestDisk { log_start_offset, recovery_point, ..four_segments() };
     let log =
         crate::recovery::salvage::open_truncated(&Arc::new(disk.context()), &disk.open_log(), true)

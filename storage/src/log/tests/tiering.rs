@@ -18,7 +18,8 @@ use crate::{
 
 fn tiered(change: impl FnOnce(&mut LogConfig)) -> TestDisk {
     TestDisk::with(|config| {
-        (config.remote_storage_enable, config.tier_max_lag_ms) = (true, -1);
+        config.remote_storage_enable = true;
+        config.tier_max_lag_ms = -1;
         change(config);
     })
 }
@@ -43,7 +44,8 @@ fn three_segments(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();
     for epoch in 0..3 {
         for sequence in [epoch * 10, epoch * 10 + 5] {
-            let (batch, acks) = (idempotent(7, sequence, 5), RequiredAcks::Leader);
+            let batch = idempotent(7, sequence, 5);
+            let acks = RequiredAcks::Leader;
             log.lead_alone(epoch).append_as_leader(&batch, LeaderEpoch(epoch), acks, 0).unwrap();
         }
         log.roll().unwrap();
@@ -186,7 +188,8 @@ fn idle_active_segment_rolls_and_future_timestamps_do_not_delay_deletion() {
 fn segment_created_while_the_clock_was_ahead_rolls_for_upload() {
     const AHEAD_MS: i64 = 1_000_000;
     let log = tiered(|config| config.tier_max_lag_ms = 100).create();
-    let (batch, acks) = (batch(1, AHEAD_MS), RequiredAcks::Leader);
+    let batch = batch(1, AHEAD_MS);
+    let acks = RequiredAcks::Leader;
     log.lead_alone(0).append_as_leader(&batch, LeaderEpoch(0), acks, AHEAD_MS).unwrap();
     for (now_ms, segments) in [(AHEAD_MS, 1), (0, 1), (100, 1), (101, 2)] {
         retention::delete_old_segments(&log, now_ms).unwrap();
@@ -256,7 +259,8 @@ fn export_waits_for_transactions_and_rebuilds_missing_files() {
     );
 
     log.close().unwrap();
-    (disk.clean, disk.recovery_point) = (true, log.recovery_point());
+    disk.clean = true;
+    disk.recovery_point = log.recovery_point();
     for name in disk.names().iter().filter(|n| n.ends_with("index") || n.ends_with(".snapshot")) {
         disk.mem.remove_file(&TestDisk::path().join(name)).unwrap();
     }
@@ -355,7 +359,8 @@ fn power_failure_during_a_reset_never_leaves_a_wrong_log() {
         let disk = tiered(|_| {});
         let log = three_segments(&disk);
         let states = Arc::new(Mutex::new(Vec::new()));
-        let (mem, captured) = (disk.mem.clone(), Arc::clone(&states));
+        let mem = disk.mem.clone();
+        let captured = Arc::clone(&states);
         disk.faulty.on_each_sync(move || {
             let seeded =
                 PowerFailure::ALL.into_iter().flat_map(|kind| (0..6).map(move |seed| (kind, seed)));

@@ -255,7 +255,9 @@ fn aborted_transactions_are_found_over_segments_and_sorted() {
     assert_eq!(abort(&log, 1), 10);
     assert_eq!(abort(&log, 3), 11);
     log.flush().unwrap();
-    let (one, two, three) = (aborted(1, 0, 10, 7), aborted(2, 3, 6, 0), aborted(3, 7, 11, 12));
+    let one = aborted(1, 0, 10, 7);
+    let two = aborted(2, 3, 6, 0);
+    let three = aborted(3, 7, 11, 12);
     assert_eq!(log.aborted_transactions(Offset(0), Offset(12)).unwrap(), [one, two, three]);
     assert_eq!(log.aborted_transactions(Offset(0), Offset(3)).unwrap(), [one]);
     assert_eq!(log.aborted_transactions(Offset(3), Offset(7)).unwrap(), [one, two]);
@@ -511,7 +513,8 @@ proptest! {
             prop_assert_eq!(log.last_stable_offset(), Offset(model.stable()));
             let expected = model.aborted();
             prop_assert_eq!(&all_aborted(&log), &expected);
-            let (from, to) = (Offset(len / 3), Offset(len * 2 / 3));
+            let from = Offset(len / 3);
+            let to = Offset(len * 2 / 3);
             let found = log.aborted_transactions(from, to).unwrap();
             for txn in expected.iter().filter(|txn| txn.last_offset >= from && txn.first_offset < to) {
                 prop_assert!(found.contains(txn), "{txn:?} of {found:?}");

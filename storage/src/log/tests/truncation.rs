@@ -99,7 +99,8 @@ fn a_reset_durably_removes_the_segments_from_the_new_start_first() {
     for (start, earlier) in [(2, vec![0]), (3, vec![0, 2]), (4, vec![0, 2])] {
         let disk = TestDisk::new();
         let log = log_of_three_segments(&disk);
-        let (mem, (sender, synced)) = (disk.mem.clone(), mpsc::channel());
+        let mem = disk.mem.clone();
+        let (sender, synced) = mpsc::channel();
         disk.faulty.on_each_sync(move || {
             let files = mem.list(TestDisk::path()).unwrap();
             let bases = files.iter().filter_map(|file| base_offset(&file.name, LOG_SUFFIX));

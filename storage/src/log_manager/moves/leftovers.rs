@@ -69,7 +69,8 @@ pub(in crate::log_manager) fn complete_committed_moves(
     dirs: &[ManagedDir],
     is_clean: &mut [bool],
 ) -> Vec<FoundCopy> {
-    let (mut found, mut names) = (Vec::new(), HashSet::new());
+    let mut found = Vec::new();
+    let mut names = HashSet::new();
     for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
         let path = dir.log_dir().path();
         let entries = dir.fs().list(path).unwrap_or_else(|error| {
@@ -153,7 +154,8 @@ impl LogTable {
         found: Vec<FoundCopy>,
         dirs: &[ManagedDir],
     ) {
-        let (mut destinations, mut redirected) = (HashSet::new(), HashSet::new());
+        let mut destinations = HashSet::new();
+        let mut redirected = HashSet::new();
         for copy in found.iter().filter(|copy| copy.kind == MoveDirKind::Future) {
             if !destinations.insert(&copy.partition) {
                 redirected.insert(copy.partition.clone());
@@ -176,7 +178,8 @@ impl LogTable {
                 (MoveDirKind::Future, Some(entry)) => {
                     // The copy restarts with a new ID, so that it cannot match the `-moved` directory of an older move.
                     let resume = || {
-                        let (destination, id) = (dirs.get(dir)?, random_uuid().ok()?);
+                        let destination = dirs.get(dir)?;
+                        let id = random_uuid().ok()?;
                         let log_move = LogMove::new(entry, entry.topic_id?, id, dir, destination);
                         destination.rename(&path, |_| future_name(&partition, id)).ok()??;
                         Some(log_move)

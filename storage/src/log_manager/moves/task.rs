@@ -174,7 +174,8 @@ impl LogManager {
         prepared: &PreparedSwitch,
         may_be_committed: &mut bool,
     ) -> Result<bool, MoveFailure> {
-        let (log, partition) = (&log_move.log, log_move.partition());
+        let log = &log_move.log;
+        let partition = log_move.partition();
         let path = destination.log_dir().path().join(partition.dir_name());
         let exists = destination.fs().exists(&path);
         if exists.map_err(|source| MoveLogError::Io { path: path.clone(), source })? {
@@ -216,7 +217,8 @@ impl LogManager {
     }
 
     fn record_commit(&self, log_move: &Arc<LogMove>, moved_path: PathBuf) {
-        let (partition, mut logs) = (log_move.partition(), self.logs.write());
+        let partition = log_move.partition();
+        let mut logs = self.logs.write();
         if logs.moves.is_current(log_move) {
             logs.moves.by_partition.remove(partition);
             logs.set_dir(partition, log_move.destination);
@@ -230,7 +232,8 @@ impl LogManager {
     /// Deletes the copy, unless the move is or may be committed.
     fn end_move(&self, task: &mut MoveTask, failure: Option<&MoveFailure>) {
         task.has_ended = true;
-        let (log_move, mut logs) = (&task.log_move, self.logs.write());
+        let log_move = &task.log_move;
+        let mut logs = self.logs.write();
         let partition = log_move.partition();
         let is_current = logs.moves.is_current(log_move);
         if is_current {

@@ -119,7 +119,8 @@ impl LogManager {
             let Some((&dirs, queue)) = found else { return };
             queue.has_thread = true;
             drop(logs);
-            let (manager, clock) = (Arc::clone(self), Arc::clone(clock));
+            let manager = Arc::clone(self);
+            let clock = Arc::clone(clock);
             let run = move || {
                 while let Some(task) = manager.next_move(dirs) {
                     manager.run_move(task, &*clock);
@@ -152,7 +153,8 @@ impl LogManager {
     fn run_move(&self, mut task: MoveTask, clock: &dyn CleanerClock) {
         let log = Arc::clone(&task.log_move.log);
         // The bytes that were appended during the move and have not been offset against the throttle yet.
-        let (mut appended, mut size) = (0, log.size());
+        let mut appended = 0;
+        let mut size = log.size();
         while !self.mover.stop.is_set() {
             let previous_size = mem::replace(&mut size, log.size());
             appended += size.saturating_sub(previous_size);

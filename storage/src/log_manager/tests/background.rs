@@ -28,11 +28,13 @@ fn commit(log: &Arc<Log>, records: usize) {
 /// Commits on another thread during each fsync of `work` that finds the log durable. Returns the number of those
 /// fsyncs.
 fn commit_during(machine: &Machine, log: &Arc<Log>, work: impl FnOnce()) -> usize {
-    let (worker, log, (count, counted)) =
-        (thread::current().id(), Arc::clone(log), mpsc::channel());
+    let worker = thread::current().id();
+    let log = Arc::clone(log);
+    let (count, counted) = mpsc::channel();
     machine.faulty.on_each_sync(move || {
         if thread::current().id() == worker && log.durable_end() == log.log_end_offset() {
-            let (log, (done, is_done)) = (Arc::clone(&log), mpsc::channel());
+            let log = Arc::clone(&log);
+            let (done, is_done) = mpsc::channel();
             thread::spawn(move || {
                 commit(&log, 1);
                 done.send(()).unwrap();

@@ -18,7 +18,8 @@ fn read(machine: &Machine, name: &str) -> BTreeMap<TopicPartition, i64> {
 
 #[test]
 fn interrupted_write_leaves_old_or_new_content() {
-    let (old, new) = (checkpoint_of(&[(0, 1)]), checkpoint_of(&[(0, 2), (1, 7)]));
+    let old = checkpoint_of(&[(0, 1)]);
+    let new = checkpoint_of(&[(0, 2), (1, 7)]);
     let dir = Path::new("/a");
     let mut outcomes = [0, 0];
     for op in [Op::Open, Op::SetLen, Op::Write, Op::SyncData, Op::Rename, Op::SyncDir] {
@@ -107,8 +108,10 @@ fn a_start_offset_survives_a_crash_once_it_is_reported_as_durable() {
     manager.checkpoint_log_start_offsets();
     assert_eq!(log.durable_start_offset(), Offset(5));
 
-    let (states, mem) = (Arc::new(Mutex::new(Vec::new())), machine.mem.clone());
-    let (captured, weak) = (Arc::clone(&states), Arc::downgrade(&manager));
+    let states = Arc::new(Mutex::new(Vec::new()));
+    let mem = machine.mem.clone();
+    let captured = Arc::clone(&states);
+    let weak = Arc::downgrade(&manager);
     machine.faulty.on_each_sync(move || {
         if let Some(manager) = weak.upgrade().filter(|manager| !manager.is_checkpointing()) {
             manager.checkpoint_log_start_offsets();
@@ -140,7 +143,8 @@ fn damage_to_the_start_checkpoint_hides_no_record() {
     let path = offsets::copy_path(Path::new("/a"), LOG_START_CHECKPOINT);
     let intact = crate::fs::read_file(&machine.mem, &path, u64::MAX).unwrap();
     for bit in 0..intact.len() * 8 {
-        let (mem, mut damaged) = (machine.mem.copy(), intact.clone());
+        let mem = machine.mem.copy();
+        let mut damaged = intact.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
         crate::fs::replace_file(&mem, &path, &damaged).unwrap();
         let faulty = FaultyFs::new(Arc::new(mem.clone()));
@@ -222,7 +226,8 @@ fn a_follower_remembers_that_it_fetched_compacted_records() {
     let first_dirty = |number| manager.get(&partition(number)).unwrap().first_dirty_offset();
     assert_eq!([1, 2].map(first_dirty), [None, Some(Offset::ZERO)]);
 
-    let (leader, follower) = (manager.get(&partition(1)).unwrap(), create(&manager, 3));
+    let leader = manager.get(&partition(1)).unwrap();
+    let follower = create(&manager, 3);
     follower.become_follower(LeaderEpoch(1));
     follower.truncate_fully_and_start_at(Offset(3), LeaderEpoch(1)).unwrap();
     let slices = leader.read(Offset(5), usize::MAX, Offset(10), true).unwrap();

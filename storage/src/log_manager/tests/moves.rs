@@ -153,7 +153,8 @@ fn move_keeps_producers_transactions_waiters_and_open_regions() {
     let in_transaction = |id| BatchBuilder::new().producer(id, 0, 0).transactional(true);
     let abort = |id| {
         let marker = EndTransactionMarker { committed: false, coordinator_epoch: 1 };
-        let (producer_id, version) = (ProducerId(id), TransactionVersion(1));
+        let producer_id = ProducerId(id);
+        let version = TransactionVersion(1);
         let end = EndTransaction { producer_id, producer_epoch: 0, marker, version, fence: None };
         log.append_end_transaction(&end, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
     };
@@ -168,7 +169,8 @@ fn move_keeps_producers_transactions_waiters_and_open_regions() {
     let callback = Box::new(move |result: Result<_, _>| sender.send(result.is_ok()).unwrap());
     log.when_committed(open.last_offset + 1, LeaderEpoch(0), callback);
     let region = log.read(Offset(0), usize::MAX, Offset::MAX, true).unwrap();
-    let (bytes, before) = (region.to_bytes().unwrap(), records(&log));
+    let bytes = region.to_bytes().unwrap();
+    let before = records(&log);
 
     move_now(&manager, A, B);
     run_fsyncs(&manager);
@@ -212,12 +214,14 @@ fn move_that_completes_after_a_clean_shutdown_keeps_aborted_transactions() {
     let (machine, manager, log) = started_with_records();
     put(&log, BatchBuilder::new().producer(1, 0, 0).transactional(true), 0, 100);
     let marker = EndTransactionMarker { committed: false, coordinator_epoch: 1 };
-    let (producer_id, version) = (ProducerId(1), TransactionVersion(1));
+    let producer_id = ProducerId(1);
+    let version = TransactionVersion(1);
     let end = EndTransaction { producer_id, producer_epoch: 0, marker, version, fence: None };
     log.append_end_transaction(&end, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
     commit(&manager, &log);
     // The source fails between the two renames.
-    let (mem, source) = (machine.mem.clone(), Arc::clone(log.dir()));
+    let mem = machine.mem.clone();
+    let source = Arc::clone(log.dir());
     machine.faulty.on_each_sync(move || {
         if !mem.exists(Path::new("/a/orders-0")).unwrap() {
             source.take_offline("the fsync failed");
@@ -241,7 +245,8 @@ fn deleting_the_indexes_of_the_active_segment_keeps_aborted_transactions() {
     let (machine, manager, log) = started_with_records();
     put(&log, BatchBuilder::new().producer(1, 0, 0).transactional(true), 0, 100);
     let marker = EndTransactionMarker { committed: false, coordinator_epoch: 1 };
-    let (producer_id, version) = (ProducerId(1), TransactionVersion(1));
+    let producer_id = ProducerId(1);
+    let version = TransactionVersion(1);
     let end = EndTransaction { producer_id, producer_epoch: 0, marker, version, fence: None };
     log.append_end_transaction(&end, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
     commit(&manager, &log);
@@ -421,7 +426,8 @@ fn disk_error_at_any_operation_of_a_move_loses_no_record() {
     for (op, fault) in faults.into_iter().chain([(Op::Write, Fault::NoSpace)]) {
         for skip in 0.. {
             let (machine, manager, log) = started_with_records();
-            let (expected, mut task) = (records(&log), start_move(&manager, A, B));
+            let expected = records(&log);
+            let mut task = start_move(&manager, A, B);
             let before = machine.faulty.count(op);
             machine.faulty.add(FaultRule { skip, ..FaultRule::next(op, 1, fault) });
             finish(&manager, &mut task);

@@ -110,7 +110,8 @@ fn panic_during_compaction_marks_only_that_log_uncleanable() {
         log.roll().unwrap();
         log.flush().unwrap();
     }
-    let (clock, stop) = (Clock(AtomicBool::new(false)), StopSignal::default());
+    let clock = Clock(AtomicBool::new(false));
+    let stop = StopSignal::default();
     let clean = || manager.clean_dirtiest(0, &stop, &clock);
     // The first log panics, the second is compacted, and then none is left.
     assert_eq!([clean(), clean(), clean()], [false, true, false]);

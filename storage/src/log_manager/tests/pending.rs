@@ -81,7 +81,8 @@ fn tools_see_files_with_journal_applied() {
 #[test]
 fn detects_which_batches_the_file_lacks() {
     let machine = crashed_machine();
-    let (fs, segment) = (Arc::new(machine.mem.clone()) as Arc<dyn Fs>, Path::new(SEGMENT));
+    let fs = Arc::new(machine.mem.clone()) as Arc<dyn Fs>;
+    let segment = Path::new(SEGMENT);
     let size = len(&machine);
     let inspect = || {
         let pending = ReplayView::open(&fs, Path::new("/a")).unwrap();

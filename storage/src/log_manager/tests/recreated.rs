@@ -25,7 +25,8 @@ fn machine_with_trimmed_log(id: Uuid) -> Machine {
 
 /// Returns a stopped machine whose log has this many `records`, and whose checkpoints are those of an earlier topic.
 fn machine_with_old_checkpoints(records: usize) -> Machine {
-    let (old, machine) = (machine_with_trimmed_log(topic_id(2)), Machine::new(&["/a"]));
+    let old = machine_with_trimmed_log(topic_id(2));
+    let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = create(&manager, 0);
     (0..records).for_each(|_| append(&log, 1));

@@ -183,7 +183,8 @@ fn opens_logs_with_configured_thread_count() {
     machine.crash(manager);
     machine.config.recovery_threads_per_data_dir = THREADS;
     let all = std::sync::Barrier::new(THREADS);
-    let (config, fs) = (machine.config.clone(), Arc::new(machine.faulty.clone()));
+    let config = machine.config.clone();
+    let fs = Arc::new(machine.faulty.clone());
     let opened = LogManager::open(config, machine.data_dirs(), fs, 0, &|_| {
         all.wait();
     });

@@ -240,7 +240,8 @@ fn dropping_manager_stops_tick_thread() {
 fn checkpoint_fsyncs_only_logs_that_are_slow_to_recover() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
-    let (small, large) = (create(&manager, 0), create(&manager, 1));
+    let small = create(&manager, 0);
+    let large = create(&manager, 1);
     append(&small, 3);
     for _ in 0..4 {
         append(&large, 30_000);

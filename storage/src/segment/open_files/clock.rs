@@ -50,7 +50,8 @@ impl ClockRing {
         count: usize,
         scan_max: usize,
     ) -> (Vec<Arc<OpenFile>>, Vec<Arc<Slot>>) {
-        let (mut closed, mut unsynced) = (Vec::new(), Vec::new());
+        let mut closed = Vec::new();
+        let mut unsynced = Vec::new();
         // One revolution clears all used flags, so two are enough.
         for _ in 0..scan_max.min(self.slots.len().saturating_mul(2)) {
             if closed.len() >= count {

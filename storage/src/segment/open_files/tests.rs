@@ -96,7 +96,8 @@ impl Dir {
         inodes.resize_with(count, Arc::default);
         let mut handles = Vec::new();
         handles.resize_with(count, Handle::default);
-        let (files, log_dir) = (OpenFiles::new(budget), Arc::new(LogDir::new("/logs")));
+        let files = OpenFiles::new(budget);
+        let log_dir = Arc::new(LogDir::new("/logs"));
         Self { files, log_dir, inodes, handles }
     }
 
@@ -119,7 +120,8 @@ impl Dir {
         after: impl Fn(u32) -> io::Result<()> + Send + Sync + 'static,
     ) -> Arc<AtomicU32> {
         let calls = Arc::new(AtomicU32::new(0));
-        let (inodes, counter) = (self.inodes.clone(), Arc::clone(&calls));
+        let inodes = self.inodes.clone();
+        let counter = Arc::clone(&calls);
         let sync_all = move || {
             inodes.iter().for_each(|inode| inode.sync());
             after(counter.fetch_add(1, Ordering::SeqCst))
@@ -319,12 +321,15 @@ fn concurrent_use_loses_no_write() {
     let start = Barrier::new(THREADS);
     thread::scope(|scope| {
         for thread in 0..THREADS {
-            let (dir, locks, start) = (&dir, &locks, &start);
+            let dir = &dir;
+            let locks = &locks;
+            let start = &start;
             scope.spawn(move || {
                 start.wait();
                 let mut random = SeededRng::new(thread as u64);
                 for _ in 0..ROUNDS {
-                    let (at, action) = (random.index(8), random.below(4));
+                    let at = random.index(8);
+                    let action = random.below(4);
                     match action {
                         0 => drop(dir.open(at)),
                         1 | 2 => {

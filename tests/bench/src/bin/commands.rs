@@ -76,7 +76,8 @@ fn compare_with_kcat(rounds: usize) {
             .expect("the input file is writable");
         let mut took = [const { Vec::new() }; 4];
         for round in 0..rounds {
-            let (ours, theirs) = (format!("ours-{size}-{round}"), format!("kcat-{size}-{round}"));
+            let ours = format!("ours-{size}-{round}");
+            let theirs = format!("kcat-{size}-{round}");
             let mut client = Client::connect(&bootstrap);
             for topic in [&ours, &theirs] {
                 let _ = tests::topics::create_topic(&mut client, topic, 1, &[]);

@@ -23,7 +23,8 @@ fn segments(dir: &Path) -> BTreeMap<PathBuf, u64> {
 
 /// Asserts that both cleaners produced identical segments.
 fn assert_same(ours: &Path, kafkas: &Path) {
-    let (of_ours, of_kafkas) = (segments(ours), segments(kafkas));
+    let of_ours = segments(ours);
+    let of_kafkas = segments(kafkas);
     assert_eq!(of_ours, of_kafkas, "the same segments");
     for name in of_ours.keys() {
         let read = |dir: &Path| fs::read(dir.join(name)).expect("a segment");
@@ -53,8 +54,10 @@ fn main() {
 /// Round 0 warms up the JIT compiler and compares the results of the two cleaners.
 fn measure(name: &str, source: &Path, rounds: usize) {
     let program = std::env::current_exe().expect("this program");
-    let (mut ours, mut theirs) = (Cleaner::barnabas(&program), Cleaner::kafka());
-    let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
+    let mut ours = Cleaner::barnabas(&program);
+    let mut theirs = Cleaner::kafka();
+    let mut our_costs = Vec::new();
+    let mut their_costs = Vec::new();
     for round in 0..=rounds {
         let dir_of = |cleaner: &str| source.with_file_name(cleaner);
         for cleaner in ["barnabas", "kafka"] {
@@ -77,11 +80,13 @@ fn measure(name: &str, source: &Path, rounds: usize) {
     for (unit, of) in
         [("s", (|cost| cost.wall_seconds) as fn(&Cost) -> f64), ("CPU s", |cost| cost.cpu_seconds)]
     {
-        let (our, their) = (seconds(&our_costs, of), seconds(&their_costs, of));
+        let our = seconds(&our_costs, of);
+        let their = seconds(&their_costs, of);
         let ratio = median(&their) / median(&our);
         println!("| {name} | {unit} | {} | {} | {ratio:.2} |", spread(&our), spread(&their));
     }
-    let (our, their) = (ours.peak_resident_mb(), theirs.peak_resident_mb());
+    let our = ours.peak_resident_mb();
+    let their = theirs.peak_resident_mb();
     println!("| | peak MB | {our:.0} | {their:.0} | {:.2} |", their / our);
 }
 

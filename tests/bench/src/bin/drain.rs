@@ -129,7 +129,8 @@ fn fill(cluster: &Cluster, drained: &str, bytes: usize) -> usize {
     create_topic_on(&mut client, PROBE, &[1, 2, 4]);
     let leaders = [cluster.bootstrap_of(1), cluster.bootstrap_of(2), drained.to_owned()];
     let fill_topic = |number: usize| {
-        let (topic, leader) = (format!("existing-{number}"), &leaders[number % 3]);
+        let topic = format!("existing-{number}");
+        let leader = &leaders[number % 3];
         let mut replicas = [1, 2, 4];
         replicas.rotate_left(number % 3);
         create_topic_on(&mut Client::connect(leader), &topic, &replicas);

@@ -59,7 +59,9 @@ fn longest_gap(fault: Fault) -> f64 {
     let mut load = NumberedProducer::new(&bootstrap, TOPIC, 1);
     load.produce_until_acked(WARM_UP_RECORDS);
     let started = Instant::now();
-    let (mut acked, mut newest, mut longest) = (load.acked(), started, Duration::ZERO);
+    let mut acked = load.acked();
+    let mut newest = started;
+    let mut longest = Duration::ZERO;
     std::thread::scope(|scope| {
         let injecting = scope.spawn(|| fault(&mut cluster));
         load.produce_until(|load| {

@@ -82,7 +82,8 @@ impl CountedBroker {
 
     /// Sends a command to Callgrind and waits until it has run.
     fn control(&self, command: &str) {
-        let (pipes, pid) = (pipe_option(&self.node), format!("--pid={}", self.pid));
+        let pipes = pipe_option(&self.node);
+        let pid = format!("--pid={}", self.pid);
         let output = output_of(Command::new("vgdb").args([&pipes, &pid, command]), "");
         assert!(output.success, "vgdb {command} failed: {}", output.stderr);
     }
@@ -171,7 +172,8 @@ fn measure_all() -> Vec<Row> {
     let _controller = controller.start();
     let brokers = [1, 2].map(|id| CountedBroker::start(id, &address));
     let nodes = [(1, brokers[0].process.bootstrap()), (2, brokers[1].process.bootstrap())];
-    let (leader, address) = (&brokers[..1], &nodes[0].1);
+    let leader = &brokers[..1];
+    let address = &nodes[0].1;
     for name in ["small", "large", "durable"] {
         topic::create_replicated(&nodes[..1], name, 1);
     }

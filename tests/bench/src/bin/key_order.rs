@@ -23,7 +23,8 @@ const RUNS: [(&str, &[&str]); 4] = [
 fn main() {
     let node = Node::new();
     let mut broker = node.start();
-    let (pid, mut baseline) = (broker.process().pid(), None);
+    let pid = broker.process().pid();
+    let mut baseline = None;
     println!(
         "| consumers | records/s | speedup | records/s of the hot key | bytes fetched per record byte | broker CPU µs/record |"
     );
@@ -40,7 +41,8 @@ fn main() {
         };
         assert_eq!(figure("out of order"), 0.0, "{output}");
         let cpu = (cpu_seconds(pid) - before) * 1e6 / figure("finished");
-        let (rate, hot) = (figure("records/s"), figure("hot records/s"));
+        let rate = figure("records/s");
+        let hot = figure("hot records/s");
         let speedup = rate / *baseline.get_or_insert(rate);
         let fetched = figure("bytes fetched per record byte");
         println!("| {name} | {rate:.0} | {speedup:.1} | {hot:.0} | {fetched:.2} | {cpu:.0} |");

@@ -85,7 +85,8 @@ fn main() {
         broker.stop();
         usage
     });
-    let (seconds, memory) = (with.0 - without.0, with.1 - without.1);
+    let seconds = with.0 - without.0;
+    let memory = with.1 - without.1;
     let percent = 100.0 * seconds / INTERVAL_SECONDS;
     println!("one measurement: {seconds:.2} s of CPU, {memory:.0} MB; {percent:.2} % of a core");
 }

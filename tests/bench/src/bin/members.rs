@@ -49,7 +49,8 @@ fn run_member(
 
 /// Returns whether all members have the same epoch and an equal, disjoint share of all partitions.
 fn is_stable(assignments: &[MemberAssignment], partitions: usize) -> bool {
-    let (mut epochs, mut read) = (BTreeSet::new(), BTreeSet::new());
+    let mut epochs = BTreeSet::new();
+    let mut read = BTreeSet::new();
     let is_full = assignments.iter().all(|assignment| {
         let assignment = assignment.lock().expect("the lock is not poisoned");
         epochs.insert(assignment.0);
@@ -61,12 +62,15 @@ fn is_stable(assignments: &[MemberAssignment], partitions: usize) -> bool {
 
 fn report(label: &str, assignments: &[MemberAssignment], partitions: usize, broker: &mut Barnabas) {
     let pid = broker.process().pid();
-    let (started, cpu) = (Instant::now(), cpu_seconds(pid));
+    let started = Instant::now();
+    let cpu = cpu_seconds(pid);
     while !is_stable(assignments, partitions) {
         sleep(Duration::from_millis(5));
     }
-    let (seconds, cpu) = (started.elapsed().as_secs_f64(), cpu_seconds(pid) - cpu);
-    let (memory, peak) = (resident_mb(pid), peak_resident_mb(pid));
+    let seconds = started.elapsed().as_secs_f64();
+    let cpu = cpu_seconds(pid) - cpu;
+    let memory = resident_mb(pid);
+    let peak = peak_resident_mb(pid);
     println!("{label}: {seconds:.2} s, {cpu:.2} s of broker CPU, {memory:.0} MB (peak {peak:.0})");
 }
 
@@ -83,7 +87,8 @@ fn main() {
     let staying = AtomicUsize::new(count);
     scope(|scope| {
         for (number, assignment) in assignments.iter().enumerate() {
-            let (bootstrap, staying) = (&bootstrap, &staying);
+            let bootstrap = &bootstrap;
+            let staying = &staying;
             let run = move || run_member(bootstrap, number, assignment, staying);
             let small = Builder::new().stack_size(256 << 10);
             small.spawn_scoped(scope, run).expect("a thread");

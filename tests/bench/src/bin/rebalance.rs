@@ -50,7 +50,8 @@ fn main() {
     let node = Node::new();
     let barnabas = is_selected("barnabas", "kafka").then(|| node.start());
     let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], &[]));
-    let (mut ours, mut theirs) = (Figures::default(), Figures::default());
+    let mut ours = Figures::default();
+    let mut theirs = Figures::default();
     for round in 0..rounds {
         for (protocol, other) in [("consumer", "classic"), ("classic", "consumer")] {
             if !is_selected(protocol, other) {

@@ -57,19 +57,22 @@ fn lookups() {
     let registry = Registry::on(&mut node);
     let _broker = node.start();
     let id = registry.register("orders-value", &schema("AVRO", &avro("Order", 28)));
-    let (mut checks, mut lookups) = (Vec::new(), Vec::new());
+    let mut checks = Vec::new();
+    let mut lookups = Vec::new();
     for _ in 0..ROUNDS {
         checks.push(requests_in_one_second(&health, "/healthz"));
         lookups.push(requests_in_one_second(&registry, &format!("/schemas/ids/{id}")));
     }
-    let (checks, lookups) = (median(&checks), median(&lookups));
+    let checks = median(&checks);
+    let lookups = median(&lookups);
     println!("lookups by ID: {lookups:.0}/s, {:.2} times the rate of /healthz", lookups / checks);
 }
 
 fn requests_in_one_second(server: &Registry, path: &str) -> f64 {
     let deadline = Instant::now() + Duration::from_secs(1);
     let run = || {
-        let (mut connection, mut count) = (server.connect().expect("the node listens"), 0.0_f64);
+        let mut connection = server.connect().expect("the node listens");
+        let mut count = 0.0_f64;
         while Instant::now() < deadline {
             assert_eq!(connection.send("GET", path, "").expect("a response").status, 200);
             count += 1.0;
@@ -90,7 +93,8 @@ fn load() {
     let template = avro("NAME", 28);
     let mut writer = PartitionClient::new(&node.bootstrap(), TOPIC);
     writer.write_many(SCHEMAS, |index| {
-        let (subject, version) = (format!("topic{}-value", index / 10), index % 10 + 1);
+        let subject = format!("topic{}-value", index / 10);
+        let version = index % 10 + 1;
         let text = template.replace("NAME", &format!("Order{index}"));
         let key = json!({"keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1});
         let value = json!({
@@ -104,7 +108,8 @@ fn load() {
     let started = Instant::now();
     let mut broker = node.start();
     registry.get(&format!("/schemas/ids/{SCHEMAS}")).ok();
-    let (seconds, pid) = (started.elapsed().as_secs_f64(), broker.process().pid());
+    let seconds = started.elapsed().as_secs_f64();
+    let pid = broker.process().pid();
     println!(
         "startup with {SCHEMAS} schemas of 1 KB: {seconds:.2} s, {:.0} MB resident, {:.0} MB at the peak",
         resident_mb(pid),
@@ -123,7 +128,8 @@ fn sample(format: &str, text: &str) -> (Value, Vec<u8>) {
         "AVRO" => (avro("Order", FIELDS), prefixed(&[2 * length]).repeat(FIELDS.into())),
         "PROTOBUF" => {
             // The first byte selects the file's first message.
-            let (mut fields, mut payload) = (String::new(), vec![0]);
+            let mut fields = String::new();
+            let mut payload = vec![0];
             for number in 1..=FIELDS {
                 fields += &format!("string field{number} = {number};");
                 payload.extend(prefixed(&[(number << 3) | 2, length]));
@@ -179,7 +185,8 @@ fn nanoseconds_per_record(format: &str, compression: Compression, mode: Option<&
         let value = framed(id, &sample(format, &format!("the value of order {number:05}")).1);
         batch.append(now_ms(), None, Some(&value), &[]).expect("a small batch");
     }
-    let (batch, pid) = (batch.build().expect("a small batch"), broker.process().pid());
+    let batch = batch.build().expect("a small batch");
+    let pid = broker.process().pid();
     let before = cpu_seconds(pid);
     let done =
         produce::run_for(&[node.bootstrap()], "orders", LOAD, &batch, Duration::from_secs(1));

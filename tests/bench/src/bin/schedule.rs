@@ -25,7 +25,8 @@ const VALUE_BYTES: usize = 100;
 const RECORDS_PER_MS: usize = 10;
 
 fn main() {
-    let (mut scale, mut rows) = (1.0_f64, Vec::new());
+    let mut scale = 1.0_f64;
+    let mut rows = Vec::new();
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         match arg.as_str() {
@@ -65,7 +66,8 @@ fn main() {
 
 /// Writes records with distinct keys and random delivery times in `from_ms..from_ms + spread_ms`.
 fn fill(topics: &mut Topics, count: usize, value_bytes: usize, from_ms: i64, spread_ms: i64) {
-    let (mut rng, value) = (SeededRng::new(1), "v".repeat(value_bytes));
+    let mut rng = SeededRng::new(1);
+    let value = "v".repeat(value_bytes);
     topics.schedule.write_many(count, |n| {
         Record::new(&value).key(n).at(from_ms + rng.below(spread_ms.unsigned_abs()) as i64)
     });
@@ -79,7 +81,8 @@ fn lateness(name: &str, bootstrap: &str, count: usize) {
     let [mut writer, mut reader] = [(); 2].map(|()| PartitionClient::new(bootstrap, "other"));
     writer.write(&[Record::new("first")]);
     reader.read_until(|_| true);
-    let (mut delayed, mut ordinary) = (Vec::new(), Vec::new());
+    let mut delayed = Vec::new();
+    let mut ordinary = Vec::new();
     for _ in 0..ROUNDS {
         delayed.push(measure(&mut topics.target, count, || schedule(&mut topics.schedule, count)));
         ordinary.push(measure(&mut reader, count, || write_when_due(&mut writer, count)));
@@ -122,7 +125,8 @@ fn sleep_until(time_ms: i64) {
 /// Schedules [`RECORDS_PER_MS`] records for each millisecond, one second ahead.
 fn schedule(producer: &mut PartitionClient, count: usize) {
     const PER_BATCH: usize = 100;
-    let (start_ms, value) = (now_ms(), "v".repeat(VALUE_BYTES));
+    let start_ms = now_ms();
+    let value = "v".repeat(VALUE_BYTES);
     let send_ms = |n: usize| start_ms + (n / RECORDS_PER_MS) as i64;
     for first in (0..count).step_by(PER_BATCH) {
         sleep_until(send_ms(first));
@@ -133,7 +137,9 @@ fn schedule(producer: &mut PartitionClient, count: usize) {
 
 /// Writes [`RECORDS_PER_MS`] records for each millisecond as soon as they are due, like a timer in the application.
 fn write_when_due(producer: &mut PartitionClient, count: usize) {
-    let (start_ms, value, mut next) = (now_ms(), "v".repeat(VALUE_BYTES), 0);
+    let start_ms = now_ms();
+    let value = "v".repeat(VALUE_BYTES);
+    let mut next = 0;
     let due_ms = |n: usize| start_ms + (n / RECORDS_PER_MS) as i64;
     let record = |n| Record::new(&value).key(n).header("barnabas-scheduled-for", due_ms(n));
     while next < count {
@@ -149,8 +155,10 @@ fn write_when_due(producer: &mut PartitionClient, count: usize) {
 /// one record to another topic every 10 ms.
 fn drain(name: &str, count: usize, spread_ms: i64) {
     let node = Node::new();
-    let (mut broker, address) = (node.start(), node.bootstrap());
-    let (pid, admin) = (broker.process().pid(), &mut Client::connect(&address));
+    let mut broker = node.start();
+    let address = node.bootstrap();
+    let pid = broker.process().pid();
+    let admin = &mut Client::connect(&address);
     create_topics(admin, &[]);
     create_topic(admin, "other", 1, &[]);
     let mut other = PartitionClient::new(&address, "other");
@@ -173,9 +181,11 @@ fn drain(name: &str, count: usize, spread_ms: i64) {
     create_topic(admin, TARGET, 1, &[]);
     let first =
         wait_until("delivery begins", || Some(topics.target.end_offset()).filter(|end| *end > 0));
-    let (started, cpu_before) = (Instant::now(), cpu_seconds(pid));
+    let started = Instant::now();
+    let cpu_before = cpu_seconds(pid);
     let busy = latencies_until(&mut |_| topics.target.end_offset() >= count as i64);
-    let (seconds, cpu) = (started.elapsed().as_secs_f64(), cpu_seconds(pid) - cpu_before);
+    let seconds = started.elapsed().as_secs_f64();
+    let cpu = cpu_seconds(pid) - cpu_before;
     println!(
         "backlog of {count} with {name}: {:.0} records/s, {cpu:.2} CPU seconds\n  \
          acks=all writes to another topic: {busy} (idle: {idle})",
@@ -204,7 +214,8 @@ fn memory(count: usize) {
     report("after writing", broker.process().pid());
     broker.stop();
 
-    let (started, mut broker) = (Instant::now(), node.start());
+    let started = Instant::now();
+    let mut broker = node.start();
     assert!(topics.read_due().is_empty(), "some records are early");
     let state = format!("after a restart of {:.1} s", started.elapsed().as_secs_f64());
     report(&state, broker.process().pid());
@@ -219,7 +230,8 @@ fn resume(count: usize) {
         cluster.start_all();
         cluster.wait_until_healthy();
         assert!(topics.read_due().is_empty(), "some records are early");
-        let (leader, started) = (cluster.leader(SCHEDULE, 0, -1), Instant::now());
+        let leader = cluster.leader(SCHEDULE, 0, -1);
+        let started = Instant::now();
         cluster.kill(leader);
         assert!(topics.read_due().is_empty(), "some records are early");
         started.elapsed().as_secs_f64()

@@ -44,7 +44,8 @@ const JAVA_RECORDS: usize = 5_000_000;
 
 /// Returns the seconds until the members have consumed this many records.
 fn consume_all(members: &mut [ShareMember], records: u64) -> f64 {
-    let (consumed, ended) = (AtomicU64::new(0), OnceLock::new());
+    let consumed = AtomicU64::new(0);
+    let ended = OnceLock::new();
     let started = Instant::now();
     std::thread::scope(|scope| {
         for member in members {
@@ -100,8 +101,9 @@ fn measure_raw(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
 fn measure_java(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
     let mut java = Command::new("java");
     java.args(["-Xmx512m", "-cp", &kafka_tools()]).arg(workspace().join("tests/java/Queue.java"));
-    let (records, members, name) =
-        (JAVA_RECORDS.to_string(), MEMBERS.to_string(), format!("java-{round}"));
+    let records = JAVA_RECORDS.to_string();
+    let members = MEMBERS.to_string();
+    let name = format!("java-{round}");
     let before = cpu_seconds(pid);
     let output = output_of(java.args(["rate", bootstrap, &records, &members, &name]), "").ok();
     let cpu = cpu_seconds(pid) - before;
@@ -125,7 +127,8 @@ fn main() {
             measure_java(bootstrap, pid, round, figures);
         }
     };
-    let (mut ours, mut theirs) = (Figures::default(), Figures::default());
+    let mut ours = Figures::default();
+    let mut theirs = Figures::default();
     let node = Node::new();
     let mut barnabas = is_selected("barnabas", "kafka").then(|| node.start());
     let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], &[]));

@@ -96,8 +96,8 @@ struct Container {
 
 impl Container {
     fn launch(id: i32, controllers: &[String; 3], options: &Options) -> Self {
-        let (disk, cgroup) =
-            (SlowDisk::new(3 << 10), MemoryCgroup::new(&id.to_string(), MEMORY_BYTES));
+        let disk = SlowDisk::new(3 << 10);
+        let cgroup = MemoryCgroup::new(&id.to_string(), MEMORY_BYTES);
         let http = format!("127.0.0.1:{}", free_port());
         let retention_bytes = RETENTION_BYTES / options.partitions;
         let node = Node::new()
@@ -126,8 +126,8 @@ impl Container {
     fn report(&mut self, id: i32) -> bool {
         let output = self.broker.process().output();
         let errors: Vec<_> = output.lines().filter(|line| line.contains("ERROR")).collect();
-        let (deleted, kills) =
-            (output.matches("Deleting segment").count(), self.cgroup.oom_kills());
+        let deleted = output.matches("Deleting segment").count();
+        let kills = self.cgroup.oom_kills();
         let shrinks = self.broker.process().is_running().then(|| {
             let name = "kafka_server_replicamanager_isrshrinks_total";
             metrics::value(&metrics::scrape(&self.http), name).expect("the metric exists")
@@ -202,7 +202,8 @@ fn run(nodes: &mut [Container], options: &Options) {
         let row = |_| measure(nodes, &mut clients, &mut consumers, interval, rate);
         let p99: Vec<_> = (0..seconds.div_ceil(options.interval)).map(row).collect();
         let third = p99.len().div_ceil(3);
-        let (first, last) = (median(&p99[..third]), median(&p99[p99.len() - third..]));
+        let first = median(&p99[..third]);
+        let last = median(&p99[p99.len() - third..]);
         println!("Median p99: {first:.0} ms in the first third, {last:.0} ms in the last third");
     }
     clients.disconnect();
@@ -216,8 +217,11 @@ fn measure(
     interval: Duration,
     rate: Option<u32>,
 ) -> f64 {
-    let (start, before) = (Instant::now(), nodes[0].disk_totals());
-    let (is_over, lagging, mut dirty) = (&AtomicBool::new(false), &AtomicU64::new(0), 0);
+    let start = Instant::now();
+    let before = nodes[0].disk_totals();
+    let is_over = &AtomicBool::new(false);
+    let lagging = &AtomicU64::new(0);
+    let mut dirty = 0;
     let produced = thread::scope(|scope| {
         for consumer in consumers {
             scope.spawn(move || {
@@ -238,7 +242,8 @@ fn measure(
         is_over.store(true, Relaxed);
         producer.join().expect("the Java clients have no errors")
     });
-    let (seconds, after) = (start.elapsed().as_secs_f64(), nodes[0].disk_totals());
+    let seconds = start.elapsed().as_secs_f64();
+    let after = nodes[0].disk_totals();
     let [written, writes, read] = [0, 1, 2].map(|at| (after[at] - before[at]) / seconds);
     println!(
         "{:13.1} {:7.0} {:13.1} {written:13.1} {writes:9.0} {read:10.1} {:9} {:7.0}",

@@ -46,7 +46,9 @@ const SHORT_INTERVALS: &[(&str, &str)] =
     &[("remote.log.manager.task.interval.ms", "500"), ("log.retention.check.interval.ms", "500")];
 
 fn main() {
-    let (mut scale, mut baseline, mut rows) = (1.0_f64, None, Vec::new());
+    let mut scale = 1.0_f64;
+    let mut baseline = None;
+    let mut rows = Vec::new();
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         match arg.as_str() {
@@ -77,7 +79,9 @@ fn tiered_node(store: &SlowS3) -> Node {
 /// Writes about `bytes` to each partition, and returns the number of records per partition.
 fn fill(leader: &str, topic: &str, partitions: usize, bytes: f64) -> i64 {
     let batches = (bytes as usize).div_ceil(BATCH_RECORDS * RECORD_BYTES);
-    let (record_size, records, requests) = (RECORD_BYTES, BATCH_RECORDS, batches * partitions);
+    let record_size = RECORD_BYTES;
+    let records = BATCH_RECORDS;
+    let requests = batches * partitions;
     let load =
         Load { connections: 1, in_flight: 16, partitions, record_size, records, acks: 1, requests };
     let _ = produce::run(leader, topic, load);
@@ -115,7 +119,8 @@ fn offload(leader: &str, topic: &str, partitions: usize, end: i64) {
 /// Measures the throughput and the requests of one partition with the default segment size, and then cold lookups.
 fn read(store: &SlowS3, bytes: f64) {
     let node = tiered_node(store);
-    let (broker, address) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let address = node.bootstrap();
     let _ = create_topic(&mut Client::connect(&address), "one", 1, &[]);
     let middle = fill(&address, "one", 1, bytes * 0.3);
     let middle_ms =
@@ -123,10 +128,12 @@ fn read(store: &SlowS3, bytes: f64) {
     let end = middle + fill(&address, "one", 1, bytes * 0.7);
     let before = store.requests();
     offload(&address, "one", 1, end);
-    let (uploaded, started) = (store.requests(), Instant::now());
+    let uploaded = store.requests();
+    let started = Instant::now();
     let mut consumer = CatchUp::new(Client::connect(&address), "one", vec![0]);
     consumer.read_to(end);
-    let (bytes, seconds) = (consumer.bytes as f64, started.elapsed().as_secs_f64());
+    let bytes = consumer.bytes as f64;
+    let seconds = started.elapsed().as_secs_f64();
     println!("one consumer, one remote partition: {:.0} MB/s", bytes / 1e6 / seconds);
     let [puts, gets] = [uploaded.puts - before.puts, store.requests().gets - uploaded.gets]
         .map(|count| count as f64 * GIB / bytes);
@@ -134,7 +141,8 @@ fn read(store: &SlowS3, bytes: f64) {
     broker.stop();
 
     let cold_gets = |request: &dyn Fn(Client)| {
-        let (before, broker) = (store.requests().gets, node.start());
+        let before = store.requests().gets;
+        let broker = node.start();
         request(Client::connect(&address));
         let gets = store.requests().gets - before;
         broker.stop();
@@ -149,15 +157,19 @@ fn read(store: &SlowS3, bytes: f64) {
 
 fn cache(store: &SlowS3, partitions: usize) {
     let node = tiered_node(store).with("barnabas.tier.cache.bytes", "67108864");
-    let (broker, address) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let address = node.bootstrap();
     let _ = create_topic(&mut Client::connect(&address), "many", partitions as i32, &[]);
     let end = fill(&address, "many", partitions, 2.2 * MIB);
     offload(&address, "many", partitions, end);
     broker.stop();
-    let (mut broker, before, started) = (node.start(), store.requests(), Instant::now());
+    let mut broker = node.start();
+    let before = store.requests();
+    let started = Instant::now();
     let mut consumer = CatchUp::new(Client::connect(&address), "many", vec![0; partitions]);
     consumer.read_to(end);
-    let (bytes, seconds) = (consumer.bytes as f64, started.elapsed().as_secs_f64());
+    let bytes = consumer.bytes as f64;
+    let seconds = started.elapsed().as_secs_f64();
     println!(
         "{partitions} remote partitions, 64 MiB cache: {:.3} bytes downloaded per byte delivered, \
          {:.0} MB/s, peak RSS {:.0} MB",
@@ -225,7 +237,8 @@ fn restore(store: &SlowS3, partitions: usize) {
         report["topics"].as_array()?.iter().any(|topic| topic["name"] == "last").then_some(())
     });
     old.kill();
-    let (before, started) = (store.requests(), Instant::now());
+    let before = store.requests();
+    let started = Instant::now();
     let _ = run("--yes").ok();
     let client = &mut Client::connect(&new.bootstrap());
     wait_until("all partitions serve requests", || {
@@ -234,7 +247,8 @@ fn restore(store: &SlowS3, partitions: usize) {
             .all(|latest| *latest == end)
             .then_some(())
     });
-    let (seconds, after) = (started.elapsed().as_secs_f64(), store.requests());
+    let seconds = started.elapsed().as_secs_f64();
+    let after = store.requests();
     println!(
         "restoring {partitions} partitions: {seconds:.2} s, {} GETs, {:.1} MB downloaded",
         after.gets - before.gets,
@@ -247,7 +261,8 @@ fn restore(store: &SlowS3, partitions: usize) {
 fn outage(store: &SlowS3, duration: Duration) {
     const ROUNDS: usize = 3;
     let node = tiered_node(store);
-    let (broker, address) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let address = node.bootstrap();
     let _ = create_topic(&mut Client::connect(&address), "live", 1, &[]);
     offload(&address, "live", 1, fill(&address, "live", 1, MIB));
     broker.stop();
@@ -255,7 +270,8 @@ fn outage(store: &SlowS3, duration: Duration) {
     for round in 0..2 * ROUNDS {
         let (startups, latencies) = &mut samples[round % 2];
         store.set_suspended(round % 2 == 1);
-        let (started, broker) = (Instant::now(), node.start());
+        let started = Instant::now();
+        let broker = node.start();
         startups.push(started.elapsed().as_secs_f64() * 1e3);
         latencies.extend(of_writes(&address, "live", -1, duration));
         broker.stop();

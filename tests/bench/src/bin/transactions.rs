@@ -36,9 +36,11 @@ fn measure(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
         topic::create(bootstrap, &topic, Producers::PARTITIONS as i32);
         let mut producers = Producers::start(bootstrap, &topic, producers, protocol);
         let cpu = || [pid, std::process::id()].map(cpu_seconds);
-        let (started, before) = (Instant::now(), cpu());
+        let started = Instant::now();
+        let before = cpu();
         let latencies = producers.run(DURATION);
-        let (wall, [broker, clients]) = (started.elapsed().as_secs_f64(), cpu());
+        let wall = started.elapsed().as_secs_f64();
+        let [broker, clients] = cpu();
         let cpu = [broker - before[0], clients - before[1]];
         topic::delete(bootstrap, &topic);
         let count = latencies.len() as f64;
@@ -56,7 +58,8 @@ fn main() {
     let is_selected = |name: &str, other: &str| {
         args.iter().any(|arg| arg == name) || !args.iter().any(|arg| arg == other)
     };
-    let (mut ours, mut theirs) = (Figures::default(), Figures::default());
+    let mut ours = Figures::default();
+    let mut theirs = Figures::default();
     let node = Node::new();
     let mut barnabas = is_selected("barnabas", "kafka").then(|| node.start());
     let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], &[]));

@@ -78,7 +78,8 @@ impl Clients for LibrdkafkaClients {
     fn run(&mut self, duration: Duration, records_per_second: Option<u32>) -> Produced {
         let Connected { sender, consumer } = self.0.as_ref().expect("the clients are connected");
         consume_during(consumer, || {
-            let (start, mut records) = (Instant::now(), 0);
+            let start = Instant::now();
+            let mut records = 0;
             for now in
                 std::iter::repeat_with(Instant::now).take_while(|now| *now - start < duration)
             {
@@ -148,7 +149,8 @@ fn consume_during(consumer: &BaseConsumer, produce: impl FnOnce() -> Produced + 
         }
         producer.join().expect("the producer succeeds")
     });
-    let (records, deadline) = (produced.records, Instant::now() + TEST_TIMEOUT);
+    let records = produced.records;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while consumed.0 < records && Instant::now() < deadline {
         poll(&mut consumed);
     }

@@ -141,8 +141,8 @@ fn send_all(
 ) {
     let mut rng = SeededRng::new(1);
     for number in 0..latencies.records() {
-        let (time, producer) =
-            (latencies.send_time(number), &producers[rng.index(producers.len())]);
+        let time = latencies.send_time(number);
+        let producer = &producers[rng.index(producers.len())];
         sleep_until(time);
         if time < warm_up_end && producer.in_flight_count() > 1 {
             continue;

@@ -106,7 +106,8 @@ mod tests {
             micros[Event::Sent as usize].store(0, Ordering::Relaxed);
             micros[Event::Consumed as usize].store(millis * 1000, Ordering::Relaxed);
         }
-        let (first, last) = (seconds(0)..seconds(1), seconds(2)..seconds(3));
+        let first = seconds(0)..seconds(1);
+        let last = seconds(2)..seconds(3);
         assert_eq!(latencies.percentile_ms(Event::Consumed, 99.0, [&last]), 299.0);
         assert_eq!(latencies.percentile_ms(Event::Consumed, 50.0, [&first, &last]), 200.0);
     }

@@ -179,7 +179,8 @@ impl Kernel {
     }
 
     fn is_blocked(&mut self, from: Endpoint, to: Endpoint) -> bool {
-        let (now, blocked_until) = (self.now, &self.hardware(from.0).blocked_until);
+        let now = self.now;
+        let blocked_until = &self.hardware(from.0).blocked_until;
         let is_blocked = |port| blocked_until.get(&(to.0, port)).is_some_and(|until| *until > now);
         [None, Some(from.1), Some(to.1)].into_iter().any(is_blocked) || self.hardware(to.0).is_off
     }
@@ -255,7 +256,8 @@ impl Kernel {
             Segment::Fin => socket.is_read_closed = true,
             Segment::Reset => {
                 let error = if socket.is_connected { libc::ECONNRESET } else { libc::ECONNREFUSED };
-                (socket.is_read_closed, socket.is_write_closed) = (true, true);
+                socket.is_read_closed = true;
+                socket.is_write_closed = true;
                 socket.error = Some(error);
                 socket.outgoing.clear();
             }

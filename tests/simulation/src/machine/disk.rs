@@ -199,7 +199,8 @@ impl Fs for Disks {
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         // `MemFs` dates all files to 1970, so retention by the age of a file would delete it at once.
-        let (modified_ms, changed_ms) = (kernel::START_MS, kernel::START_MS);
+        let modified_ms = kernel::START_MS;
+        let changed_ms = kernel::START_MS;
         Ok(Metadata { modified_ms, changed_ms, ..self.access(path)?.metadata(path)? })
     }
 

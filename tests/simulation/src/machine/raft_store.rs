@@ -33,7 +33,8 @@ pub(super) struct DiskStore {
 
 impl DiskStore {
     pub(super) fn open(inner: MemStore, disk: Arc<Disk>, dir: &Path) -> Result<Self, StoreError> {
-        let (files, store) = (disk.files(), Self { inner, disk });
+        let files = disk.files();
+        let store = Self { inner, disk };
         // Startup looks for this folder to find out whether the node has metadata.
         store.persist(|_| {
             let created = files.create_dir_all(&dir.join(METADATA_FOLDER));

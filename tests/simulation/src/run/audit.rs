@@ -25,7 +25,8 @@ pub(super) struct Replica {
 }
 
 pub(super) async fn run(world: &World) {
-    let (mut client, mut audited) = (Client::new(5_000), BTreeSet::new());
+    let mut client = Client::new(5_000);
+    let mut audited = BTreeSet::new();
     eventually(async || {
         let partitions =
             health::partitions(health::describe(&mut client, world.any_broker()).await?);
@@ -97,12 +98,14 @@ pub(super) async fn read(
     broker: MachineId,
 ) -> Result<Replica, String> {
     let start = list_offset(client, broker, id, EARLIEST).await?;
-    let (mut position, mut records) = (start, BTreeMap::new());
+    let mut position = start;
+    let mut records = BTreeMap::new();
     loop {
         let response =
             client.call(broker, consumer::VERSION, &consumer::request([(id, position)])).await?;
         succeeded("Fetch", response.error_code)?;
-        let (data, before) = (&response.responses[0].partitions[0], position);
+        let data = &response.responses[0].partitions[0];
+        let before = position;
         succeeded(
             &format!("a fetch of {id} at offset {position} from broker {broker}"),
             data.error_code,
@@ -121,7 +124,8 @@ pub(super) async fn read(
 }
 
 fn check_replica(ledger: &Ledger, id: PartitionId, replica: &Replica) -> Result<(), String> {
-    let (end, expected) = (replica.high_watermark, ledger.end_offset(id));
+    let end = replica.high_watermark;
+    let expected = ledger.end_offset(id);
     if end < expected {
         return Err(format!("ends at offset {end} instead of {expected}"));
     }

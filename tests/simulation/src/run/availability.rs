@@ -110,10 +110,12 @@ impl Trial {
 
     async fn slow_disks(&mut self) {
         let nodes = sample(self.world.plan.nodes(), pick(&[1, 2, usize::MAX]));
-        let (until, longest) = (kernel::now() + SLOW_TIME, millis(1_500..=4_500));
+        let until = kernel::now() + SLOW_TIME;
+        let longest = millis(1_500..=4_500);
         tracing::info!("Single fault on the nodes {nodes:?}: fsyncs of up to {longest:?}");
         self.change_disks(&nodes, |disk| {
-            (disk.slow_until, disk.slow_fsync_time) = (until, longest)
+            disk.slow_until = until;
+            disk.slow_fsync_time = longest;
         });
         while kernel::now() < until {
             sleep(millis(1_000..=2_000)).await;
@@ -170,8 +172,9 @@ impl Trial {
     }
 
     async fn failover(&mut self, fault: Feature) {
-        let (world, before, nodes) =
-            (self.world, self.log.image.clone(), self.disable_nodes(fault));
+        let world = self.world;
+        let before = self.log.image.clone();
+        let nodes = self.disable_nodes(fault);
         let is_healthy = |id: &BrokerId| !nodes.contains(&id.0);
         let witness = sample(world.plan.brokers.clone().filter(|id| !nodes.contains(id)), 1)[0];
         within(if fault == HungDisk { TIMEOUT } else { FAILOVER_TIMEOUT }, async || {
@@ -219,7 +222,8 @@ impl Trial {
         let free_bytes: u64 = pick(&[2 << 20, 3 << 20, 20 << 20]);
         tracing::info!("Single fault on the nodes {nodes:?}: disks with {free_bytes} free bytes");
         self.change_disks(&nodes, |disk| {
-            (disk.full_until, disk.free_bytes) = (FOREVER, free_bytes)
+            disk.full_until = FOREVER;
+            disk.free_bytes = free_bytes;
         });
         sleep(FULL_DETECTION_TIME).await;
         let explain = |reason: String| format!("with full disks on {nodes:?}, {reason}");

@@ -64,7 +64,8 @@ impl Client {
         let encode = |request: &&R| {
             broker_client::encode(version, 0, CLIENT_ID, *request).expect("the request is valid")
         };
-        let (requests, mut responses) = (requests.iter().map(encode).collect(), Vec::new());
+        let requests = requests.iter().map(encode).collect();
+        let mut responses = Vec::new();
         _ = timeout(self.timeout, self.exchange(broker, requests, &mut responses)).await;
         if let Some(corrupt) = responses.iter().position(|it| damage::has_corrupt_batch(it)) {
             responses.truncate(corrupt);

@@ -90,7 +90,8 @@ pub(super) fn apply(plan: &Plan, node: &Node, old: &[MemFs]) {
 /// Sometimes deletes all producer snapshots of the tiered topic. The bucket has a copy, so any number of nodes may lose them.
 pub(super) fn delete_tiered_snapshots(node: &Node) {
     for disk in &node.machine.disks {
-        let (files, dir) = (disk.files(), disk.path.join(format!("{}-0", Topic::Tiered.name())));
+        let files = disk.files();
+        let dir = disk.path.join(format!("{}-0", Topic::Tiered.name()));
         let Some(entries) = files.list(&dir).ok().filter(|_| one_in(2)) else { continue };
         tracing::info!("Deleting the producer snapshots in {} on node {}", dir.display(), node.id);
         for entry in entries.iter().filter(|entry| entry.name.ends_with(".snapshot")) {

@@ -105,7 +105,8 @@ async fn inject_all(world: &'static World) {
         let first = next_opportunity(world).await;
         let others = world.plan.nodes().filter(|id| *id != first);
         let others = sample(others, pick(&[0, 0, 0, 0, 1, usize::MAX]));
-        let (fault, is_staggered) = (pick(&faults), one_in(3));
+        let fault = pick(&faults);
+        let is_staggered = one_in(3);
         for id in [first].into_iter().chain(others) {
             let longest_ms = pick(&[1_000, 8_000, 20_000]);
             inject(world, world.node(id), fault, millis(0..=longest_ms));
@@ -124,7 +125,8 @@ async fn next_opportunity(world: &World) -> MachineId {
     } else {
         sleep(interval).await;
     }
-    let (mut logger, mut victim) = (LAST_LOGGER.subscribe(), fastrand::i32(world.plan.nodes()));
+    let mut logger = LAST_LOGGER.subscribe();
+    let mut victim = fastrand::i32(world.plan.nodes());
     world.start_burst();
     for _ in 0..pick(&[0, 0, 0, 1, 2, 4]) {
         if timeout(Duration::from_secs(1), logger.changed()).await.is_ok() && one_in(2) {
@@ -167,7 +169,8 @@ pub(super) fn inject(
 ) {
     let fault = if is_tolerated(world, node, fault) { fault } else { Kill };
     tracing::info!("Fault on node {}: {fault:?} for {duration:?}", node.id);
-    let (until, disk) = (kernel::now() + duration, pick(&node.machine.disks));
+    let until = kernel::now() + duration;
+    let disk = pick(&node.machine.disks);
     match fault {
         Pause => {
             kernel::wait_until_idle();
@@ -176,7 +179,8 @@ pub(super) fn inject(
         NetworkPartition => partition(world, node.id, until),
         SlowDisk => {
             let mut faults = disk.faults.lock();
-            (faults.slow_until, faults.slow_fsync_time) = (until, millis(100..=4_000));
+            faults.slow_until = until;
+            faults.slow_fsync_time = millis(100..=4_000);
         }
         HungDisk => disk.faults.lock().hung_until = until,
         // A node cannot format a full disk, and exits.

@@ -47,12 +47,14 @@ pub(super) fn partitions(
 
 /// Updates [`World::metadata`] from random brokers, and checks that each leader epoch has one leader.
 pub(super) async fn refresh_metadata(world: &World) {
-    let (mut client, mut leaders) = (Client::new(700), BTreeMap::new());
+    let mut client = Client::new(700);
+    let mut leaders = BTreeMap::new();
     loop {
         if let Ok(response) = describe(&mut client, world.any_broker()).await {
             let mut partitions = partitions(response);
             for (id, partition) in &mut partitions {
-                let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
+                let leader = partition.leader_id;
+                let epoch = partition.leader_epoch;
                 if leader >= 0 && *leaders.entry((*id, epoch)).or_insert(leader) != leader {
                     fail(format!("{id} has two leaders in epoch {epoch}"));
                 }
@@ -98,7 +100,8 @@ pub(super) async fn check_node(
     client: &mut Client,
     id: MachineId,
 ) -> Result<(), String> {
-    let (node, starts) = (world.node(id), world.node(id).starts.get());
+    let node = world.node(id);
+    let starts = world.node(id).starts.get();
     if world.plan.brokers.contains(&id) {
         // Only the node's own metadata is certain to include its restart.
         for topic in describe(client, id).await?.topics {

@@ -93,8 +93,8 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(plan: &Plan) -> Self {
-        let (permits_loss, has_local_retention) =
-            (plan.has(Feature::DataLoss), plan.local_retention_ms >= 0);
+        let permits_loss = plan.has(Feature::DataLoss);
+        let has_local_retention = plan.local_retention_ms >= 0;
         let is_mirrored = plan.has(Feature::Mirroring);
         Self { permits_loss, has_local_retention, is_mirrored, ..Self::default() }
     }

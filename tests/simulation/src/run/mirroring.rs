@@ -90,7 +90,8 @@ pub(super) async fn run(plan: Plan) {
 
 impl Scenario {
     fn announce(&self, step: &str) {
-        let (from, to) = (&self.source.plan.brokers, &self.destination.plan.brokers);
+        let from = &self.source.plan.brokers;
+        let to = &self.destination.plan.brokers;
         report::begin_step(format!("{step}, from the brokers {from:?} to {to:?}"));
     }
 
@@ -112,7 +113,8 @@ impl Scenario {
     /// Ends the faults, and checks that both clusters have the history of the ledger.
     async fn audit(&mut self, after: &str) {
         self.announce(&format!("the audit after {after}"));
-        let (source, destination) = (self.source, self.destination);
+        let source = self.source;
+        let destination = self.destination;
         self.injector.repair().await;
         audit::run(source).await;
         replicas::wait_until_identical(source, destination).await;

@@ -134,7 +134,8 @@ impl Node {
         }
         let sources = Sources { overrides: self.configs.clone(), ..Sources::default() };
         let config = BrokerConfig::load(&sources).unwrap_or_else(|error| fail(error)).config;
-        let ((keep_running, stop), (exit, result)) = (oneshot::channel(), oneshot::channel());
+        let (keep_running, stop) = oneshot::channel();
+        let (exit, result) = oneshot::channel();
         let machine = self.machine.clone();
         kernel::spawn_process(self.id, move || {
             _ = exit.send(run_on(machine, config, Box::pin(async { _ = stop.await })));

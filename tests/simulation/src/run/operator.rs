@@ -61,7 +61,8 @@ pub(super) async fn create_topics(world: &'static World) {
 }
 
 pub(super) async fn run(world: &'static World) {
-    let (mut operator, actions) = (Operator::new(world), world.plan.enabled(ACTIONS));
+    let mut operator = Operator::new(world);
+    let actions = world.plan.enabled(ACTIONS);
     while !actions.is_empty() && world.is_before(Phase::Recovery) {
         sleep(millis(0..=6_000)).await;
         if let Err(reason) = operator.act(pick(&actions)).await {
@@ -98,7 +99,8 @@ impl Operator {
     }
 
     pub(super) async fn act(&mut self, action: Feature) -> Result<(), String> {
-        let (world, plan) = (self.world, &self.world.plan);
+        let world = self.world;
+        let plan = &self.world.plan;
         if let Some(missing) =
             Topic::of(plan).into_iter().find(|it| world.partitions(*it).is_empty())
         {
@@ -294,13 +296,15 @@ impl Operator {
         let plan = &self.world.plan;
         let count = pick(&[plan.replication_factor, fastrand::usize(plan.min_insync_replicas..=3)]);
         let mut replicas = Some(sample(plan.brokers.clone(), count));
-        let (mut name, mut partition_index) = (id.topic.name().into(), id.index);
+        let mut name = id.topic.name().into();
+        let mut partition_index = id.index;
         let list = list_partition_reassignments::Request { timeout_ms: TIMEOUT_MS, topics: None };
         if one_in(3)
             && let Some(ongoing) = self.send(None, list).await?.topics.pop()
         {
-            (name, partition_index, replicas) =
-                (ongoing.name, ongoing.partitions[0].partition_index, None);
+            name = ongoing.name;
+            partition_index = ongoing.partitions[0].partition_index;
+            replicas = None;
         } else if one_in(5) {
             name =
                 pick(&["__consumer_offsets", "__transaction_state", "__share_group_state"]).into();

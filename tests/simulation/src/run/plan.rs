@@ -353,7 +353,9 @@ impl Plan {
     }
 
     fn identity(&self, id: MachineId) -> Vec<String> {
-        let (mut roles, mut listeners, host) = (Vec::new(), Vec::new(), kernel::address(id));
+        let mut roles = Vec::new();
+        let mut listeners = Vec::new();
+        let host = kernel::address(id);
         if self.brokers.contains(&id) {
             roles.push("broker");
             listeners.push(format!("PLAINTEXT://{host}:{BROKER_PORT}"));

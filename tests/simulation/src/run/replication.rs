@@ -59,7 +59,8 @@ pub(super) fn start(world: &'static World) {
 
 impl Observer {
     async fn run(&self) {
-        let (mut entries, mut holders) = (STORED_ENTRY.subscribe(), Holders::default());
+        let mut entries = STORED_ENTRY.subscribe();
+        let mut holders = Holders::default();
         loop {
             if let Some(image) = self.current_image()
                 && let Err(reason) = holders.check_all(self.world, &image)

@@ -49,8 +49,9 @@ struct Checker {
 }
 
 pub(super) async fn run(world: &'static World) {
-    let (client, log, archive) =
-        (Client::new(1_000), MetadataLog::new(world), Archive::start(world));
+    let client = Client::new(1_000);
+    let log = MetadataLog::new(world);
+    let archive = Archive::start(world);
     let (history, current_at, listed_after) = Default::default();
     let mut checker = Checker { world, client, log, archive, history, current_at, listed_after };
     while world.is_before(Phase::Audit) {
@@ -106,7 +107,8 @@ impl Checker {
             }
         }
         for id in candidates(&change.new) {
-            let (old, new) = (pointer(&change.old, id), pointer(&change.new, id));
+            let old = pointer(&change.old, id);
+            let new = pointer(&change.new, id);
             if old == new {
                 continue;
             }
@@ -120,7 +122,8 @@ impl Checker {
     }
 
     fn check_commit(&mut self, change: &Change, id: PartitionId) -> Result<(), String> {
-        let (old, new) = (pointer(&change.old, id), pointer(&change.new, id));
+        let old = pointer(&change.old, id);
+        let new = pointer(&change.new, id);
         let state = registration(&change.new, id).expect("the partition exists");
         let is_tiered = change.new.is_tiered(id.topic.name());
         let was_disabled = self.world.ledger.borrow().was_tiering_disabled(id.topic);
@@ -163,7 +166,9 @@ impl Checker {
 
     /// Polls, and checks that a random replica has deleted no record before its upload was committed.
     async fn poll_with_local_start(&mut self) {
-        let (plan, broker, mut found) = (&self.world.plan, self.world.any_broker(), None);
+        let plan = &self.world.plan;
+        let broker = self.world.any_broker();
+        let mut found = None;
         // A ListOffsets response has no topic ID, so it can be for another incarnation of the topic.
         let is_ambiguous = Topic::Tiered.is_transient(plan) && plan.has(Feature::RecreateTopic);
         if !is_ambiguous
@@ -228,7 +233,8 @@ impl Checker {
 
     async fn check_uploads_complete(&mut self) -> Result<(), String> {
         self.poll().await?;
-        let (plan, image) = (&self.world.plan, &self.log.image);
+        let plan = &self.world.plan;
+        let image = &self.log.image;
         for id in candidates(image).into_iter().filter(|id| image.is_tiered(id.topic.name())) {
             let leader = self.world.leader(id).ok_or(format!("{id} has no leader"))?;
             let end = list_offset(&mut self.client, leader, id, LATEST).await?;

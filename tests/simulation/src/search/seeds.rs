@@ -43,7 +43,8 @@ impl Search {
         let seeds = Mutex::new(
             (self.range.from..).filter(|seed| is_selected(&Plan::new(*seed))).take(count),
         );
-        let (started, totals) = (Instant::now(), Mutex::new(Totals::default()));
+        let started = Instant::now();
+        let totals = Mutex::new(Totals::default());
         let next_seed = || {
             let is_over = totals.lock().failed.len() >= self.failures_max
                 || self.time.is_some_and(|time| started.elapsed() > time);

@@ -42,12 +42,14 @@ pub(super) fn check(analysis: &Analysis<'_>, found: &mut Findings) {
 
 /// Returns an identifier of each vertex's strongly connected component, with Kosaraju's algorithm.
 fn components(count: usize, edges: &[Edge]) -> Vec<usize> {
-    let (mut forward, mut backward) = (vec![Vec::new(); count], vec![Vec::new(); count]);
+    let mut forward = vec![Vec::new(); count];
+    let mut backward = vec![Vec::new(); count];
     for &(from, to) in edges {
         forward[from].push(to);
         backward[to].push(from);
     }
-    let (mut visited, mut finished) = (HashSet::new(), Vec::new());
+    let mut visited = HashSet::new();
+    let mut finished = Vec::new();
     for root in 0..count {
         finished.extend(visit(root, &mut forward, &mut visited));
     }

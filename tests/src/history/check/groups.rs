@@ -21,7 +21,8 @@ fn may_have_committed(analysis: &Analysis<'_>, index: usize) -> bool {
 
 fn check_committed_offsets(analysis: &Analysis<'_>, found: &mut Findings) {
     // Without a transaction, nothing fences a commit with an unknown outcome. It may overwrite any later one.
-    let (mut sent, mut unfenced) = (HashSet::new(), HashSet::new());
+    let mut sent = HashSet::new();
+    let mut unfenced = HashSet::new();
     for (index, operation) in analysis.operations.iter().enumerate() {
         let entries =
             operation.offsets.iter().map(|(key, offset)| (operation.group, *key, *offset));

@@ -55,7 +55,8 @@ fn describe(session: &mut Session, name: &str) {
 #[test]
 fn quotas_are_set_changed_and_removed() {
     compare_responses(|session| {
-        let (produce, fetch) = ("producer_byte_rate", "consumer_byte_rate");
+        let produce = "producer_byte_rate";
+        let fetch = "consumer_byte_rate";
         for version in [0, 1] {
             let both = entry("user=altered client-id", &[(produce, Some(1000.0)), (fetch, None)]);
             let percent = entry("client-id=altered", &[("request_percentage", Some(12.5))]);

@@ -19,7 +19,8 @@ fn every_version() {
         let dirs = session.client.call(4, &describe_log_dirs::Request { topics: Some(Vec::new()) });
         let own = dirs.results[0].log_dir.to_string();
         // The name of the future directory has 42 characters more than the topic name here.
-        let (longest, too_long) = ("x".repeat(213), "x".repeat(214));
+        let longest = "x".repeat(213);
+        let too_long = "x".repeat(214);
         let cases = [
             ("the current directory", vec![dir(&own, "alter-dirs", &[0, 1])]),
             ("unknown partitions", vec![dir(&own, "alter-dirs", &[-1, 0, 7])]),

@@ -35,7 +35,8 @@ fn checks_permissions_and_validates_requests() {
     assert_eq!(created.results[0].error_code, 0);
     let _ = create_topic(&mut admin, "orders", 1, &[]);
 
-    let (status, pause) = (r#""status""#, r#"{"set_paused":true}"#);
+    let status = r#""status""#;
+    let pause = r#"{"set_paused":true}"#;
     assert_eq!(call(&mut bob, status).0, ErrorCode::ClusterAuthorizationFailed);
     assert_eq!(call(&mut alice, pause).0, ErrorCode::ClusterAuthorizationFailed);
     assert!(call(&mut alice, status).1.contains(r#""paused":false"#));

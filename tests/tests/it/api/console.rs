@@ -14,7 +14,8 @@ use crate::commands::run_cli;
 
 #[test]
 fn quota_metrics_do_not_reveal_an_incarnation_id() {
-    let (mut cluster, http) = (Cluster::new(&[]), format!("127.0.0.1:{}", free_port()));
+    let mut cluster = Cluster::new(&[]);
+    let http = format!("127.0.0.1:{}", free_port());
     cluster.configure(2, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     for command in [

@@ -86,8 +86,8 @@ fn members_join_reconcile_and_leave() {
     compare_responses(|session| {
         session.wait_for_coordinator("beat");
         let _ = create_known_topic(session, "beat-topic", 4);
-        let (mut one, mut two) =
-            (Member::new("beat", "one", "beat-topic"), Member::new("beat", "two", "beat-topic"));
+        let mut one = Member::new("beat", "one", "beat-topic");
+        let mut two = Member::new("beat", "two", "beat-topic");
         reconcile(&mut session.client, &mut [&mut one], &[4]);
         reconcile(&mut session.client, &mut [&mut one, &mut two], &[2, 2]);
         session.note("epochs", &[one.epoch, two.epoch]);

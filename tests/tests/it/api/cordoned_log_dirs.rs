@@ -76,7 +76,8 @@ fn wait_until_cordoned(client: &mut Client, is_cordoned: bool) {
 
 /// The broker starts with all directories cordoned.
 fn scenario(bootstrap: &str) -> String {
-    let (client, mut transcript) = (&mut Client::connect(bootstrap), String::new());
+    let client = &mut Client::connect(bootstrap);
+    let mut transcript = String::new();
     let mut note = |label: &str, outcome: Outcome| {
         writeln!(transcript, "{label}: {outcome:?}").expect("a string is writable");
     };

@@ -61,7 +61,9 @@ fn describe(
 fn quotas_are_found_by_every_kind_of_filter() {
     compare_responses(|session| {
         set(session, false);
-        let (name, user, client) = (Some("described"), "user", "client-id");
+        let name = Some("described");
+        let user = "user";
+        let client = "client-id";
         for strict in [false, true] {
             for version in [0, 1] {
                 describe(session, version, &[], strict);

@@ -36,7 +36,8 @@ fn lag(bootstrap: &str, group: &str) -> (i64, i64) {
 fn time_lag_is_the_age_of_the_first_unconsumed_record() {
     let http = format!("127.0.0.1:{}", free_port());
     let node = Node::new().with("barnabas.http.listeners", &format!("http://{http}"));
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let client = &mut Client::connect(&bootstrap);
     let _ = create_topic(client, "orders", 1, &[]);
     let mut producer = Producer::start(client, "writer");

@@ -73,10 +73,8 @@ fn simultaneous_incidents_have_their_causes_and_healthy_groups_have_none() {
     let mut python = Command::new(workspace().join("tests/clients/run"));
     let _ = output_of(python.env("PROGRAM", "incidents.py").arg("confluent-kafka"), "").ok();
     // The other two coordinators have no HTTP listener.
-    let (mut cluster, http) = (
-        Cluster::new(&[STALL_TIMEOUT, ("group.initial.rebalance.delay.ms", "3000")]),
-        format!("127.0.0.1:{}", free_port()),
-    );
+    let mut cluster = Cluster::new(&[STALL_TIMEOUT, ("group.initial.rebalance.delay.ms", "3000")]);
+    let http = format!("127.0.0.1:{}", free_port());
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     cluster.wait_until_healthy();
@@ -158,7 +156,8 @@ fn the_suggested_command_aborts_a_hanging_transaction() {
     let mut producer = Producer::start(client, "hanging");
     assert_eq!(producer.append(client, 9, "orders", &[(0, b"open".to_vec())]), 0);
     wait_for_coordinator(client, GROUP_KEY_TYPE, "billing");
-    let (mut member, read) = (Member::new("billing", "m", "orders"), read_committed());
+    let mut member = Member::new("billing", "m", "orders");
+    let read = read_committed();
     wait_until("the transaction blocks the group", || {
         let _ = member.heartbeat(client);
         let _ = client.call(12, &read);
@@ -234,7 +233,8 @@ fn streams_group_that_repeats_its_commit_is_stuck() {
     let mut heartbeat = streams_join_request("words", "m", "orders");
     heartbeat.rebalance_timeout_ms = 20_000;
     let joined = join_until_assigned(client, &heartbeat);
-    (heartbeat.topology, heartbeat.member_epoch) = (None, joined.member_epoch);
+    heartbeat.topology = None;
+    heartbeat.member_epoch = joined.member_epoch;
     heartbeat.active_tasks = joined.active_tasks;
     let mut commit = offset_commit::request(9, "words", "orders", topic.topic_id, 0, 1);
     commit.member_id = "m".into();
@@ -252,8 +252,10 @@ fn streams_group_that_repeats_its_commit_is_stuck() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn idle_groups_are_inactive_and_visible_only_with_permission() {
-    let (secured, clock) = (Secured::new("SASL_PLAINTEXT").with_authorizer(), Clock::new());
-    let (runner, http) = (clock.runner(), format!("127.0.0.1:{}", free_port()));
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let clock = Clock::new();
+    let runner = clock.runner();
+    let http = format!("127.0.0.1:{}", free_port());
     let node = (secured.node().run_by(&runner.iter().map(String::as_str).collect::<Vec<_>>()))
         .with("barnabas.http.listeners", &format!("http://{http}"))
         .with("barnabas.http.metrics.public", "true");

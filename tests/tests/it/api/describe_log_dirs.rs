@@ -9,7 +9,8 @@ fn comparable(mut response: Response) -> Response {
         result.log_dir = "DIR".into();
         if result.total_bytes > 0 {
             assert!(result.usable_bytes <= result.total_bytes);
-            (result.total_bytes, result.usable_bytes) = (1, 1);
+            result.total_bytes = 1;
+            result.usable_bytes = 1;
         }
     }
     response

@@ -37,8 +37,9 @@ fn topics_in_metadata() {
             ..Default::default()
         };
         let by_id = |topic_id| metadata::MetadataRequestTopic { name: None, topic_id };
-        let (known, other, missing) =
-            (named("repeated-metadata-a"), named("repeated-metadata-b"), named("repeated-missing"));
+        let known = named("repeated-metadata-a");
+        let other = named("repeated-metadata-b");
+        let missing = named("repeated-missing");
         let unknown_id = by_id(Uuid::from_bytes([9; 16]));
         let illegal = named("not:legal");
         for (version, topics) in [

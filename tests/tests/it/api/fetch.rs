@@ -193,7 +193,8 @@ fn a_session_without_partitions_is_kept() {
         let opened = fetch(session, "opens a session", 17, &empty);
         assert_ne!(opened.session_id, 0);
         let mut more = request(17, "fetch-none", id, vec![partition(0, 0)]);
-        (more.session_id, more.session_epoch) = (opened.session_id, 1);
+        more.session_id = opened.session_id;
+        more.session_epoch = 1;
         let _ = fetch(session, "names a partition", 17, &more);
     });
 }
@@ -204,7 +205,8 @@ fn produce_wakes_a_delayed_fetch() {
     compare_responses(|session| {
         let id = session.topic("fetch-waits", 1);
         let mut waiting = request(12, "fetch-waits", id, vec![partition(0, 0)]);
-        (waiting.min_bytes, waiting.max_wait_ms) = (1, 60_000);
+        waiting.min_bytes = 1;
+        waiting.max_wait_ms = 60_000;
         let mut waiter = session.connect();
         waiter.send(12, &waiting);
         session.produce("fetch-waits", 0, &["a"]);
@@ -219,7 +221,8 @@ fn delayed_fetch_completes_on_half_closed_connection() {
     compare_responses(|session| {
         let id = session.topic("fetch-half-closed", 1);
         let mut waiting = request(12, "fetch-half-closed", id, vec![partition(0, 0)]);
-        (waiting.min_bytes, waiting.max_wait_ms) = (1, 500);
+        waiting.min_bytes = 1;
+        waiting.max_wait_ms = 500;
         let mut waiter = session.connect();
         waiter.send(12, &waiting);
         waiter.finish_sending();

@@ -14,7 +14,9 @@ fn each_request_needs_its_cluster_permission() {
     let broker = node.start();
     let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
     let [mut admin, mut alice] = ["admin", "alice"].map(connect);
-    let (alter, describe, cluster_action) = (7, 8, 9);
+    let alter = 7;
+    let describe = 8;
+    let cluster_action = 9;
     let requests = [
         (describe, json!({"describe": {}})),
         (describe, json!({"cutovers": {"source_cluster_id": "other"}})),

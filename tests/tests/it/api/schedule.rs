@@ -40,7 +40,8 @@ fn the_status_needs_describe_and_the_keys_need_read() {
         let created = admin.call(3, &create_acls::Request { creations: vec![acl] });
         assert_eq!(created.results[0].error_code, 0);
     };
-    let (describe, read) = (8, 3);
+    let describe = 8;
+    let read = 3;
     let status = |topic: Option<&str>| json!({"status": {"topic": topic}});
     let pending = json!({"pending": {"topic": SCHEDULE, "limit": 1}});
     let denied = Err(ErrorCode::TopicAuthorizationFailed);

@@ -57,7 +57,8 @@ pub(super) fn fetch_until_acquired(
 fn session_epochs_match_kafka() {
     compare_responses(|session| {
         let topic_id = create_known_topic(session, "share-sessions", 1);
-        let (group, member) = ("share-sessions", &*Uuid::ONE.to_string());
+        let group = "share-sessions";
+        let member = &*Uuid::ONE.to_string();
         for (version, epoch) in [(1, 1), (2, 7), (2, -1), (2, 0), (2, 2), (2, 1), (2, -1)] {
             let mut request = fetch(group, member, epoch, topic_id);
             if epoch == -1 {
@@ -80,10 +81,8 @@ fn acquired_records_go_to_one_member() {
         // Set before creating the topic, so that a broker that knows the topic also has the config.
         start_from_earliest(&mut session.client, "share-fetched");
         let topic_id = create_known_topic(session, "share-fetched", 1);
-        let (one, two) = (
-            ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAQ"),
-            ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAg"),
-        );
+        let one = ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAQ");
+        let two = ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAg");
         let _ = join(session, one.0, one.1, "share-fetched");
         let first = fetch(one.0, one.1, 0, topic_id);
         let _ = session.client.call(2, &first);

@@ -40,7 +40,8 @@ fn request(group: &str, member: &str, member_epoch: i32, topics: Option<&[&str]>
 fn rejects_invalid_heartbeats() {
     compare_responses(|session| {
         session.wait_for_coordinator("share-refused");
-        let (group, member) = ("share-refused", &*Uuid::ONE.to_string());
+        let group = "share-refused";
+        let member = &*Uuid::ONE.to_string();
         let blank =
             Request { rack_id: Some(" ".into()), ..request(group, member, 0, Some(&["t"])) };
         for rejected in [
@@ -64,7 +65,9 @@ fn rejects_invalid_heartbeats() {
 fn members_share_a_partition_and_leave() {
     compare_responses(|session| {
         let _ = create_known_topic(session, "share-members", 1);
-        let (group, one, two) = ("share-members", "one", "two");
+        let group = "share-members";
+        let one = "one";
+        let two = "two";
         let epoch = join(session, group, one, "share-members");
         let _ = join(session, group, two, "share-members");
         let _ = session.call(3, &super::join_group::request(group, "classic", &["range"]));

@@ -29,7 +29,8 @@ fn describes_streams_groups_and_rejects_others() {
         let mut response = session.client.call(1, &request);
         for group in &mut response.groups {
             // The number of epoch bumps differs between the brokers.
-            (group.group_epoch, group.assignment_epoch) = (0, 0);
+            group.group_epoch = 0;
+            group.assignment_epoch = 0;
             group.members.iter_mut().for_each(|member| member.member_epoch = 0);
             for part in group
                 .topology

@@ -93,8 +93,8 @@ fn validates_member_epoch_per_partition() {
         let topic = "txn-epochs";
         let mut producer = init_producer(session, topic);
         let topic_id = create_known_topic(session, topic, 2);
-        let (mut one, mut two) =
-            (Member::new(topic, "one", topic), Member::new(topic, "two", topic));
+        let mut one = Member::new(topic, "one", topic);
+        let mut two = Member::new(topic, "two", topic);
         reconcile(&mut session.client, &mut [&mut one], &[2]);
         let alone = one.epoch;
         reconcile(&mut session.client, &mut [&mut one, &mut two], &[1, 1]);
@@ -278,7 +278,8 @@ fn note_group(session: &mut Session, group: &str, topic: &str) {
 
 fn fetch(group: &str, topic: Option<&str>, require_stable: bool) -> offset_fetch::Request {
     let topics = topic.map(|name| {
-        let (name, partition_indexes) = (name.into(), vec![0]);
+        let name = name.into();
+        let partition_indexes = vec![0];
         vec![offset_fetch::OffsetFetchRequestTopic { name, partition_indexes }]
     });
     offset_fetch::Request { group_id: group.into(), topics, require_stable, ..Default::default() }

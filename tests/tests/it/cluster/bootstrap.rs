@@ -37,8 +37,8 @@ struct Server {
 
 impl Server {
     fn new(id: i32) -> Self {
-        let (node, controller) =
-            (Node::new().with(REDIRECT_KEY, "0"), format!("127.0.0.1:{}", free_port()));
+        let node = Node::new().with(REDIRECT_KEY, "0");
+        let controller = format!("127.0.0.1:{}", free_port());
         let listeners = format!("PLAINTEXT://{},CONTROLLER://{controller}", node.bootstrap());
         let mut server = Self { node, controller, properties: Vec::new() };
         server.set("node.id", &id.to_string());

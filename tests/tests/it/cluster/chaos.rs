@@ -156,9 +156,11 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
 
     let seconds = number_from("BARNABAS_CHAOS_SECONDS").unwrap_or(rounds(22, 3 * 60) as u64);
     let end = Instant::now() + Duration::from_secs(seconds);
-    let (mut planner, mut finished) = (Planner::new(setup), Vec::new());
+    let mut planner = Planner::new(setup);
+    let mut finished = Vec::new();
     while Instant::now() < end {
-        let (round, start) = (planner.next_round(&mut numbers), Instant::now());
+        let round = planner.next_round(&mut numbers);
+        let start = Instant::now();
         println!("{round:?}, {:.0?} before the end", end - start);
         let machines = Machines { cluster: &mut cluster, disks: &disks, clients: &mut clients };
         run_round(&round, machines, &mut numbers);
@@ -168,13 +170,15 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
         finished.push((round, start..Instant::now()));
     }
 
-    let (stalls, path) = (default_clients.finish(), clients.directory().join("results.md"));
+    let stalls = default_clients.finish();
+    let path = clients.directory().join("results.md");
     let histories = clients.finish();
     let title = format!("{name}, seed {seed}");
     let report = Report::new(&title, system, &histories, &finished, &stalls);
     println!("\n{}\nThe histories are beside {}\n", report.text, path.display());
     std::fs::write(&path, &report.text).unwrap();
-    let (count, first) = (report.violations.len(), report.violations.iter().take(20));
+    let count = report.violations.len();
+    let first = report.violations.iter().take(20);
     assert!(count == 0, "{count} anomalies, beginning with {:#?}", first.collect::<Vec<_>>());
     for (workload, history) in histories.iter().filter(|(workload, _)| workload.is_transactional) {
         assert_eq!(undetected_errors(history), [], "the checker misses errors in {workload}");

@@ -65,7 +65,8 @@ fn a_broker_validates_changes_against_its_own_configs() {
 #[test]
 fn a_controller_alters_the_configs_of_any_node() {
     let cluster = DedicatedCluster::start(&[], &[(FETCHERS, "4")]);
-    let (controller, broker) = (&cluster.controller, &cluster.bootstrap());
+    let controller = &cluster.controller;
+    let broker = &cluster.bootstrap();
     for (address, node) in [(controller, "100"), (broker, "1")] {
         assert_eq!(set(controller, node, FETCHERS, "6"), 0, "{node}");
         wait_for_value(address, node, FETCHERS, "6");

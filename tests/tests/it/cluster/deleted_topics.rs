@@ -51,7 +51,8 @@ fn topics_deleted_while_a_node_was_down_are_removed_from_its_disk() {
 #[ignore = "needs kcat; run ./test full"]
 fn stale_metadata_deletes_no_log() {
     let node = Node::new().with("log.segment.delete.delay.ms", "0");
-    let (metadata, backup) = (node.data().join("__cluster_metadata-1"), node.scratch().join("old"));
+    let metadata = node.data().join("__cluster_metadata-1");
+    let backup = node.scratch().join("old");
     node.start().stop();
     let _ = output_of(Command::new("cp").arg("-a").args([&metadata, &backup]), "").ok();
     let broker = node.start();

@@ -281,7 +281,8 @@ fn fsynced_writes_continue_while_one_disk_hangs_or_is_full() {
 #[test]
 fn doctor_and_policies_check_the_durability() {
     let node = Node::new().with("offsets.topic.num.partitions", "1");
-    let (_broker, bootstrap) = (node.start(), node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = node.bootstrap();
     let mut client = Client::connect(&bootstrap);
     let doctor = || cli(&bootstrap, "doctor").stdout;
     wait_for_coordinator(&mut client, 0, "group");

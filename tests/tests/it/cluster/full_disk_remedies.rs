@@ -324,12 +324,14 @@ impl SmallCluster {
         let new_dir = |cluster: &Cluster, id| format!("{}/new", cluster.directory_of(id).display());
         self.cluster.stop_together(&full);
         for &id in &full {
-            let (old, new) = (self.cluster.data_of(id), new_dir(&self.cluster, id));
+            let old = self.cluster.data_of(id);
+            let new = new_dir(&self.cluster, id);
             self.cluster.configure(id, "log.dirs", &format!("{},{new}", old.display()));
         }
         self.cluster.start_all();
         for id in full {
-            let (old, new) = (self.cluster.data_of(id), new_dir(&self.cluster, id));
+            let old = self.cluster.data_of(id);
+            let new = new_dir(&self.cluster, id);
             self.run(&format!("config set --broker {id} cordoned.log.dirs={}", old.display()));
             self.run(&format!("cluster log-dirs move {topic}:0 --broker {id} --to {new} --yes"));
         }

@@ -69,7 +69,8 @@ impl Session {
         };
         let response = self.client.call(VERSION, &request);
         assert_eq!(response.error_code, 0);
-        (self.id, self.epoch) = (response.session_id, self.epoch + 1);
+        self.id = response.session_id;
+        self.epoch += 1;
         let data = response.responses.iter().flat_map(|topic| &topic.partitions);
         data.filter(|data| data.records.as_ref().is_some_and(|records| !records.is_empty()))
             .map(|data| data.partition_index)

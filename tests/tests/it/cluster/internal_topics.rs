@@ -36,7 +36,8 @@ fn nodes_configured_by_environment_variables_replicate_internal_topics() {
     let cluster = Cluster::new(&[]);
     let voters = NODES.map(|id| format!("{id}@{}", cluster.controller_of(id))).join(",");
     let nodes = NODES.map(|id| {
-        let (client, controller) = (cluster.bootstrap_of(id), cluster.controller_of(id));
+        let client = cluster.bootstrap_of(id);
+        let controller = cluster.controller_of(id);
         let mut command = Command::new(barnabas_binary());
         command.arg("server").current_dir(cluster.directory_of(id));
         command.env("KAFKA_NODE_ID", id.to_string());

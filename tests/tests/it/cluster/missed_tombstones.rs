@@ -52,7 +52,8 @@ fn a_restored_node_revives_no_key_transaction_or_cancelled_record() {
         ("replica.fetch.max.bytes", "1"),
     ]);
     cluster.wait_until_healthy();
-    let (bootstrap, mut client) = (cluster.bootstrap(), Client::connect(&cluster.bootstrap_of(1)));
+    let bootstrap = cluster.bootstrap();
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
     let names = ["keys", "markers", SCHEDULE, "plain"];
     create_topic(&mut client, "keys", 1, EAGER_COMPACTION);
     create_topic(&mut client, "markers", 1, EAGER_COMPACTION);
@@ -65,7 +66,8 @@ fn a_restored_node_revives_no_key_transaction_or_cancelled_record() {
         writer.write(&pending("kept"));
         writer.write(&pending("deleted"));
     }
-    let (data, backup) = (cluster.data_of(3), cluster.directory_of(3).join("backup"));
+    let data = cluster.data_of(3);
+    let backup = cluster.directory_of(3).join("backup");
     cluster.stop(3);
     let _ = output_of(Command::new("cp").arg("-a").arg(data.join(".")).arg(&backup), "").ok();
     cluster.start_all();
@@ -112,7 +114,8 @@ fn a_restored_node_revives_no_key_if_the_leader_has_an_old_high_watermark() {
     create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "keys", 1, &configs);
     let mut writer = PartitionClient::new(&cluster.bootstrap(), "keys");
     writer.write(&[Record::new("x").key("deleted")]);
-    let (data, backup) = (cluster.data_of(3), cluster.directory_of(3).join("backup"));
+    let data = cluster.data_of(3);
+    let backup = cluster.directory_of(3).join("backup");
     cluster.stop(3);
     let _ = output_of(Command::new("cp").arg("-a").arg(data.join(".")).arg(&backup), "").ok();
     cluster.start_all();

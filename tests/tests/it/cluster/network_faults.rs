@@ -215,7 +215,8 @@ fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
 #[ignore = "needs root and kcat; run ./test full"]
 fn unreachable_leader_steps_down_until_the_fault_ends() {
     let cluster = start(&[("leader.imbalance.check.interval.seconds", "1")]);
-    let (leader, followers) = (1, others(1));
+    let leader = 1;
+    let followers = others(1);
     let clients = start_clients(&cluster, leader, leader);
 
     for follower in &followers {
@@ -245,7 +246,8 @@ fn unreachable_leader_steps_down_until_the_fault_ends() {
 #[ignore = "needs root and kcat; run ./test full"]
 fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
     let cluster = start(&[]);
-    let (leader, follower) = (1, 2);
+    let leader = 1;
+    let follower = 2;
     let clients = start_clients(&cluster, leader, follower);
 
     for other in others(follower) {
@@ -267,7 +269,8 @@ fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
 fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
     let cluster = start(&[]);
     let ends = others(cluster.active_controller(-1));
-    let (leader, coordinator) = (ends[0], ends[1]);
+    let leader = ends[0];
+    let coordinator = ends[1];
     let clients = start_clients(&cluster, leader, coordinator);
 
     cluster.network().drop_packets(leader, coordinator);
@@ -301,7 +304,8 @@ fn a_new_client_leaves_an_isolated_bootstrap_broker() {
     config.set("transactional.id", transactional_id).set("reconnect.backoff.max.ms", "200");
     // After the bootstrap, each client picks a random broker, which is the isolated one in a third of the cases.
     for _ in 0..8 {
-        let (producer, start): (BaseProducer, _) = (config.create().unwrap(), Instant::now());
+        let producer: BaseProducer = config.create().unwrap();
+        let start = Instant::now();
         producer.init_transactions(tests::process::TEST_TIMEOUT).unwrap();
         println!("The producer was initialized after {:.1?}", start.elapsed());
     }

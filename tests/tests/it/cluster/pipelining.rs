@@ -31,7 +31,8 @@ fn produce(client: &mut Client, topic: &str, acks: i16) {
 
 #[test]
 fn a_batch_does_not_wait_for_the_acknowledgement_of_the_previous_one() {
-    let (mut cluster, http) = (Cluster::new(LONG_FETCHES), format!("127.0.0.1:{}", free_port()));
+    let mut cluster = Cluster::new(LONG_FETCHES);
+    let http = format!("127.0.0.1:{}", free_port());
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     cluster.wait_until_healthy();

@@ -47,7 +47,8 @@ fn limit_survives_failover_and_excludes_new_records() {
     cluster.start_all();
     let controller = cluster.active_controller(-1);
     let [source, target] = others(controller)[..] else { panic!("three nodes") };
-    let (leader, follower) = (cluster.bootstrap_of(source), cluster.bootstrap_of(target));
+    let leader = cluster.bootstrap_of(source);
+    let follower = cluster.bootstrap_of(target);
     let client = &mut Client::connect(&leader);
     create_topic_on(client, "limited", &[source]);
     create_topic_on(client, "throttled", &[source]);

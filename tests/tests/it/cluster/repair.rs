@@ -60,7 +60,8 @@ const FAULTS: [Fault; 4] = [Fault::Flip, Fault::Truncation, Fault::Deletion, Fau
 impl Fault {
     /// Damages the file or directory `name` in `dir`. `old_dir` is an earlier copy of `dir`.
     fn apply(self, dir: &Path, old_dir: &Path, name: &str) {
-        let (path, old) = (dir.join(name), old_dir.join(name));
+        let path = dir.join(name);
+        let old = old_dir.join(name);
         let len = || fs::metadata(&path).unwrap_or_else(|_| panic!("{path:?} exists")).len();
         match self {
             Self::Flip => flip(&path, len() / 2),
@@ -187,7 +188,8 @@ impl Cases {
         cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
         cluster.start_all();
         cluster.wait_until_healthy();
-        let (mut cases, mut topics) = (Vec::new(), Vec::new());
+        let mut cases = Vec::new();
+        let mut topics = Vec::new();
         for (&(file, fault), &replicas) in
             damages.iter().flat_map(|it| roles.iter().map(move |role| (it, role)))
         {

@@ -271,7 +271,8 @@ fn copying_the_data_to_another_path() {
     let (mut cluster, mut orders) = Orders::in_cluster(&[]);
     cluster.stop_together(&NODES);
     for id in NODES {
-        let (old, new) = (cluster.data_of(id).join("."), cluster.directory_of(id).join("disk1"));
+        let old = cluster.data_of(id).join(".");
+        let new = cluster.directory_of(id).join("disk1");
         fs::create_dir(&new).unwrap();
         let _ = output_of(Command::new("cp").arg("-a").args([&old, &new]), "").ok();
         cluster.wipe(id);
@@ -299,7 +300,8 @@ fn raising_a_metadata_limit() {
 #[ignore = "needs kcat; run ./test full"]
 fn recovering_administrator_access() {
     let add_super_users = |cluster: &mut Cluster, id, names: &[&str]| {
-        let (mut scram, mut principals) = (Vec::new(), vec!["User:ANONYMOUS".to_owned()]);
+        let mut scram = Vec::new();
+        let mut principals = vec!["User:ANONYMOUS".to_owned()];
         for name in names {
             scram.push(format!("SCRAM-SHA-512=[name={name},password={}]", password(name)));
             principals.push(format!("User:{name}"));
@@ -318,7 +320,8 @@ fn recovering_administrator_access() {
     ]);
     let addresses = NODES.map(|id| {
         let address = format!("127.0.0.1:{}", free_port());
-        let (plain, controller) = (cluster.bootstrap_of(id), cluster.controller_of(id));
+        let plain = cluster.bootstrap_of(id);
+        let controller = cluster.controller_of(id);
         let listeners = format!("PLAINTEXT://{plain},CONTROLLER://{controller},ADMIN://{address}");
         cluster.configure(id, "listeners", &listeners);
         add_super_users(&mut cluster, id, &["admin"]);

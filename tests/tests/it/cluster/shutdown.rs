@@ -24,7 +24,8 @@ fn connect(address: &str) -> Client {
 }
 
 fn heartbeat_error(client: &mut Client) -> i16 {
-    let (group_id, member_id) = (GROUP.into(), "member".into());
+    let group_id = GROUP.into();
+    let member_id = "member".into();
     client.call(4, &heartbeat::Request { group_id, member_id, ..Default::default() }).error_code
 }
 

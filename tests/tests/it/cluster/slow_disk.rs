@@ -56,7 +56,8 @@ impl SlowCluster {
 
     /// Runs `scenario`, and asserts that it causes no election and that no disk is declared hung.
     fn assert_stable(mut self, scenario: impl FnOnce(&mut Self)) {
-        let (before, start) = (epochs(&self.cluster), Instant::now());
+        let before = epochs(&self.cluster);
+        let start = Instant::now();
         scenario(&mut self);
         self.limit(DiskLimits::default());
         print_longest_stall(self.clients, start);

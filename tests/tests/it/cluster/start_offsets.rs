@@ -126,7 +126,8 @@ fn a_replica_without_a_middle_segment_is_repaired() {
     cluster.wait_until_healthy();
     fill(&cluster, "gap", &NODES);
     let expected = read_all(&cluster.bootstrap(), "gap");
-    let (dir, name) = (cluster.data_of(2).join("gap-0"), format!("{:020}.log", 1));
+    let dir = cluster.data_of(2).join("gap-0");
+    let name = format!("{:020}.log", 1);
     wait_until("the segment has a checksum", || {
         fs::read_to_string(dir.join("barnabas-sealed")).ok().filter(|text| text.contains(&name))
     });

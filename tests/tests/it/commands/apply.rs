@@ -39,8 +39,10 @@ fn documented_example() -> String {
 fn export_round_trips_and_check_detects_manual_changes() {
     let node = || ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let nodes = [node(), node()];
-    let (first, second) = (nodes[0].start(), nodes[1].start());
-    let (source, copy) = (first.bootstrap(), second.bootstrap());
+    let first = nodes[0].start();
+    let second = nodes[1].start();
+    let source = first.bootstrap();
+    let copy = second.bootstrap();
     // The anonymous user of this test loses access to a topic that has ACLs only for others.
     let own_acl =
         "acls:\n  - {principal: ANONYMOUS, resource: topic, name: '*', operations: [All]}\n";

@@ -43,7 +43,8 @@ fn names_a_principal_that_hides_behind_many_client_ids() {
     let connect = |user| Client::connect_as(&secured.access(user), bootstrap);
     let _ = create_topic(&mut connect("admin"), "orders", 1, &[]);
 
-    let (mut heavy, value) = (connect("admin"), "x".repeat(1000));
+    let mut heavy = connect("admin");
+    let value = "x".repeat(1000);
     for number in 0..300 {
         // Half of the IDs share one connection.
         if number > 150 {

@@ -47,7 +47,8 @@ fn enter_password(args: &str, password: &str) -> String {
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).env("SHELL", "/bin/sh");
     let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut keyboard, mut screen) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+    let mut keyboard = child.stdin.take().unwrap();
+    let mut screen = child.stdout.take().unwrap();
     let mut shown = String::new();
     while !(shown.contains("Password for") && shown.ends_with(": ")) {
         let mut byte = [0];
@@ -66,7 +67,8 @@ fn authenticates_over_tls_with_options_files_and_profiles() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let node = secured.node();
     let broker = node.start();
-    let (operator, address) = (Operator::new(), broker.bootstrap());
+    let operator = Operator::new();
+    let address = broker.bootstrap();
     let ca = secured.authority().pem().display().to_string();
     let tls = format!("-b {address} --tls-ca {ca}");
 
@@ -155,7 +157,8 @@ fn selects_scram_but_never_plain_without_tls() {
     let secured = Secured::new("SASL_PLAINTEXT");
     let node = secured.node();
     let broker = node.start();
-    let (operator, address) = (Operator::new(), broker.bootstrap());
+    let operator = Operator::new();
+    let address = broker.bootstrap();
     let admin = format!("-b {address} --user admin --sasl-password admin-secret");
     operator.assert_fails(&format!("topic list {admin}"), &["only with --sasl-mechanism PLAIN"]);
     operator.assert_fails(&format!("topic list {admin} --tls"), &["does not use TLS"]);
@@ -181,7 +184,8 @@ fn presents_a_client_certificate() {
     let secured = Secured::new("SSL");
     let node = secured.node();
     let broker = node.start();
-    let (operator, ca) = (Operator::new(), secured.authority());
+    let operator = Operator::new();
+    let ca = secured.authority();
     let list = format!("topic list -b {} --tls-ca {}", broker.bootstrap(), ca.pem().display());
     operator.assert_fails(&list, &["--tls-cert FILE"]);
     let certificate = ca.certificate("admin").pem();

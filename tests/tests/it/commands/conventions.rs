@@ -147,7 +147,8 @@ fn commands_of_other_tools_fail_with_a_hint() {
 fn check_colour(address: &str) {
     let forced = ("CLICOLOR_FORCE", "1");
     let list = format!("acl list -b {address}");
-    let (plain, coloured) = (run(&list, "", &[]).ok(), run(&list, "", &[forced]).ok());
+    let plain = run(&list, "", &[]).ok();
+    let coloured = run(&list, "", &[forced]).ok();
     assert!(coloured.contains("\x1b[32myes\x1b[0m"), "{coloured:?}");
     // Styles must not affect the alignment.
     let styles = ["\x1b[1m", "\x1b[32m", "\x1b[0m"];

@@ -118,7 +118,8 @@ fn storage_file(node: &Node) -> PathBuf {
 
 /// Expands the placeholders in [`CALLS`] for `node`.
 fn calls(node: &Node) -> Vec<Vec<String>> {
-    let (bootstrap, file) = (node.bootstrap(), storage_file(node));
+    let bootstrap = node.bootstrap();
+    let file = storage_file(node);
     let read = |call: &&str| {
         let call = call.trim_start_matches(['~', '?', ' ']);
         let (line, input) = call.split_once(" <<< ").unwrap_or((call, ""));

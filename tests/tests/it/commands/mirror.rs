@@ -34,7 +34,8 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     let sources = Sources::default();
     let (source, destination) = nodes(&sources);
     let _brokers = (source.start(), destination.start());
-    let (old, new) = (&source.bootstrap(), &destination.bootstrap());
+    let old = &source.bootstrap();
+    let new = &destination.bootstrap();
     let cli = |args: &str| run_cli(new, args);
     let _ = run_cli(old, "topic create orders --partitions 1").ok();
     let _ = produce(old, &[], "1\n2\n3\n").ok();
@@ -93,7 +94,8 @@ fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
     let sources = Sources::default();
     let (source, destination) = nodes(&sources);
     let _brokers = (source.start(), destination.start());
-    let (old, new) = (&source.bootstrap(), &destination.bootstrap());
+    let old = &source.bootstrap();
+    let new = &destination.bootstrap();
     let cli = |args: &str| run_cli(new, args);
     let _ = run_cli(old, "topic create orders taken --partitions 1").ok();
     let _ = cli("topic create taken").ok();
@@ -114,10 +116,12 @@ fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
 #[test]
 #[ignore = "needs Chromium and Python; run ./test full"]
 fn console_shows_a_mirror_and_the_loss_of_its_source() {
-    let (sources, http) = (Sources::default(), format!("127.0.0.1:{}", free_port()));
+    let sources = Sources::default();
+    let http = format!("127.0.0.1:{}", free_port());
     let (source, destination) = nodes(&sources);
     let destination = destination.with("barnabas.http.listeners", &format!("http://{http}"));
-    let (old, new) = (source.start(), destination.start());
+    let old = source.start();
+    let new = destination.start();
     let _ = run_cli(&old.bootstrap(), "topic create orders").ok();
     let _ = run_cli(&new.bootstrap(), "mirror create kafka").ok();
 

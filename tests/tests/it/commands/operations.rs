@@ -185,7 +185,8 @@ fn creates_renews_and_revokes_a_delegation_token() {
     let json_as =
         |user, args: &str| serde_json::from_str::<Value>(&run_as(user, args).ok()).unwrap();
     let token = json_as("alice", "create --renewer bob --max-lifetime 2h");
-    let (id, hmac) = (token["id"].as_str().unwrap(), token["hmac"].as_str().unwrap());
+    let id = token["id"].as_str().unwrap();
+    let hmac = token["hmac"].as_str().unwrap();
     let time = |token: &Value, field: &str| token[field].as_i64().unwrap();
     assert_eq!(time(&token, "renewable_until_ms") - time(&token, "issued_ms"), 7_200_000);
     let with_token = || {

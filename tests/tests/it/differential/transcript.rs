@@ -26,8 +26,8 @@ fn directory() -> PathBuf {
 pub(crate) fn assert_matches_kafka(ours: &str, run_on_kafka: impl FnOnce() -> String) {
     thread_local!(static COMPARED: Cell<bool> = const { Cell::new(false) });
     assert!(!COMPARED.replace(true), "a test can have only one transcript: split this test");
-    let (ours, run_on_kafka) =
-        (&*without_absent_tags(ours), || without_absent_tags(&run_on_kafka()));
+    let ours = &*without_absent_tags(ours);
+    let run_on_kafka = || without_absent_tags(&run_on_kafka());
     let test = std::thread::current().name().expect("called on the test's own thread").to_owned();
     if test.contains("ecosystem::") {
         return assert_same(("Barnabas", ours), ("Kafka", &run_on_kafka()), "");
@@ -67,7 +67,8 @@ pub(crate) fn assert_same(left: (&str, &str), right: (&str, &str), fix: &str) {
     }
     let diff = similar::TextDiff::from_lines(left.1, right.1);
     let mut shown = format!("{} (-) and {} (+) differ:\n", left.0, right.0);
-    let (mut heading, mut count) = (String::new(), 0);
+    let mut heading = String::new();
+    let mut count = 0;
     for change in diff.iter_all_changes() {
         let line = change.value();
         if !line.starts_with([' ', '}', ']', ')']) && line.contains(": ") {

@@ -9,7 +9,8 @@ use tests::tool::output_of;
 #[ignore = "run ./test ecosystem"]
 fn avro_compatibility_matches_java_on_generated_pairs() {
     let output = output_of(java(&avro_jars(), "AvroPairs.java").arg("5000"), "").ok();
-    let (mut compatible_changes, mut incompatible_changes) = (0, 0);
+    let mut compatible_changes = 0;
+    let mut incompatible_changes = 0;
     for line in output.lines() {
         let columns: Vec<_> = line.split('\t').collect();
         let [reader, writer] = [columns[0], columns[1]].map(|text| {

@@ -27,8 +27,10 @@ fn assert_generated_by(program: &str, golden: &str) {
         .expect("java is installed");
     assert!(status.success());
     let golden = workspace().join(golden);
-    let (generated, golden) = (std::fs::read_to_string(generated), std::fs::read_to_string(golden));
-    let (generated, golden) = (generated.unwrap(), golden.unwrap());
+    let generated = std::fs::read_to_string(generated);
+    let golden = std::fs::read_to_string(golden);
+    let generated = generated.unwrap();
+    let golden = golden.unwrap();
     let differing =
         generated.lines().zip(golden.lines()).find(|(generated, golden)| generated != golden);
     assert_eq!(differing, None, "see tests/java/{program} for how to regenerate the file");

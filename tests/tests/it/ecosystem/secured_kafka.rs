@@ -8,7 +8,8 @@ use tests::tool::{kcat, run_kcat};
 
 /// Checks that Java, librdkafka and the protocol client work as admin, and that a user without ACLs is denied.
 fn check_access(secured: &Secured, kafka: &Kafka) {
-    let (bootstrap, admin) = (kafka.bootstrap(), secured.admin());
+    let bootstrap = kafka.bootstrap();
+    let admin = secured.admin();
     let _ = admin.run("kafka-topics", &bootstrap, "--create --topic letters").ok();
     let _ = kcat(&bootstrap, &format!("{} -P -t letters", admin.kcat()), "one\n");
     let read = format!("{} -C -t letters -e -o beginning", secured.access("alice").kcat());

@@ -66,7 +66,8 @@ fn sync_large_group(bootstrap: &str, group: &str) -> i16 {
 fn a_large_group_follows_the_size_limit_of_each_level() {
     let too_large = ErrorCode::UnknownServerError.code();
     let node = node();
-    let (mut broker, bootstrap) = (node.start(), node.bootstrap());
+    let mut broker = node.start();
+    let bootstrap = node.bootstrap();
     let client = &mut connect(&bootstrap);
     assert_eq!(sync_large_group(&bootstrap, "default"), too_large);
     let levels = [

@@ -15,7 +15,8 @@ use super::produce;
 #[test]
 fn followers_open_as_many_connections_as_configured() {
     const METRIC: &str = "kafka_server_socket_server_metrics_connection_count{";
-    let (mut cluster, http) = (Cluster::new(&[]), format!("127.0.0.1:{}", free_port()));
+    let mut cluster = Cluster::new(&[]);
+    let http = format!("127.0.0.1:{}", free_port());
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     let client = &mut Client::connect(&cluster.bootstrap_of(1));

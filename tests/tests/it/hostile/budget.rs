@@ -130,7 +130,8 @@ impl Target {
 
     /// Checks the peak since the last reset. Returns the growth in MiB.
     fn assert_within(&mut self, margin_mib: usize, attack: &str) -> usize {
-        let (peak, limit) = (self.peak_mib(), BUDGET_MIB + margin_mib);
+        let peak = self.peak_mib();
+        let limit = BUDGET_MIB + margin_mib;
         let grown = peak.saturating_sub(self.before_mib);
         assert!(grown <= limit, "the broker grew by {grown} MiB: {attack}");
         assert!(
@@ -215,7 +216,8 @@ fn every_api_stays_within_the_budget() {
     let mut target = Target::start();
     let elements = rounds(SHORT_FORM_ELEMENTS, 60_000);
     for api in APIS {
-        let (oldest, newest) = (*api.versions.start(), *api.versions.end());
+        let oldest = *api.versions.start();
+        let newest = *api.versions.end();
         let mut runs = vec![(ATTACKER, newest), (ATTACKER, oldest), (UNPRIVILEGED, newest)];
         target.attacked = target.broker.bootstrap();
         if api.serves == Serves::Quorum {

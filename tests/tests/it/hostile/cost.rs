@@ -117,7 +117,8 @@ fn produced(topic: &str, partitions: i32, records: &bytes::Bytes) -> Vec<u8> {
 
 /// Pipelines `requests`, and counts the responses to another client until the last of them completes.
 fn count_responses_during(broker: &Barnabas, requests: &[Vec<u8>]) -> usize {
-    let (is_sent, is_done) = (AtomicBool::new(false), AtomicBool::new(false));
+    let is_sent = AtomicBool::new(false);
+    let is_done = AtomicBool::new(false);
     let mut attacker = connect(broker);
     let mut writer = attacker.try_clone().expect("a descriptor is free");
     let mut other = connect(broker);

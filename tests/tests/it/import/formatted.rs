@@ -88,7 +88,8 @@ fn imports_a_standalone_controller() {
 fn formatted_cluster_keeps_its_scram_users() {
     let scram = "SCRAM-SHA-256=[name=alice,password=secret]";
     let formatted = NODES.map(|id| {
-        let (node, voters) = (id.to_string(), format!("{id}@{{quorum}}"));
+        let node = id.to_string();
+        let voters = format!("{id}@{{quorum}}");
         let properties = [("node.id", &*node), ("controller.quorum.voters", &voters)];
         StoppedKafka::formatted(&["--add-scram", scram], &properties)
     });

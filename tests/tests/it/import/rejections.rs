@@ -159,7 +159,8 @@ fn lists_all_unsupported_metadata() {
 fn append(kafka: &Path, records: &[(MetadataRecord, i16)]) {
     let log = kafka.join("data/__cluster_metadata-0/00000000000000000000.log");
     let mut bytes = fs::read(&log).expect("the metadata log");
-    let (mut position, mut end) = (0, 0);
+    let mut position = 0;
+    let mut end = 0;
     while position < bytes.len() {
         let header = BatchHeader::read(&bytes[position..]).expect("a batch");
         end = header.next_offset();

@@ -181,7 +181,8 @@ fn a_failback_discards_only_the_confirmed_records_of_a_running_producer() {
     let mut client = pair.source.client();
     // The pauses grow, so that the writes hit different steps of the attempts until one succeeds.
     let producer = std::thread::spawn(move || {
-        let (mut end, mut pause) = (11, Duration::from_millis(2));
+        let mut end = 11;
+        let mut pause = Duration::from_millis(2);
         loop {
             let records = [(now_ms(), vec![0])];
             let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);

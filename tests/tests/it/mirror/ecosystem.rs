@@ -35,7 +35,8 @@ fn mirroring_cluster(sources: &Sources, source: &str) -> (Cluster, Mirror) {
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn all_replicas_are_identical_after_leaders_are_killed_in_both_clusters() {
-    let (sources, mut source) = (Sources::default(), Cluster::start(&[]));
+    let sources = Sources::default();
+    let mut source = Cluster::start(&[]);
     source.wait_until_healthy();
     let from = source.bootstrap();
     let _ = run_cli(&from, "topic create orders empty").ok();
@@ -89,10 +90,11 @@ fn followers_stay_in_sync_while_the_epoch_of_the_source_grows() {
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn an_unclean_election_on_the_source_fails_the_topic() {
-    let (sources, mut source) =
-        (Sources::default(), Cluster::start(&[("min.insync.replicas", "1")]));
+    let sources = Sources::default();
+    let mut source = Cluster::start(&[("min.insync.replicas", "1")]);
     source.wait_until_healthy();
-    let (from, destination) = (source.bootstrap(), Site::start(Node::new(), &sources));
+    let from = source.bootstrap();
+    let destination = Site::start(Node::new(), &sources);
     let _ = run_cli(&from, "topic create orders --replica-assignment 1:2").ok();
     sources.set(MIRROR, &from, &[]);
     let mirror = Mirror::new(MIRROR, &destination.address);
@@ -202,7 +204,8 @@ fn each_scheduled_record_is_delivered_once_across_a_promotion() {
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn a_share_group_moves_between_clusters_whose_coordinators_fail() {
-    let (sources, source) = (Sources::default(), Cluster::start(&[]));
+    let sources = Sources::default();
+    let source = Cluster::start(&[]);
     source.wait_until_healthy();
     let from = source.bootstrap();
     let _ = run_cli(&from, "topic create orders --partitions 6").ok();

@@ -220,7 +220,8 @@ fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
 fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
     let offsets =
         [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
-    let (sources, mut source) = (Sources::default(), Cluster::start(&offsets));
+    let sources = Sources::default();
+    let mut source = Cluster::start(&offsets);
     source.wait_until_healthy();
     let from = source.bootstrap();
     let _ = run_cli(&from, "topic create orders --partitions 1").ok();
@@ -266,7 +267,8 @@ fn an_offline_coordinator_blocks_the_commands_that_need_all_groups() {
 #[test]
 #[ignore = "needs ten seconds; run ./test full"]
 fn a_fence_covers_a_replica_that_was_offline() {
-    let (sources, mut source) = (Sources::default(), Cluster::start(&[]));
+    let sources = Sources::default();
+    let mut source = Cluster::start(&[]);
     source.wait_until_healthy();
     let from = source.bootstrap();
     let _ = run_cli(&from, "topic create orders --partitions 1").ok();
@@ -337,7 +339,8 @@ fn a_late_fence_of_a_killed_broker_is_lifted_after_a_cancellation() {
     let (mut pair, proxy) = pair_with_proxy(ApiKey::IncrementalAlterConfigs);
     pair.mirror.run("promote --idle 1h --yes --no-wait");
     let mut producer = begin(&pair.source, ("orders", &[0]));
-    let (requests, mirror) = (proxy.hold_requests(), pair.mirror.clone());
+    let requests = proxy.hold_requests();
+    let mirror = pair.mirror.clone();
     let command = thread::spawn(move || mirror.run("promote --idle 0s --yes --no-wait"));
     // The first request only validates the fence.
     drop(requests.recv().unwrap());

@@ -12,8 +12,10 @@ use super::{Pair, assert_contains};
 
 #[test]
 fn a_mirrored_registry_is_read_only_and_a_failover_reuses_no_id() {
-    let (mut source, mut destination) = (Node::new(), Node::new());
-    let (old, new) = (Registry::on(&mut source), Registry::on(&mut destination));
+    let mut source = Node::new();
+    let mut destination = Node::new();
+    let old = Registry::on(&mut source);
+    let new = Registry::on(&mut destination);
     let bootstrap = destination.bootstrap();
     let mut pair = Pair::of(source, destination);
     let copied = old.register("orders-value", &avro_record("copied"));
@@ -38,8 +40,10 @@ fn a_mirrored_registry_is_read_only_and_a_failover_reuses_no_id() {
 
 #[test]
 fn a_return_succeeds_only_if_the_old_registry_has_the_new_schemas() {
-    let (mut source, mut destination) = (Node::new(), Node::new());
-    let (old, new) = (Registry::on(&mut source), Registry::on(&mut destination));
+    let mut source = Node::new();
+    let mut destination = Node::new();
+    let old = Registry::on(&mut source);
+    let new = Registry::on(&mut destination);
     let pair = Pair::of(source, destination);
     old.register("orders-value", &avro_record("copied"));
     pair.source.run("topic create orders");
@@ -62,7 +66,8 @@ fn a_return_succeeds_only_if_the_old_registry_has_the_new_schemas() {
     let import = |subject: &str, field: &str, id: i32| {
         let _ = old.put(&format!("/mode/{subject}"), &json!({"mode": "IMPORT"})).ok();
         let mut body = avro_record(field);
-        (body["id"], body["version"]) = (json!(id), json!(1));
+        body["id"] = json!(id);
+        body["version"] = json!(1);
         assert_eq!(old.register(subject, &body), id);
     };
     import("new-value", "new", id);
@@ -75,8 +80,10 @@ fn a_return_succeeds_only_if_the_old_registry_has_the_new_schemas() {
 
 #[test]
 fn a_return_that_includes_the_schemas_topic_needs_no_confirmation() {
-    let (mut source, mut destination) = (Node::new(), Node::new());
-    let (old, new) = (Registry::on(&mut source), Registry::on(&mut destination));
+    let mut source = Node::new();
+    let mut destination = Node::new();
+    let old = Registry::on(&mut source);
+    let new = Registry::on(&mut destination);
     let pair = Pair::of(source, destination);
     old.register("orders-value", &avro_record("copied"));
     pair.source.run("topic create orders");

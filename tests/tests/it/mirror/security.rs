@@ -31,7 +31,8 @@ fn secured_pair(secured: &Secured) -> Pair {
 #[test]
 fn a_read_only_user_suffices_and_its_password_rotates_without_leaking() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
-    let (mut pair, admin) = (secured_pair(&secured), secured.admin());
+    let mut pair = secured_pair(&secured);
+    let admin = secured.admin();
     let log_in = |pair: &Pair, password: &str| {
         let access = secured.access("copier").with_mechanism("SCRAM-SHA-512");
         pair.sources.set(MIRROR, &pair.source.address, &access.with_password(password).java());
@@ -88,7 +89,8 @@ fn any_file_contains(path: &Path, text: &str) -> bool {
 #[test]
 fn acls_are_copied_only_on_request_and_local_ones_are_kept() {
     let secured = Secured::new("SSL").with_authorizer();
-    let (pair, admin) = (secured_pair(&secured), secured.admin());
+    let pair = secured_pair(&secured);
+    let admin = secured.admin();
     let Pair { source, destination, mirror, sources } = &pair;
     let acls = |site: &Site| -> BTreeSet<String> {
         let table = run_as(&admin, site, "acl list", "");
@@ -142,7 +144,8 @@ fn acls_are_copied_only_on_request_and_local_ones_are_kept() {
 #[test]
 fn a_topic_is_not_copied_before_its_acls() {
     let secured = Secured::new("SSL").with_authorizer();
-    let (pair, admin) = (secured_pair(&secured), secured.admin());
+    let pair = secured_pair(&secured);
+    let admin = secured.admin();
     let grant =
         |acl: &str| run_as(&admin, &pair.source, &format!("acl add --user CN=bob {acl}"), "");
     grant("--operation Read --operation DescribeConfigs --topic orders");
@@ -162,7 +165,8 @@ fn a_topic_is_not_copied_before_its_acls() {
 #[test]
 fn a_fence_without_its_permissions_is_refused_before_anything_changes() {
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
-    let (pair, admin) = (secured_pair(&secured), secured.admin());
+    let pair = secured_pair(&secured);
+    let admin = secured.admin();
     let grant = |acl: &str| run_as(&admin, &pair.source, &format!("acl add --user bob {acl}"), "");
     grant("--operation Describe --group * --cluster");
     grant("--operation Read --operation DescribeConfigs --topic orders --group *");

@@ -413,7 +413,8 @@ fn a_removed_tombstone_prevents_a_return_and_revives_no_key() {
 #[test]
 fn the_dry_run_of_a_return_names_missing_permissions() {
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
-    let (pair, admin) = (Pair::of(secured.node(), secured.node()), secured.admin());
+    let pair = Pair::of(secured.node(), secured.node());
+    let admin = secured.admin();
     let mirror = pair.mirror.clone().with_access(&admin);
     let run = |site: &Site, args: &str| {
         let mut command = Command::new(barnabas_binary());

@@ -87,13 +87,30 @@ fn header_cases(cases: &mut Vec<Case>) {
         |h| h.base_timestamp = -1,
         |h| h.base_timestamp = i64::MAX,
         |h| h.max_timestamp = 7,
-        |h| (h.producer_id, h.producer_epoch, h.base_sequence) = (3, 0, 0),
-        |h| (h.producer_id, h.producer_epoch, h.base_sequence) = (3, 0, -1),
-        |h| (h.producer_id, h.base_sequence) = (-7, -7),
+        |h| {
+            h.producer_id = 3;
+            h.producer_epoch = 0;
+            h.base_sequence = 0;
+        },
+        |h| {
+            h.producer_id = 3;
+            h.producer_epoch = 0;
+            h.base_sequence = -1;
+        },
+        |h| {
+            h.producer_id = -7;
+            h.base_sequence = -7;
+        },
         |h| h.records_count = 0,
         |h| h.records_count = -3,
-        |h| (h.records_count, h.last_offset_delta) = (11, 10),
-        |h| (h.records_count, h.last_offset_delta) = (13, 12),
+        |h| {
+            h.records_count = 11;
+            h.last_offset_delta = 10;
+        },
+        |h| {
+            h.records_count = 13;
+            h.last_offset_delta = 12;
+        },
     ];
     for rules in rules_to_try() {
         for kind in Compression::ALL {
@@ -124,8 +141,10 @@ fn with_offset_deltas(kind: Compression, deltas: &[i8]) -> Bytes {
     compress(kind, None, &records, &mut payload).unwrap();
     let count = deltas.len() as i32;
     let mut header = header_of(&good(kind));
-    (header.base_timestamp, header.max_timestamp) = (NOW_MS, NOW_MS);
-    (header.records_count, header.last_offset_delta) = (count, count - 1);
+    header.base_timestamp = NOW_MS;
+    header.max_timestamp = NOW_MS;
+    header.records_count = count;
+    header.last_offset_delta = count - 1;
     with_checksum(header, &payload)
 }
 
@@ -263,8 +282,10 @@ fn is_repaired_copy(ours: &Bytes, kafka: &Bytes) -> bool {
     const HEADER_BYTES: usize = 61;
     let has_trailing_bytes =
         kafka.len() > ours.len() && kafka[HEADER_BYTES..].starts_with(&ours[HEADER_BYTES..]);
-    let (ours, kafka) = (Batch::read(ours).unwrap(), Batch::read(kafka).unwrap());
-    let (ours, kafka) = (ours.view(), kafka.view());
+    let ours = Batch::read(ours).unwrap();
+    let kafka = Batch::read(kafka).unwrap();
+    let ours = ours.view();
+    let kafka = kafka.view();
     let header = BatchHeader {
         batch_length: ours.header().batch_length,
         crc: ours.header().crc,

@@ -54,7 +54,8 @@ pub(super) fn allow(user: &str, resource_type: i8, name: &str, operation: i8) ->
 }
 
 fn check_routes(registry: &Registry, topic: &str, subject: &str) {
-    let (admin, schema) = (registry.as_user("admin"), avro_record(topic));
+    let admin = registry.as_user("admin");
+    let schema = avro_record(topic);
     admin.register(subject, &avro_record("shared"));
     let registered = admin.try_register(subject, &schema).ok();
     for (method, route, allowed) in ROUTES {
@@ -85,7 +86,8 @@ fn each_route_needs_its_permission_on_every_node() {
     let mut client = Client::connect_as(&secured.admin(), &cluster.bootstrap_of(1));
     let response = client.call(3, &Request { creations });
     assert!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
-    let (level, mode) = (json!({"compatibility": "BACKWARD"}), json!({"mode": "READWRITE"}));
+    let level = json!({"compatibility": "BACKWARD"});
+    let mode = json!({"mode": "READWRITE"});
 
     for (registry, suffix) in registries.iter().zip(["-value", "-key", ""]) {
         let [alice, bob] = ["alice", "bob"].map(|user| registry.as_user(user));

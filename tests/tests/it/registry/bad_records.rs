@@ -91,7 +91,8 @@ fn filters_compare_by_type_and_find_undecodable_records() {
 #[test]
 fn skip_passes_exactly_one_record_and_only_once() {
     let (_node, broker, _, address) = start_with_console();
-    let (bootstrap, client) = (broker.bootstrap(), &mut Client::connect(&broker.bootstrap()));
+    let bootstrap = broker.bootstrap();
+    let client = &mut Client::connect(&broker.bootstrap());
     create_topic(client, "orders", 1, &[]);
     // Offset 0 is aborted, and offset 1 is its marker.
     let mut payer = Producer::start(client, "payer");
@@ -207,7 +208,8 @@ fn dead_letters_return_to_their_partitions() {
     );
 
     let mut pointer = dead_letter("__dlq.errors.", ("small", 0), "");
-    (pointer["key"], pointer["value"]) = (Value::Null, Value::Null);
+    pointer["key"] = Value::Null;
+    pointer["value"] = Value::Null;
     import(&broker, "forged", &[pointer, dead_letter("__dlq.errors.", ("x\nTO TOPIC", 0), "v")]);
     let leak = cli("topic resend forged --offsets 0:0 --to orders --yes");
     assert!(!leak.success && leak.stdout.contains("only return to topic small"), "{}", leak.stdout);
@@ -230,7 +232,8 @@ fn forged_dead_letters_reach_no_topic_that_the_operator_has_not_named() {
     produce(client, "payments", &["paid"]);
     // A dead letter without a copy would repeat the payment.
     let mut pointer = dead_letter("__dlq.errors.", ("payments", 0), "");
-    (pointer["key"], pointer["value"]) = (Value::Null, Value::Null);
+    pointer["key"] = Value::Null;
+    pointer["value"] = Value::Null;
     let forged = dead_letter("__dlq.errors.", ("payments", 0), "forged");
     import(
         &broker,
@@ -255,7 +258,8 @@ fn forged_dead_letters_reach_no_topic_that_the_operator_has_not_named() {
 #[test]
 fn a_dead_letter_without_a_copy_is_read_from_its_topic() {
     let (_node, broker, _, _) = start_with_console();
-    let (bootstrap, client) = (broker.bootstrap(), &mut Client::connect(&broker.bootstrap()));
+    let bootstrap = broker.bootstrap();
+    let client = &mut Client::connect(&broker.bootstrap());
     create_topic(client, "jobs", 1, &[]);
     let dlq = [("errors.deadletterqueue.group.enable", "true"), ("cleanup.policy", "compact")];
     create_topic(client, "dlq.jobs", 1, &dlq);

@@ -28,7 +28,8 @@ fn start_with(properties: &[(&str, &str)]) -> (Cluster, [Registry; 3]) {
 fn a_write_on_one_node_is_visible_on_another_at_once() {
     let (_cluster, registries) = start();
     for round in 0..rounds(120, 10_000) {
-        let (writer, reader) = (&registries[round % 3], &registries[(round + 1) % 3]);
+        let writer = &registries[round % 3];
+        let reader = &registries[(round + 1) % 3];
         let id = writer.register("orders-value", &avro_record(&format!("field{round}")));
         // The first read makes the node catch up, so each round has only one.
         if round % 2 == 0 {
@@ -107,14 +108,16 @@ fn known_schemas_outlive_the_leader_and_an_unclean_election_skips_their_ids() {
 fn no_id_is_issued_twice_while_leaders_are_killed() {
     let (mut cluster, registries) = start();
     registries[0].register("first", &avro_record("first"));
-    let (next, mut issued) = (AtomicUsize::new(0), BTreeMap::new());
+    let next = AtomicUsize::new(0);
+    let mut issued = BTreeMap::new();
     let register_many = |registry: &Registry| -> Vec<(i32, String)> {
         let names = (0..30).map(|_| format!("n{}_", next.fetch_add(1, Ordering::Relaxed)));
         names.map(|name| (registry.register(&name, &avro_record(&name)), name)).collect()
     };
     for _ in 0..rounds(2, 20) {
         cluster.wait_until_healthy();
-        let (leader, before) = (cluster.leader(TOPIC, 0, -1), next.load(Ordering::Relaxed));
+        let leader = cluster.leader(TOPIC, 0, -1);
+        let before = next.load(Ordering::Relaxed);
         std::thread::scope(|scope| {
             let writers =
                 registries.each_ref().map(|registry| scope.spawn(move || register_many(registry)));

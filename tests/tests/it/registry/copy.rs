@@ -30,7 +30,8 @@ fn foreign_registry(subjects: Vec<(&'static str, Value)>, config: Value) -> Stri
             ["subjects", name, "versions", "1"] => {
                 let index = subjects.iter().position(|it| it.0 == name)?;
                 let mut version = subjects[index].1.clone();
-                (version["id"], version["version"]) = (json!(index + 1), json!(1));
+                version["id"] = json!(index + 1);
+                version["version"] = json!(1);
                 Some(version)
             }
             _ => None,

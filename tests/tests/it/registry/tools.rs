@@ -78,7 +78,8 @@ fn the_cli_encodes_a_decimal_number_without_rounding() {
 
 #[test]
 fn a_repeated_copy_keeps_ids_references_deletions_and_levels() {
-    let ((_old_node, _old_broker, old), (_node, broker, new)) = (start(), start());
+    let (_old_node, _old_broker, old) = start();
+    let (_node, broker, new) = start();
     old.register("z.proto", &proto3("message Z {}"));
     old.register("a", &referring(proto3("import \"z.proto\"; message A { Z z = 1; }"), "z.proto"));
     old.register(":.test:b", &avro_record("first"));
@@ -109,7 +110,8 @@ fn a_repeated_copy_keeps_ids_references_deletions_and_levels() {
 
 #[test]
 fn a_copy_keeps_read_only_subjects_and_changes_no_other_subject() {
-    let ((_old_node, _old_broker, old), (_node, broker, new)) = (start(), start());
+    let (_old_node, _old_broker, old) = start();
+    let (_node, broker, new) = start();
     let copy = || run(&broker, &format!("schema copy --from {}", old.url()), "").ok();
     let level = |path: &str| new.get(path).ok()["compatibilityLevel"].clone();
     old.register("copied", &avro_record("first"));
@@ -201,7 +203,8 @@ fn doctor_reports_a_topic_that_would_lose_schemas() {
     let _ = run(&broker, "topic create _schemas --partitions 2", "").ok();
     broker.stop();
     let _ = Registry::on(&mut node);
-    let (broker, doctor) = (node.start(), Doctor::at(&node.bootstrap()));
+    let broker = node.start();
+    let doctor = Doctor::at(&node.bootstrap());
     let partitioned = doctor.find("Disable the registry, and delete the topic or recreate it");
 
     broker.stop();

@@ -42,7 +42,8 @@ fn assert_rejects_writes(registry: &Registry, reason: &str) {
 fn the_topic_cannot_be_deleted_truncated_or_extended() {
     let (node, _broker, registry) = start();
     registry.register("orders-value", &avro_record("name"));
-    let (mut client, timeout_ms) = (Client::connect(&node.bootstrap()), 30_000);
+    let mut client = Client::connect(&node.bootstrap());
+    let timeout_ms = 30_000;
 
     let topic_names = vec![TOPIC.into()];
     let request = delete_topics::Request { topic_names, timeout_ms, ..Default::default() };

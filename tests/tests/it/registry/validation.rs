@@ -95,7 +95,8 @@ fn modes_ignore_reject_or_count_invalid_data() {
     {
         create_topic(client, mode, 1, &[VALUES, ("barnabas.schema.validation.mode", mode)]);
         let id = registry.register(&format!("{mode}-value"), &avro_record("a"));
-        let (valid, truncated) = (framed(id, ORDER), framed(id, &ORDER[..1]));
+        let valid = framed(id, ORDER);
+        let truncated = framed(id, &ORDER[..1]);
         assert_eq!(
             produce(client, mode, batch(Compression::None, &[&valid, &truncated, &truncated])),
             expected
@@ -171,8 +172,8 @@ fn a_schema_from_another_broker_is_valid_at_once() {
     let registries = Registry::on_cluster(&mut cluster);
     cluster.start_all();
     for (node, registry) in NODES.into_iter().zip(registries.iter().cycle().skip(1)) {
-        let (client, topic) =
-            (&mut Client::connect(&cluster.bootstrap_of(node)), format!("t{node}"));
+        let client = &mut Client::connect(&cluster.bootstrap_of(node));
+        let topic = format!("t{node}");
         create_topic_on(client, &topic, &[node]);
         configs::set(client, (TOPIC, &topic), &[VALUES, ("min.insync.replicas", "1")]);
         wait_until("the topic is validated", || produce(client, &topic, value(ORDER)).err());

@@ -208,7 +208,8 @@ fn backlog_larger_than_the_index_is_delivered_by_time_and_offset() {
     const RECORDS: usize = 3_000;
     let (mut fixture, mut topics) =
         Fixture::start(&[("barnabas.deliver.index.bytes", "65536")], &[]);
-    let (start_ms, mut rng) = (now_ms(), SeededRng::new(1));
+    let start_ms = now_ms();
+    let mut rng = SeededRng::new(1);
     // Half of the records are due at the same time. Every tenth record is cancelled.
     let time = |n: usize| match n % 2 {
         0 => HOUR_MS,
@@ -307,7 +308,8 @@ fn schedule_topics_form_neither_chains_nor_cycles() {
 #[test]
 fn records_wait_while_the_target_is_recreated_as_a_schedule_topic() {
     let (fixture, mut topics) = Fixture::start(&[], &[]);
-    let (client, bootstrap) = (&mut fixture.client(), &fixture.node.bootstrap());
+    let client = &mut fixture.client();
+    let bootstrap = &fixture.node.bootstrap();
     delete_target(client);
     create_topic(client, "last", 1, &[]);
     let configs = [("barnabas.deliver.to", "last"), ("barnabas.deliver.delay.ms", "0")];

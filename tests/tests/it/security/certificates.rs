@@ -102,7 +102,8 @@ fn serves_with_every_keystore_format() {
     let _running = node.start();
     for ((name, ..), address) in KEYSTORES.iter().zip(&addresses) {
         let ca = if *name == "ALONE" { "alone.crt" } else { "ca.pem" };
-        let (ca, own) = (path.join(ca), path.join("v1.pem"));
+        let ca = path.join(ca);
+        let own = path.join("v1.pem");
         let args = format!(
             "-X security.protocol=ssl -X ssl.ca.location={} -X ssl.certificate.location={own} \
              -X ssl.key.location={own} -L",
@@ -119,7 +120,8 @@ struct SecretVolume<'a>(&'a Path);
 
 impl SecretVolume<'_> {
     fn put(&self, version: &str, pem: &Path) -> PathBuf {
-        let (keystore, data) = (self.0.join("node.pem"), self.0.join("..data"));
+        let keystore = self.0.join("node.pem");
+        let data = self.0.join("..data");
         fs::create_dir(self.0.join(version)).unwrap();
         fs::copy(pem, self.0.join(version).join("node.pem")).unwrap();
         if !data.exists() {
@@ -159,8 +161,10 @@ fn certificates_are_renewed_under_load_without_a_failed_request() {
     let keystore = volume.put("1", &pem);
     let broker =
         secured.node().with("ssl.keystore.location", &keystore.display().to_string()).start();
-    let (address, admin) = (broker.bootstrap(), secured.admin());
-    let (request, renewed) = (metadata::Request::default(), AtomicBool::new(false));
+    let address = broker.bootstrap();
+    let admin = secured.admin();
+    let request = metadata::Request::default();
+    let renewed = AtomicBool::new(false);
     let keep_requesting = |mut client: Client| {
         while !renewed.load(Ordering::Relaxed) {
             assert_eq!(client.call(12, &request).brokers.len(), 1);
@@ -223,7 +227,8 @@ fn a_running_listener_can_start_to_require_client_certificates() {
 #[test]
 #[ignore = "needs kcat and OpenSSL; run ./test full"]
 fn cluster_rotates_its_ca_while_running() {
-    let (secured, elsewhere) = (Secured::new("SSL"), tempfile::tempdir().unwrap());
+    let secured = Secured::new("SSL");
+    let elsewhere = tempfile::tempdir().unwrap();
     let new = TestCa::new(elsewhere.path());
     let read = |path: PathBuf| fs::read_to_string(path).unwrap();
     let put = |name: &str, content: &str| {
@@ -232,7 +237,8 @@ fn cluster_rotates_its_ca_while_running() {
         fs::rename(path.with_extension("new"), path).unwrap();
     };
     put("bob.pem", &read(new.issue("bob").pem()));
-    let (alice, bob) = (secured.access("alice"), secured.access("bob"));
+    let alice = secured.access("alice");
+    let bob = secured.access("bob");
     let mut cluster = secured.cluster();
     cluster.start_all();
     let addresses = NODES.map(|id| cluster.bootstrap_of(id));

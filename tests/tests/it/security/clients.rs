@@ -35,7 +35,8 @@ pub(super) fn create_alice(secured: &Secured, bootstrap: &str) {
 fn run_clients(secured: &Secured, bootstrap: &str) -> String {
     create_alice(secured, bootstrap);
     let Access { authority, login, .. } = secured.access("alice");
-    let (authority, login) = (authority.expect("TLS"), login.expect("SASL"));
+    let authority = authority.expect("TLS");
+    let login = login.expect("SASL");
     let run_client = |client: &str| {
         let mut command = Command::new(workspace().join("tests/clients/run"));
         command.env("KAFKA_CA", &authority).env("KAFKA_USER", &login.user);

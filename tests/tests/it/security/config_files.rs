@@ -13,7 +13,8 @@ fn a_keystore_must_be_a_small_regular_file() {
     let secured = Secured::new("SSL");
     let node = secured.node();
     let broker = node.start();
-    let (fifo, huge) = (node.scratch().join("fifo"), node.scratch().join("huge"));
+    let fifo = node.scratch().join("fifo");
+    let huge = node.scratch().join("huge");
     assert!(Command::new("mkfifo").arg(&fifo).status().unwrap().success());
     File::create(&huge).unwrap().set_len(64 << 20).unwrap();
     let client = secured.admin().file();

@@ -148,7 +148,8 @@ fn configuring_a_dead_letter_topic_needs_write_and_create_permission() {
     let broker = node.start();
     let admin = &mut Client::connect_as(&secured.admin(), &broker.bootstrap());
     let alice = &mut Client::connect_as(&secured.access("alice"), &broker.bootstrap());
-    let (allowed, denied) = (ErrorCode::None, ErrorCode::TopicAuthorizationFailed);
+    let allowed = ErrorCode::None;
+    let denied = ErrorCode::TopicAuthorizationFailed;
     grant(admin, "alice", Operation::AlterConfigs, Resource::Group("g"));
     let _ = create_topic(admin, "dlq.existing", 1, &[ENABLED]);
     assert_eq!(set_topic(alice, "dlq.existing"), denied);
@@ -194,7 +195,8 @@ fn single_sasl_node() -> Node {
 
 #[test]
 fn a_single_sasl_node_writes_dead_letter_records() {
-    let (node, secured) = (single_sasl_node(), Secured::new("SASL_PLAINTEXT"));
+    let node = single_sasl_node();
+    let secured = Secured::new("SASL_PLAINTEXT");
     let broker = node.start();
     let connect = || Client::connect_as(&secured.admin(), &node.bootstrap());
     let admin = &mut connect();
@@ -225,7 +227,8 @@ fn the_warning_explains_why_a_dead_letter_topic_cannot_be_created() {
 /// The other request that a node used to send to itself. Its failure made every open transaction look like it hangs.
 #[test]
 fn a_single_sasl_node_finds_the_transaction_that_blocks_a_group() {
-    let (node, secured) = (single_sasl_node(), Secured::new("SASL_PLAINTEXT"));
+    let node = single_sasl_node();
+    let secured = Secured::new("SASL_PLAINTEXT");
     let mut broker = node.start();
     let admin = &mut Client::connect_as(&secured.admin(), &node.bootstrap());
     let _ = create_topic(admin, "t", 1, &[]);

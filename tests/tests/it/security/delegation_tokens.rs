@@ -32,7 +32,8 @@ fn create_token(bootstrap: &str, secured: &Secured) -> (Access, String) {
     let created = tokens(bootstrap, &secured.access("alice"), args).ok();
     let row = created.lines().find(|line| line.contains("User:alice")).expect("a token");
     let mut columns = row.split_whitespace();
-    let (id, hmac) = (columns.next().expect("an id"), columns.next().expect("a secret"));
+    let id = columns.next().expect("an id");
+    let hmac = columns.next().expect("a secret");
     (secured.access("alice").with_token(id, hmac), hmac.to_owned())
 }
 

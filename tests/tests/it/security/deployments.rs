@@ -16,7 +16,8 @@ use tests::tool::output_of;
 #[ignore = "needs Java and OpenSSL; run ./test full"]
 fn public_deployment_templates_work_unchanged() {
     let secured = Secured::new("SASL_SSL");
-    let (authority, plain) = (secured.authority(), secured.admin());
+    let authority = secured.authority();
+    let plain = secured.admin();
     let node = authority.certificate("node");
     let stores = [
         ("%JKS%", node.jks()),
@@ -37,7 +38,8 @@ fn public_deployment_templates_work_unchanged() {
 
 /// Starts a node from `template`, and passes a record through a consumer group.
 fn check(template: &str, stores: &[(&str, PathBuf)], access: Option<&Access>) {
-    let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
+    let directory = tempfile::tempdir().unwrap();
+    let port = free_port();
     let mut properties = [include_str!("deployments/base.properties"), template]
         .concat()
         .replace("%CLIENT%", &port.to_string())

@@ -147,7 +147,8 @@ fn raw_tokens_of_both_key_versions_work_once_without_the_kdc() {
     const SERVICE: &str = "kafka/broker.test";
     let kdc = Kdc::start(&[SERVICE, "alice"], "1h");
     let node = with_kerberos(Node::new(), &kdc, SERVICE);
-    let (_broker, bootstrap) = (node.start(), node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = node.bootstrap();
     let old = kdc.ticket_cache("old", "alice", SERVICE);
     kdc.add_key(SERVICE);
     let new = kdc.ticket_cache("new", "alice", SERVICE);
@@ -223,7 +224,8 @@ fn config_problems(kdc: &Kdc, node: &Node, lines: &str, jvm_option: &str) -> Str
 fn unusable_configs_prevent_startup_and_fail_the_doctor() {
     const SERVICE: &str = "kafka/localhost";
     let kdc = Kdc::start(&[SERVICE], "1h");
-    let (jaas, option) = (kdc.jaas(SERVICE), kdc.jvm_option());
+    let jaas = kdc.jaas(SERVICE);
+    let option = kdc.jvm_option();
     let corrected = format!("{JAAS}={jaas}\n{RULES}=DEFAULT\n");
     for (key, value, expected) in [
         (JAAS, jaas.replace(SERVICE, "kafka/other"), "No key table entry found"),

@@ -241,7 +241,8 @@ fn run_matrix(bootstrap: &str, rows: &[ApiRow], oauth: Option<&str>) -> Vec<ApiR
 
 /// Returns the versions to send: all of them, or only the first and the last.
 fn versions(row: &ApiRow, all_versions: bool) -> Vec<i16> {
-    let (first, last) = (*row.versions.start(), *row.versions.end());
+    let first = *row.versions.start();
+    let last = *row.versions.end();
     let mut versions: Vec<i16> = row.versions.clone().rev().collect();
     versions.retain(|version| all_versions || [first, last].contains(version));
     versions

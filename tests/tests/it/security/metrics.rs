@@ -39,7 +39,8 @@ fn a_secured_node_serves_metrics_only_to_users_who_may_describe_the_cluster() {
         wait_until(probe, || (status(&get()) == "200").then_some(()));
     }
 
-    let (bootstrap, admin) = (broker.bootstrap(), secured.admin().file());
+    let bootstrap = broker.bootstrap();
+    let admin = secured.admin().file();
     let run =
         |args: &str| run_cli(&bootstrap, &format!("{args} --command-config {}", admin.display()));
     let _ = run("acl add --user prometheus --operation Describe --cluster").ok();
@@ -151,7 +152,8 @@ fn authentications_and_decisions_are_counted() {
         .with("barnabas.http.listeners", &format!("http://{address}"))
         .with("barnabas.http.metrics.public", "true");
     let broker = node.start();
-    let (bootstrap, alice) = (broker.bootstrap(), secured.access("alice"));
+    let bootstrap = broker.bootstrap();
+    let alice = secured.access("alice");
     let decided = |decision: &str| {
         let labels =
             "config=\"authorizer.class.name\",class=\"StandardAuthorizer\",role=\"broker\"";

@@ -135,7 +135,8 @@ fn server_tls(pem: &[u8]) -> Arc<rustls::ServerConfig> {
 
 /// Reads an HTTP request, including its form body.
 fn read_request(stream: &mut impl std::io::Read) -> Option<String> {
-    let (mut request, mut buffer) = (String::new(), [0; 4096]);
+    let mut request = String::new();
+    let mut buffer = [0; 4096];
     loop {
         let count = stream.read(&mut buffer).ok().filter(|count| *count > 0)?;
         request += &String::from_utf8_lossy(&buffer[..count]);

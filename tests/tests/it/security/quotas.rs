@@ -123,7 +123,8 @@ fn share_consumer_is_throttled() {
 #[test]
 fn fetch_quota_applies_across_connections() {
     compare_responses(|session| {
-        let (topic, name) = ("fetched-slowly", "consuming");
+        let topic = "fetched-slowly";
+        let name = "consuming";
         create_topic(&mut session.client, topic, 1, &[]);
         session.wait_for_metadata();
         // The third batch exceeds the quota by so much that it stays exhausted even on a slow machine.
@@ -158,7 +159,8 @@ fn fetch_quota_applies_across_connections() {
 /// Repeats `step` for `time` and ignores throttle times. Returns the bytes per second and the longest throttle time.
 fn measure(mut step: impl FnMut() -> (usize, i32), time: Duration) -> (f64, i32) {
     let start = Instant::now();
-    let (mut bytes, mut max_throttle_ms) = (0, 0);
+    let mut bytes = 0;
+    let mut max_throttle_ms = 0;
     while start.elapsed() < time {
         let (more, throttle_ms) = step();
         max_throttle_ms = max_throttle_ms.max(throttle_ms);
@@ -213,7 +215,8 @@ fn byte_rate_quotas_throttle_only_their_client() {
     let mut client = Client::connect(&bootstrap);
     create_topic(&mut client, "measured", 1, &[]);
     // Requests have a realistic size, because as in Kafka, a request that arrives early is still served.
-    let (bytes, short) = (10_000, Duration::from_secs(2));
+    let bytes = 10_000;
+    let short = Duration::from_secs(2);
     let alone = write(&bootstrap, "free", bytes, short).0;
     let slow = rounds(100, 1000) as f64 * 1000.0;
     // Measure whole windows: an idle client can burst ten seconds of quota, and again once that sample expires.

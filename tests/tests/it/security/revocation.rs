@@ -143,7 +143,8 @@ impl Fixture {
 
 fn plain_users(users: &[&str]) -> String {
     let users = users.iter().map(|user| format!(" user_{user}=\"{}\"", password(user)));
-    let (users, own) = (users.collect::<String>(), password("node"));
+    let users = users.collect::<String>();
+    let own = password("node");
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
     format!("{module} required username=\"node\" password=\"{own}\"{users};")
 }
@@ -174,7 +175,8 @@ fn a_waiting_share_fetch_acquires_nothing_after_its_user_is_deleted() {
 
 #[test]
 fn a_waiting_share_fetch_acquires_nothing_after_its_sasl_session_expires() {
-    let (short, quorum) = (format!("127.0.0.1:{}", free_port()), free_port());
+    let short = format!("127.0.0.1:{}", free_port());
+    let quorum = free_port();
     let mut fixture = Fixture::start(|node| {
         let main = node.bootstrap();
         let listeners =
@@ -276,7 +278,8 @@ fn join_request(group: &str, member_id: StrBytes) -> join_group::Request {
 /// Makes the admin the leader of a new group, and lets `alice` start a rebalance that waits for the leader. Returns the
 /// leader's next JoinGroup request.
 fn start_rebalance(fixture: &mut Fixture, alice: &mut Client, group: &str) -> join_group::Request {
-    let (admin, join) = (&mut fixture.admin, join_request(group, StrBytes::default()));
+    let admin = &mut fixture.admin;
+    let join = join_request(group, StrBytes::default());
     grant(admin, "alice", Operation::Read, Resource::Group(group));
     wait_for_coordinator(admin, GROUP_KEY_TYPE, group);
     let leader = eventually(|| {

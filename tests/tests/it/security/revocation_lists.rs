@@ -15,7 +15,8 @@ fn certificate_is_revoked_while_the_broker_runs() {
     let list = secured.authority().revoke(&[]).display().to_string();
     let node = secured.node().with("barnabas.ssl.crl.location", &list);
     let mut broker = node.start();
-    let (address, request) = (broker.bootstrap(), metadata::Request::default());
+    let address = broker.bootstrap();
+    let request = metadata::Request::default();
     let connects =
         |user: &str| call_once_as(Some(&secured.access(user)), &address, 12, &request).is_some();
     wait_until("alice connects", || connects("alice").then_some(()));

@@ -57,7 +57,8 @@ impl Setup {
     /// Starts the broker with the topic `t`, and connects as two principals.
     pub(super) fn start(&self, partitions: i32) -> (Barnabas, Client, Client) {
         let broker = self.node.start();
-        let (mut alice, bob) = (self.connect("alice"), self.connect("bob"));
+        let mut alice = self.connect("alice");
+        let bob = self.connect("bob");
         create_topic(&mut alice, "t", partitions, &[]);
         wait_for_coordinator(&mut alice, GROUP_KEY_TYPE, "any");
         retry_transient(|| alice.call(4, &list_groups::Request::default()).error_code);
@@ -248,7 +249,8 @@ fn classic_sync(
     joined: &join_group::Response,
     bytes: usize,
 ) -> i16 {
-    let (member_id, assignment) = (joined.member_id.clone(), vec![0; bytes].into());
+    let member_id = joined.member_id.clone();
+    let assignment = vec![0; bytes].into();
     let request = sync_group::Request {
         group_id: group.into(),
         generation_id: joined.generation_id,
@@ -260,7 +262,8 @@ fn classic_sync(
 }
 
 fn classic_leave(client: &mut Client, group: &str, member_id: &StrBytes) {
-    let (group_id, member_id) = (group.into(), member_id.clone());
+    let group_id = group.into();
+    let member_id = member_id.clone();
     let request = leave_group::Request { group_id, member_id, ..Default::default() };
     assert_eq!(client.call(2, &request).error_code, 0);
 }
@@ -352,7 +355,8 @@ fn streams_request(group: &str, source_topics: Vec<StrBytes>) -> streams_group_h
 
 fn streams_heartbeat(client: &mut Client, group: &str, member_epoch: i32) -> (i16, i32) {
     let mut request = streams_request(group, vec!["absent".into()]);
-    (request.member_epoch, request.rack_id) = (member_epoch, rack());
+    request.member_epoch = member_epoch;
+    request.rack_id = rack();
     request.topology.take_if(|_| member_epoch != 0);
     let response = client.call(1, &request);
     (response.error_code, response.member_epoch)

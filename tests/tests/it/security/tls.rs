@@ -22,7 +22,8 @@ fn records() -> String {
 fn java_and_librdkafka_read_what_the_other_has_written() {
     let secured = Secured::new("SSL");
     let broker = secured.node().start();
-    let (bootstrap, alice) = (broker.bootstrap(), secured.access("alice"));
+    let bootstrap = broker.bootstrap();
+    let alice = secured.access("alice");
     let records = records();
     let _ = kcat(&bootstrap, &format!("{}-P -t from-kcat", alice.kcat()), &records);
     let consumer = "--topic from-kcat --from-beginning --max-messages 4";

@@ -99,7 +99,8 @@ fn plain_accepts_stored_users_if_enabled() {
     assert!(plain_login(&bootstrap, "erin", "e").is_some());
     let mut admin = Client::connect_as(&secured.admin(), &bootstrap);
     let mut set_password = |password: &str| {
-        let (mut user, iterations) = (set("dave", 2, 4096), NonZeroU32::new(4096).unwrap());
+        let mut user = set("dave", 2, 4096);
+        let iterations = NonZeroU32::new(4096).unwrap();
         user.salted_password =
             ScramMechanism::Sha512.salted_password(password, &user.salt, iterations).into();
         let request =

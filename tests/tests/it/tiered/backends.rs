@@ -82,7 +82,8 @@ fn a_directory_fsyncs_each_object_and_its_directories() {
     let bucket = TestBucket::directory();
     let traces = tempfile::tempdir().unwrap();
     // Each thread gets its own trace file, and each write has its own thread.
-    let (output, calls) = (traces.path().join("thread"), "trace=fsync,/^rename");
+    let output = traces.path().join("thread");
+    let calls = "trace=fsync,/^rename";
     let strace =
         ["strace", "-D", "-ff", "-y", "--seccomp-bpf", "-e", calls, "-o", output.to_str().unwrap()];
     let node = tiered_node(&bucket).run_by(&strace);

@@ -63,7 +63,8 @@ fn assert_state(bootstrap: &str, model: &State) -> Vec<String> {
     let arguments = format!("-C -t {TOPIC} -e -o beginning -X fetch.wait.max.ms=10 -f %k|%s\\n");
     let mut undeleted = State::new();
     wait_until("a pass has no deleted key", || {
-        let (output, mut state) = (kcat(bootstrap, &arguments, ""), State::new());
+        let output = kcat(bootstrap, &arguments, "");
+        let mut state = State::new();
         let records = output.lines().map(|line| line.split_once('|').unwrap());
         for (key, value) in records.clone() {
             match value {
@@ -101,7 +102,8 @@ fn the_bucket_shrinks_and_deleted_keys_stay_deleted_across_leader_changes() {
         ("min.cleanable.dirty.ratio", "1"),
     ];
     configs::set(&mut client, (configs::TOPIC, TOPIC), &topic);
-    let (mut client, mut model) = (connect_to_leader(&cluster, PARTITION), State::new());
+    let mut client = connect_to_leader(&cluster, PARTITION);
+    let mut model = State::new();
     // The first commit covers the records from before tiering was enabled.
     for round in 0..10 {
         write(&mut client, &mut model, 0..KEYS, Some(round));

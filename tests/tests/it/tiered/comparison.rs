@@ -84,7 +84,8 @@ impl Scenario {
 
     /// Writes a plain batch and three transactions. The last one is aborted and spans four segments.
     fn write(&mut self) {
-        let (client, base_ms) = (&mut self.client, self.base_ms);
+        let client = &mut self.client;
+        let base_ms = self.base_ms;
         let batch = |number: i64| -> Vec<(i64, Vec<u8>)> {
             [2 * number, 2 * number + 1].map(|it| (base_ms + it * 7 % 29, vec![0; 150_000])).into()
         };

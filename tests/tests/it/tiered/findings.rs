@@ -105,9 +105,11 @@ fn deleting_the_other_marker_completes_one_of_two_simultaneous_claims() {
 #[test]
 fn the_remedies_for_a_previous_bucket_let_the_cluster_upload_again() {
     const URL: &str = "barnabas.tier.url";
-    let (first, second) = (TestBucket::directory(), TestBucket::directory());
+    let first = TestBucket::directory();
+    let second = TestBucket::directory();
     let mut node = tiered_node(&first).with(REDIRECT_KEY, "0");
-    let (broker, doctor) = (node.start(), Doctor::at(&node.bootstrap()));
+    let broker = node.start();
+    let doctor = Doctor::at(&node.bootstrap());
     wait_until("the first bucket has a backup", || first.keys("metadata/").pop());
     let broker = restart_with(broker, &mut node, URL, second.url());
     wait_until("the second bucket has a backup", || second.keys("metadata/").pop());

@@ -27,7 +27,8 @@ fn rejected_change(client: &mut Client, topic: &str, key: &str, value: &str) -> 
 #[test]
 fn tiering_is_disabled_and_enabled_again_without_a_gap() {
     const PARTITION: Partition<'static> = ("toggled", 0);
-    let (topic, bucket) = ((TOPIC, PARTITION.0), TestBucket::directory());
+    let topic = (TOPIC, PARTITION.0);
+    let bucket = TestBucket::directory();
     let node = tiered_node(&bucket);
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
@@ -73,7 +74,8 @@ fn tiering_is_disabled_and_enabled_again_without_a_gap() {
 fn another_cluster_does_not_use_the_bucket() {
     const PARTITION: Partition<'static> = ("local", 0);
     let bucket = TestBucket::directory();
-    let (first, second) = (tiered_node(&bucket), tiered_node(&bucket));
+    let first = tiered_node(&bucket);
+    let second = tiered_node(&bucket);
     let mut broker = first.start();
     let _ = broker.process().wait_for_line("this cluster owns the bucket");
     broker.kill();

@@ -36,7 +36,8 @@ fn start(bucket: &TestBucket, sources: &Sources, options: &str) -> (Site, Cluste
 
 #[test]
 fn local_copies_of_transactions_are_readable_after_an_election_without_the_bucket() {
-    let (bucket, sources) = (TestBucket::directory(), Sources::default());
+    let bucket = TestBucket::directory();
+    let sources = Sources::default();
     let (source, mut cluster) = start(&bucket, &sources, "--config segment.ms=1");
     let client = &mut source.client();
     let mut producer = Producer::start(client, "app");
@@ -59,7 +60,8 @@ fn local_copies_of_transactions_are_readable_after_an_election_without_the_bucke
 
 #[test]
 fn the_dry_run_of_a_resync_fails_if_records_to_discard_are_uploaded() {
-    let (bucket, sources) = (TestBucket::directory(), Sources::default());
+    let bucket = TestBucket::directory();
+    let sources = Sources::default();
     let (_source, cluster) = start(&bucket, &sources, "--config local.retention.ms=100");
     let mirror = Mirror::new(MIRROR, &cluster.bootstrap());
     mirror.run("failover --yes");
@@ -76,7 +78,8 @@ mod ecosystem {
     #[test]
     #[ignore = "run ./test ecosystem"]
     fn a_topic_that_is_mirrored_again_survives_the_collection_of_its_predecessor() {
-        let (bucket, sources) = (TestBucket::directory(), Sources::default());
+        let bucket = TestBucket::directory();
+        let sources = Sources::default();
         let (source, mut cluster) = start(&bucket, &sources, "--config local.retention.ms=100");
         let topic_id = |cluster: &Cluster| {
             let topic = cluster.metadata(1, Some("orders"))?.topics.pop()?;
@@ -109,7 +112,8 @@ mod ecosystem {
     #[ignore = "run ./test ecosystem"]
     fn a_history_of_five_times_the_disk_is_mirrored_through_a_bucket_outage() {
         const DISK_MIB: usize = 128;
-        let (bucket, disk) = (TestBucket::directory(), LoopDisk::new(DISK_MIB as u64));
+        let bucket = TestBucket::directory();
+        let disk = LoopDisk::new(DISK_MIB as u64);
         let pair = Pair::of(Node::new(), tiered_node(&bucket).on(&disk.path()));
         let Pair { source, destination, mirror, .. } = &pair;
         source.run("topic create orders");

@@ -28,7 +28,8 @@ fn tools_report_an_outage_and_a_corrupt_object() {
     let bucket = TestBucket::directory();
     let http = format!("127.0.0.1:{}", free_port());
     let node = tiered_node(&bucket).with("barnabas.http.listeners", &format!("http://{http}"));
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let client = &mut Client::connect(&bootstrap);
     create_tiered_topic(client, "orders", 1, &[]);
     produce(client, ORDERS, 0..100);
@@ -60,7 +61,8 @@ fn tools_report_an_outage_and_a_corrupt_object() {
 fn measures_the_time_lag_of_remote_records() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket);
-    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
     let client = &mut Client::connect(&bootstrap);
     create_tiered_topic(client, "orders", 1, &[]);
     let started = SystemTime::now();
@@ -126,7 +128,8 @@ fn check_verify(bootstrap: &str, bucket: &TestBucket) {
 fn commands_show_the_remote_size_and_confirm_its_deletion() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket);
-    let (_broker, bootstrap) = (node.start(), node.bootstrap());
+    let _broker = node.start();
+    let bootstrap = node.bootstrap();
     let cli = |args: &str| run_cli(&bootstrap, args);
     let client = &mut Client::connect(&bootstrap);
     create_tiered_topic(client, "orders", 1, &[]);

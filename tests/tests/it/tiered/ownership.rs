@@ -35,7 +35,8 @@ fn wait_for_retention(client: &mut Client, broker: i32, topic: &str) {
 fn a_cluster_started_from_an_old_copy_of_its_disks_leaves_the_bucket_unchanged() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket);
-    let (bootstrap, old_disk) = (node.bootstrap(), node.scratch().join("copy"));
+    let bootstrap = node.bootstrap();
+    let old_disk = node.scratch().join("copy");
     let broker = node.start();
     let client = &mut Client::connect(&bootstrap);
     create_tiered_topic(client, "orders", 1, &[]);
@@ -129,7 +130,8 @@ fn a_copy_of_a_quiet_node_neither_suspends_the_original_nor_deletes_its_records(
 
 #[test]
 fn a_replica_with_another_bucket_keeps_its_local_records() {
-    let (bucket, other) = (TestBucket::directory(), TestBucket::directory());
+    let bucket = TestBucket::directory();
+    let other = TestBucket::directory();
     let mut cluster = tiered_cluster(&bucket, &[("min.insync.replicas", "1")]);
     let leader = &mut Client::connect(&cluster.bootstrap_of(1));
     create_topic_on(leader, "orders", &[1, 2]);

@@ -116,7 +116,8 @@ fn transact(
 fn a_tiered_topic_responds_like_an_untiered_one() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket).with("transaction.state.log.num.partitions", "1");
-    let (broker, base_ms) = (node.start(), now_ms() + 600_000);
+    let broker = node.start();
+    let base_ms = now_ms() + 600_000;
     let mut client = Client::connect(&broker.bootstrap());
     let segments = ("segment.bytes", "1048576");
     let _ =
@@ -134,7 +135,8 @@ fn a_tiered_topic_responds_like_an_untiered_one() {
         transact(client, &mut producer, base_ms, batches, commits);
     }
     // The last transaction spans three uploaded segments, and its marker is in the local one.
-    let (end, local_start) = (29, 26);
+    let end = 29;
+    let local_start = 26;
     configs::set(client, (TOPIC, TWINS[0]), &[("local.retention.bytes", "200000")]);
     wait_until_only_remote(client, (TWINS[0], 0), local_start);
     for topic in TWINS {
@@ -214,7 +216,8 @@ fn an_outage_delays_remote_reads_only() {
 #[test]
 fn remote_reads_stay_within_the_cache_and_the_quota() {
     const QUOTA: &str = "remote.log.manager.fetch.max.bytes.per.second";
-    let (store, secured) = (SlowS3::start(Duration::ZERO, f64::INFINITY), Secured::new("SSL"));
+    let store = SlowS3::start(Duration::ZERO, f64::INFINITY);
+    let secured = Secured::new("SSL");
     let broker = with_properties(secured.node(), &store)
         .with("barnabas.tier.cache.bytes", "4194304")
         .start();
@@ -248,7 +251,8 @@ fn a_corrupt_or_missing_object_fails_only_its_own_range() {
     let node = tiered_node(&bucket).with("barnabas.http.listeners", &format!("http://{http}"));
     let mut broker = node.with("remote.fetch.max.wait.ms", "1").start();
     let client = &mut Client::connect(&broker.bootstrap());
-    let (partition, _) = (("orders", 0), create_tiered_topic(client, "orders", 1, &[]));
+    let partition = ("orders", 0);
+    let _ = create_tiered_topic(client, "orders", 1, &[]);
     let mut objects: Vec<String> = Vec::new();
     for first in [0, 10, 20] {
         produce(client, partition, first..first + 10);
@@ -305,7 +309,8 @@ fn share_groups_and_followers_read_remote_records() {
         ("offsets.topic.num.partitions", "1"),
         ("share.coordinator.state.topic.num.partitions", "1"),
     ];
-    let (cluster, partition) = (tiered_cluster(&bucket, &extra), ("jobs", 0));
+    let cluster = tiered_cluster(&bucket, &extra);
+    let partition = ("jobs", 0);
     let mut admin = Client::connect(&cluster.bootstrap_of(1));
     let _ = create_tiered_topic(&mut admin, "jobs", 1, &[]);
     let _ =

@@ -97,7 +97,8 @@ fn new_replicas_copy_only_the_local_tail_and_keep_the_producer_state() {
     let bucket = TestBucket::directory();
     let extra = [("min.insync.replicas", "1"), ("barnabas.tier.max.lag.ms", "100"), SKIP_UPLOADS];
     let mut cluster = tiered_cluster(&bucket, &extra);
-    let (moved, kept) = (("moved", 0), ("kept", 0));
+    let moved = ("moved", 0);
+    let kept = ("kept", 0);
     let mut leader = create_on(&cluster, moved.0, &[1], &[]);
     let _ = create_on(&cluster, kept.0, &[1], &[("local.retention.ms", "-2")]);
     for partition in [moved, kept] {
@@ -256,7 +257,8 @@ fn a_move_between_log_directories_keeps_both_tiers() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket).with("log.dirs", "a,b");
     let broker = node.start();
-    let (mut client, partition) = (Client::connect(&broker.bootstrap()), ("moved", 0));
+    let mut client = Client::connect(&broker.bootstrap());
+    let partition = ("moved", 0);
     let _ = create_tiered_topic(&mut client, partition.0, 1, &[]);
     assert_eq!(send_first_batch(&mut client, partition), 0);
     produce(&mut client, partition, 1..100);

@@ -102,9 +102,10 @@ fn leader_of(cluster: &Cluster, secured: &Secured, topic: &str, other: i32) -> C
 
 fn start_producer(cluster: &Cluster, secured: &Secured) -> (Client, Producer) {
     let connect = |id| Client::connect_as(&secured.admin(), &cluster.bootstrap_of(id));
-    let (key, key_type) = ("cashier".into(), TRANSACTION_KEY_TYPE);
-    let (request, mut any) =
-        (find_coordinator::Request { key, key_type, ..Default::default() }, connect(1));
+    let key = "cashier".into();
+    let key_type = TRANSACTION_KEY_TYPE;
+    let request = find_coordinator::Request { key, key_type, ..Default::default() };
+    let mut any = connect(1);
     let found = wait_until("the transaction coordinator is known", || {
         Some(any.call(3, &request)).filter(|response| response.error_code == 0)
     });
@@ -182,7 +183,8 @@ fn topic_id(cluster: &Cluster, topic: &str) -> (Uuid, i32) {
 fn a_destroyed_cluster_is_restored_on_fewer_brokers() {
     let bucket = TestBucket::directory();
     let secured = secured(&bucket);
-    let (mut first, mut second) = (secured.cluster(), secured.cluster());
+    let mut first = secured.cluster();
+    let mut second = secured.cluster();
     // Only the first cluster keeps records forever by default.
     (1..=3).for_each(|id| first.configure(id, "log.retention.ms", "-1"));
     first.start_all();
@@ -292,8 +294,8 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     let old_node = secured_node().with("super.users", "User:ANONYMOUS");
     let new_node = secured_node().with("allow.everyone.if.no.acl.found", "true");
     let mut old = old_node.start();
-    let (old_cli, mut old_client) =
-        (Cli::anonymous(old.bootstrap()), Client::connect(&old.bootstrap()));
+    let old_cli = Cli::anonymous(old.bootstrap());
+    let mut old_client = Client::connect(&old.bootstrap());
     for topic in ["orders", "doomed"] {
         let _ = create_tiered_topic(&mut old_client, topic, 1, &[]);
         produce(&mut old_client, (topic, 0), 0..10);

@@ -25,7 +25,8 @@ fn stopping_keeps_the_local_records_of_the_leader() {
     let bucket = TestBucket::directory();
     let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.max.lag.ms", "100"), SKIP_UPLOADS]);
     cluster.wait_until_healthy();
-    let (bootstrap, topics) = (cluster.bootstrap(), ["follows", "leads"]);
+    let bootstrap = cluster.bootstrap();
+    let topics = ["follows", "leads"];
     for topic in topics {
         create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), topic, &NODES);
         set(&cluster, topic, ENABLE);
@@ -72,7 +73,8 @@ fn a_key_that_only_followers_have_compacted_stays_deleted() {
     cluster.configure(1, "log.cleaner.enable", "false");
     cluster.start_all();
     cluster.wait_until_healthy();
-    let (bootstrap, mut client) = (cluster.bootstrap(), Client::connect(&cluster.bootstrap_of(1)));
+    let bootstrap = cluster.bootstrap();
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
     create_topic_on(&mut client, NAME, &NODES);
     let mut writer = PartitionClient::new(&bootstrap, NAME);
     // The large records keep the value and its tombstone in separate segments.

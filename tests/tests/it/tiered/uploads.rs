@@ -61,7 +61,8 @@ fn retention_applies_to_both_tiers() {
     let node = tiered_node(&bucket);
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
-    let (partition, topic_id) = (("orders", 0), create_tiered_topic(client, "orders", 1, &[]));
+    let partition = ("orders", 0);
+    let topic_id = create_tiered_topic(client, "orders", 1, &[]);
     // Each range is uploaded only because the idle active segment is rolled.
     for first in [0, 10, 20, 30] {
         produce(client, partition, first..first + 10);
@@ -211,7 +212,8 @@ fn deleted_records_stay_deleted_after_a_leader_change_and_a_restart() {
 
 #[test]
 fn delete_records_without_a_controller_logs_the_cause() {
-    let (bucket, partition) = (TestBucket::directory(), ("orders", 0));
+    let bucket = TestBucket::directory();
+    let partition = ("orders", 0);
     let mut cluster = tiered_cluster(&bucket, &[]);
     let client = &mut Client::connect(&cluster.bootstrap_of(1));
     tests::topics::create_topic_on(client, partition.0, &[1]);

@@ -178,7 +178,8 @@ fn a_delayed_marker_does_not_commit_the_next_transaction() {
 #[test]
 fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
     let mut setup = Setup::start();
-    let (mut coordinator, mut leader) = (setup.connect(COORDINATOR), setup.connect(LEADER));
+    let mut coordinator = setup.connect(COORDINATOR);
+    let mut leader = setup.connect(LEADER);
     let group = key_on(&mut leader, GROUP_KEY_TYPE, LEADER);
     let mut send_offset = |producer: &Producer, offset| {
         assert_eq!(retry_transient(|| producer.add_offsets(&mut coordinator, 3, &group)), 0);

@@ -80,7 +80,8 @@ fn assert_blocked_readers_reported(
     let log = eventually(|| {
         for topic in ["hanging", "open"] {
             let mut read = fetch_request(topic, Uuid::ZERO, 0, 1, 1_000);
-            (read.min_bytes, read.max_wait_ms) = (1, 100);
+            read.min_bytes = 1;
+            read.max_wait_ms = 100;
             assert_eq!(client.call(12, &read).responses[0].partitions[0].last_stable_offset, 0);
         }
         let log = broker.process().output();

@@ -104,7 +104,8 @@ fn check_transactions(fixture: &FixtureNode, client: &mut Client) {
     assert_eq!(fixture.cli().run("consume payments", "").ok(), "committed\n");
     // The producer of the open transaction continues with its next sequence number.
     let open = describe(client, "open");
-    let (id, epoch) = (open.producer_id, open.producer_epoch);
+    let id = open.producer_id;
+    let epoch = open.producer_epoch;
     let mut producer = Producer { transactional_id: "open".to_owned(), id, epoch, sequence: 1 };
     let records = [(CHECKED_AT * 1000, b"continued".to_vec())];
     assert_eq!(retry_transient(|| producer.append(client, 9, "payments", &records)), 0);

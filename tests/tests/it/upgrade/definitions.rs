@@ -42,9 +42,11 @@ fn derived_definitions() -> impl Iterator<Item = String> {
 /// Returns the lines of a file in `protocol-codec/schema` that Kafka does not define, except for the range of versions.
 fn own_lines(schema: &str) -> Vec<String> {
     let is_own_file = schema.contains("\napi 200") || schema.contains("\nrecord 100");
-    let (mut lines, mut own_indent) = (Vec::new(), None);
+    let mut lines = Vec::new();
+    let mut own_indent = None;
     for line in schema.lines() {
-        let (text, indent) = (line.trim_start(), line.len() - line.trim_start().len());
+        let text = line.trim_start();
+        let indent = line.len() - line.trim_start().len();
         own_indent = own_indent.filter(|outer| indent > *outer);
         own_indent = own_indent.or(text.starts_with("barnabas_").then_some(indent));
         let is_skipped = text.is_empty() || text.starts_with('#') || line.starts_with("versions ");
@@ -69,7 +71,8 @@ fn definitions() -> Vec<String> {
 
 #[test]
 fn fixture_has_the_definitions_of_this_build_and_no_release_has_others() {
-    let (lines, current) = (definitions(), current_fixture().join("definitions.txt"));
+    let lines = definitions();
+    let current = current_fixture().join("definitions.txt");
     let text = lines.join("\n") + "\n";
     save_if_requested(&current, text.as_bytes());
     for release in fixtures() {

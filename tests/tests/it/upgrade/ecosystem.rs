@@ -97,8 +97,11 @@ fn start_cluster(binary: &Path, bucket: &TestBucket, sources: &Sources) -> Clust
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn cluster_is_upgraded_and_rolled_back_under_load() {
-    let (old, new) = (previous_binary(), barnabas_binary());
-    let (bucket, sources, clock) = (TestBucket::directory(), Sources::default(), Clock::new());
+    let old = previous_binary();
+    let new = barnabas_binary();
+    let bucket = TestBucket::directory();
+    let sources = Sources::default();
+    let clock = Clock::new();
     let source = Source::start(&clock, &sources);
     let mut cluster = start_cluster(&old, &bucket, &sources);
     let bootstrap = &cluster.bootstrap();

@@ -109,7 +109,8 @@ fn newer_reserved_directory_id_is_rejected() {
 
 #[test]
 fn reserved_directory_id_of_the_first_release_is_used() {
-    let (node, id) = (Node::new(), "q6urq6urq6urq6urq6urqw");
+    let node = Node::new();
+    let id = "q6urq6urq6urq6urq6urqw";
     fs::create_dir(node.data()).unwrap();
     fs::write(
         node.data().join("barnabas-directory-id"),

@@ -88,7 +88,8 @@ pub(super) fn run(name: &str, round: usize, cli: &Cli, source: Option<&Source<'_
         let cli = if target.is_empty() { cli } else { &source.expect("a source is running").cli };
         let marked = |mark| step.iter().filter_map(move |line| line.strip_prefix(mark));
         let input: String = marked("< ").flat_map(|line| [line, "\n"]).collect();
-        let (is_repeated, start) = (marked("> ").chain(marked("= ")).count() > 0, Instant::now());
+        let is_repeated = marked("> ").chain(marked("= ")).count() > 0;
+        let start = Instant::now();
         wait_until(args, || {
             let output = cli.run(args, &input);
             let text = output.stdout.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -52,7 +52,8 @@ const SALTED_PASSWORD: [u8; 32] = [
 
 /// Returns a directory with the folders of a fixture.
 pub(super) fn write() -> TempDir {
-    let (mut fixture, out) = (FixtureNode::new(WRITTEN_AT), tempfile::tempdir().unwrap());
+    let mut fixture = FixtureNode::new(WRITTEN_AT);
+    let out = tempfile::tempdir().unwrap();
     write_first_run(&mut fixture);
     write_second_run(&mut fixture);
     copy(fixture.node.scratch(), &out.path().join(KILLED));
@@ -190,7 +191,8 @@ fn write_access_rules(client: &mut Client) {
 /// of their topics apart, so each record starts a segment.
 fn send_segments(client: &mut Client, topic: &str, records: &str) {
     for (index, record) in (0..).zip(records.split(' ')) {
-        let (mut batch, mut parts) = (BatchBuilder::new(), record.split('=').map(str::as_bytes));
+        let mut batch = BatchBuilder::new();
+        let mut parts = record.split('=').map(str::as_bytes);
         batch.append(WRITTEN_AT_MS - 1000 + index * 10, parts.next(), parts.next(), &[]).unwrap();
         let response = client.call(9, &produce_request(batch, (topic, &[0]), &[]));
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);

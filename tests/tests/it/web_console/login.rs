@@ -23,8 +23,10 @@ fn round_robin(nodes: [String; 3]) -> String {
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || {
         for (client, node) in listener.incoming().zip(nodes.iter().cycle()) {
-            let (mut client, mut node) = (client.unwrap(), TcpStream::connect(node).unwrap());
-            let (mut from, mut to) = (client.try_clone().unwrap(), node.try_clone().unwrap());
+            let mut client = client.unwrap();
+            let mut node = TcpStream::connect(node).unwrap();
+            let mut from = client.try_clone().unwrap();
+            let mut to = node.try_clone().unwrap();
             thread::spawn(move || io::copy(&mut from, &mut to));
             let _ = io::copy(&mut node, &mut client);
             let _ = client.shutdown(Shutdown::Write);

@@ -44,7 +44,8 @@ mod ecosystem {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
         let mut batch = BatchBuilder::new();
         for number in first..first + count {
-            let (customer, cents) = (number * 31 % 977, number * 7919 % 30_000);
+            let customer = number * 31 % 977;
+            let cents = number * 7919 % 30_000;
             let status = ["placed", "paid", "shipped"][usize::try_from(number % 3).unwrap()];
             let value = format!(
                 r#"{{"order":{},"customer":"c-{customer}","status":"{status}","items":{},"total":{}.{:02},"currency":"EUR"}}"#,
@@ -53,7 +54,8 @@ mod ecosystem {
                 cents / 100,
                 cents % 100
             );
-            let (time, key) = (i64::try_from(now).unwrap(), format!("c-{customer}"));
+            let time = i64::try_from(now).unwrap();
+            let key = format!("c-{customer}");
             batch.append(time, Some(key.as_bytes()), Some(value.as_bytes()), &[]).unwrap();
         }
         Records::Memory(batch.build().unwrap())
@@ -117,7 +119,8 @@ mod ecosystem {
         });
         let started = Instant::now();
         while !is_done.load(Ordering::Relaxed) && started.elapsed() < 2 * TEST_TIMEOUT {
-            let (round_start, seconds) = (Instant::now(), started.elapsed().as_secs_f64());
+            let round_start = Instant::now();
+            let seconds = started.elapsed().as_secs_f64();
             for (workload, (leaders, coordinator, end)) in WORKLOADS.iter().zip(&mut states) {
                 let &(topic, rate, group, trailing_rounds) = workload;
                 let wave = 0.25 * (seconds / 19.0).sin() + 0.1 * (seconds / 4.3 + rate).sin();

@@ -116,7 +116,8 @@ fn pages_cover_each_record_of_many_partitions_once() {
             ("search=needle&from=start", "forward", "after"),
             ("search=needle&from=start&limit=5", "newest", "after"),
         ] {
-            let (mut cursor, mut seen) = (json!({}), Vec::<i64>::new());
+            let mut cursor = json!({});
+            let mut seen = Vec::<i64>::new();
             while seen.len() < records.len() {
                 let next = page(address, query, &cursor);
                 let found = next["records"].as_array().unwrap();

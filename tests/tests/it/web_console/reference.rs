@@ -70,11 +70,17 @@ fn curl(address: &str, command: &str, cookie_jar: &mut String) -> (u16, String) 
     });
     assert_eq!(words.next(), Some("curl"));
     let path = words.next().unwrap().strip_prefix("localhost:9644").unwrap();
-    let (mut method, mut body, mut cookie, mut saves_cookie) = ("GET", "", "", false);
+    let mut method = "GET";
+    let mut body = "";
+    let mut cookie = "";
+    let mut saves_cookie = false;
     let mut words = words.filter(|word| *word != "\\");
     while let Some(option) = words.next() {
         match (option, words.next().unwrap()) {
-            ("--json", json) => (method, body) = ("POST", json),
+            ("--json", json) => {
+                method = "POST";
+                body = json;
+            }
             ("--cookie", "cookies.txt") => cookie = cookie_jar.as_str(),
             ("--cookie-jar", "cookies.txt") => saves_cookie = true,
             other => panic!("unsupported option {other:?} in {command}"),
@@ -167,7 +173,8 @@ fn documents_exactly_the_served_routes() {
         }
     }
     let documented = documented_routes();
-    let (missing, unknown) = (&served - &documented, &documented - &served);
+    let missing = &served - &documented;
+    let unknown = &documented - &served;
     assert!(missing.is_empty(), "add these routes to {PAGE}: {missing:?}");
     assert!(unknown.is_empty(), "{PAGE} has routes that do not exist: {unknown:?}");
     broker.stop();
@@ -236,7 +243,8 @@ fn post_routes_reject_unknown_fields() {
 /// Returns the path below `src` and the content of each Rust file of the console.
 fn console_sources() -> Vec<(String, String)> {
     let root = workspace().join("broker/tools/console/src");
-    let (mut pending, mut sources) = (vec![root.clone()], Vec::new());
+    let mut pending = vec![root.clone()];
+    let mut sources = Vec::new();
     while let Some(path) = pending.pop() {
         if path.is_dir() {
             pending.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));

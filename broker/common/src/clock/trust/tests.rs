@@ -167,7 +167,8 @@ fn restarts_do_not_prolong_a_period() {
         let mut trust = running();
         check(&mut trust, 0, WEEK, &[]);
         for step in 1..=2 * HOUR / step_ms {
-            let (boot_ms, error) = (step * step_ms, WEEK + step * jump_ms);
+            let boot_ms = step * step_ms;
+            let error = WEEK + step * jump_ms;
             trust = Trust::start(trust.saved(), sample(boot_ms - uptime_ms, error), HOUR);
             let [earliest, _] = check(&mut trust, boot_ms, error, &[]);
             assert_eq!(earliest == 0, boot_ms < HOUR, "after {boot_ms} ms");

@@ -159,7 +159,8 @@ impl GroupCharges {
 
     fn resize(&mut self, budget: &Arc<StateBudget>, requester: &Owner, size: Size) {
         let total = self.total();
-        let (growth, mut excess) = (size.saturating_sub(total), total.saturating_sub(size));
+        let growth = size.saturating_sub(total);
+        let mut excess = total.saturating_sub(size);
         if growth != Size::ZERO {
             self.grow(budget, self.payer(requester), growth);
         }

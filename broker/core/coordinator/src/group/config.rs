@@ -49,7 +49,8 @@ pub struct GroupConfig {
 impl GroupConfig {
     /// Builds the config from the broker config.
     pub fn new(broker: &BrokerConfig) -> Self {
-        let (groups, offsets) = (&broker.groups, &broker.offsets);
+        let groups = &broker.groups;
+        let offsets = &broker.offsets;
         let as_i32 = |ms: i64| i32::try_from(ms).unwrap_or(i32::MAX);
         Self {
             session_timeout_ms_min: as_i32(groups.group_min_session_timeout_ms),

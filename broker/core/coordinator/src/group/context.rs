@@ -60,7 +60,8 @@ impl Context<'_> {
 
     /// Returns whether a record is within `max.message.bytes`. As in Kafka, the limit applies after compression.
     pub(super) fn record_fits(&self, record: &GroupRecord) -> bool {
-        let (size, max) = (record.batch_size(), self.config.record_bytes_max);
+        let size = record.batch_size();
+        let max = self.config.record_bytes_max;
         let codec = self.config.compression;
         if size <= max || codec == Compression::None || size > DECOMPRESSED_BATCH_BYTES_MAX {
             return size <= max;

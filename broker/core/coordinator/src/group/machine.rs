@@ -231,7 +231,8 @@ impl StateMachine for GroupMachine {
     }
 
     fn on_time(&mut self, now: Now) -> Outcome {
-        let (mut out, mut counts_all) = (Outcome::default(), false);
+        let mut out = Outcome::default();
+        let mut counts_all = false;
         while let Some(timer) = self.timers.pop_due(now.ms) {
             // The cleanup retries the updates that a pending offset or the memory limit has prevented.
             counts_all |= matches!(timer, TimerKey::PartitionCounts | TimerKey::Cleanup);
@@ -429,7 +430,8 @@ impl GroupMachine {
         members: impl Iterator<Item = &'a StrBytes>,
     ) {
         for member in members {
-            let (group, member) = (group_id.clone(), member.clone());
+            let group = group_id.clone();
+            let member = member.clone();
             self.timers.cancel(&TimerKey::Session { group: group.clone(), member: member.clone() });
             self.timers.cancel(&TimerKey::Revocation { group, member });
         }

@@ -120,7 +120,8 @@ pub(super) fn member_growth<M: MemberSize>(
     after: (&StrBytes, &M),
 ) -> Size {
     let without_topics = |(id, metadata): (&StrBytes, &M)| member(id.len()) + metadata.size();
-    let (mut freed, mut added) = (before.map_or(Size::ZERO, without_topics), without_topics(after));
+    let mut freed = before.map_or(Size::ZERO, without_topics);
+    let mut added = without_topics(after);
     let topics_before = before.and_then(|(_, metadata)| metadata.topics());
     if let Some(topics) = after.1.topics().filter(|topics| Some(*topics) != topics_before) {
         added += topic_names(topics);

@@ -116,7 +116,9 @@ impl<'a> AssignorState<'a> {
         let members = group.members.iter().map(|(id, member)| (id, member, Tasks::new())).collect();
         let count = group.members.len();
         let by_load = (0..count).map(|index| (0, index)).collect();
-        let (loads, owners, quota) = (vec![0; count], BTreeMap::new(), Quota::default());
+        let loads = vec![0; count];
+        let owners = BTreeMap::new();
+        let quota = Quota::default();
         Self { members, by_load, loads, owners, quota, before }
     }
 
@@ -177,13 +179,15 @@ impl<'a> AssignorState<'a> {
 
     fn raise_quota(&mut self, tasks: usize) {
         let total = self.loads.iter().sum::<usize>() + tasks;
-        let (least, extra) = (total / self.members.len(), total % self.members.len());
+        let least = total / self.members.len();
+        let extra = total % self.members.len();
         let above = self.by_load.range((least + 1, 0)..).count();
         self.quota = Quota { min: least, extra: extra.saturating_sub(above) };
     }
 
     fn has_capacity(&self, index: usize) -> bool {
-        let (load, quota) = (self.loads[index], &self.quota);
+        let load = self.loads[index];
+        let quota = &self.quota;
         load < quota.min || (load == quota.min && quota.extra > 0)
     }
 

@@ -95,7 +95,8 @@ impl GroupCoordinator {
         topic: &StrBytes,
         partition: i32,
     ) -> Option<i64> {
-        let (key, mut producer) = ((group.clone(), topic.clone(), partition), None);
+        let key = (group.clone(), topic.clone(), partition);
+        let mut producer = None;
         self.visit_machines(|machine| {
             producer = producer.or_else(|| machine.offsets().pending_producer(&key));
         });

@@ -289,7 +289,8 @@ impl Evidence<'_> {
     }
 
     fn missed(&self, leader: &LeaderSample) -> Option<Diagnosis> {
-        let (start, stall) = (leader.log.start_offset, &self.stall);
+        let start = leader.log.start_offset;
+        let stall = &self.stall;
         let gap = self.sample.committed.map(|offset| start.saturating_sub(offset));
         let gap = gap.filter(|gap| *gap > 1 && self.sample.unassigned != Some(false));
         let lasting = gap.filter(|_| stall.settled_ms >= stall.tolerance_ms);
@@ -334,7 +335,8 @@ impl Evidence<'_> {
     }
 
     fn throttled(&self, leader: &LeaderSample) -> Option<Diagnosis> {
-        let (client, stall) = (leader.client.as_ref()?, &self.stall);
+        let client = leader.client.as_ref()?;
+        let stall = &self.stall;
         let is_delayed = stall.behind_ms >= stall.tolerance_ms || stall.falling_behind.is_some();
         if client.quota.is_empty() || !is_delayed {
             return None;

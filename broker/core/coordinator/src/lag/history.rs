@@ -254,7 +254,8 @@ impl GroupHistory {
 impl PartitionHistory {
     fn observe(&mut self, group: &GroupHistory, sample: &PartitionSample, now_ms: i64) {
         let Some(leader) = &sample.leader else { return self.excused_ms = now_ms };
-        let (log, end) = (&leader.log, leader.log.end_offset);
+        let log = &leader.log;
+        let end = leader.log.end_offset;
         let position = sample.committed.map(|offset| offset.saturating_add(sample.done));
         let attempts = (sample.commit_ms, leader.client.as_ref().map_or(0, |it| it.rewinds));
         let before = std::mem::replace(&mut self.attempts, attempts);

@@ -49,7 +49,8 @@ impl Partition {
     }
 
     fn commit(&mut self, offset: i64, now_s: i64) {
-        (self.committed, self.commit_ms) = (Some(offset), now_s * 1000);
+        self.committed = Some(offset);
+        self.commit_ms = now_s * 1000;
     }
 
     /// Consumes and commits everything, and then receives more records.
@@ -112,8 +113,9 @@ impl World {
                 group.last_commit_ms = group.last_commit_ms.max(Some(it.commit_ms));
             }
             if it.committed.is_some() || owner.is_some() {
-                let (committed, commit_ms, unassigned) =
-                    (it.committed, it.commit_ms, it.unassigned);
+                let committed = it.committed;
+                let commit_ms = it.commit_ms;
+                let unassigned = it.unassigned;
                 let sample = PartitionSample {
                     committed,
                     commit_ms,
@@ -127,7 +129,8 @@ impl World {
         self.history.prepare(&mut group);
         for ((_, index), sample) in &mut group.partitions {
             let it = &self.partitions[*index as usize];
-            let (end, retention_percent) = (it.log.end_offset, it.retention_percent);
+            let end = it.log.end_offset;
+            let retention_percent = it.retention_percent;
             let records = (end - sample.measured_at().max(it.log.start_offset)).max(0);
             let is_held = records > 0 && it.open.is_some() && sample.committed == it.open;
             sample.leader = (!it.is_offline).then(|| LeaderSample {
@@ -226,10 +229,12 @@ fn stuck_consumer_is_found_by_each_kind_of_evidence() {
     });
     World::new(2).becomes_stuck("has stayed at offset 0", World::hang);
     World::new(1).becomes_stuck("fetches no further records", |world| {
-        (world.partitions[0].log.end_offset, world.partitions[0].client.fetch_offset) = (10, 3);
+        world.partitions[0].log.end_offset = 10;
+        world.partitions[0].client.fetch_offset = 3;
     });
     let mut world = World::new(1);
-    (world.group.is_share, world.partitions[0].committed) = (true, Some(0));
+    world.group.is_share = true;
+    world.partitions[0].committed = Some(0);
     world.becomes_stuck("acknowledge no records", World::hang);
     assert_eq!(world.commands().len(), 1);
 }
@@ -361,7 +366,8 @@ fn open_transaction_blocks_only_read_committed_consumers() {
         world.run(55, |world| {
             let open = block(world);
             let partition = &mut world.partitions[0];
-            (partition.client.fetch_offset, partition.client.is_blocked) = (open, true);
+            partition.client.fetch_offset = open;
+            partition.client.is_blocked = true;
             if partition.committed != Some(open) {
                 partition.commit(open, world.now_s);
             }
@@ -381,7 +387,8 @@ fn open_transaction_blocks_only_read_committed_consumers() {
         let restricted = world.findings[0].diagnosis.restricted.as_ref().unwrap();
         assert_eq!(restricted.guard, Guard::TransactionalId("w".into()));
 
-        (world.partitions[0].open, world.partitions[0].client.is_blocked) = (None, false);
+        world.partitions[0].open = None;
+        world.partitions[0].client.is_blocked = false;
         world.stays_healthy(60, World::keep_up);
     }
 
@@ -397,10 +404,12 @@ fn open_transaction_blocks_only_read_committed_consumers() {
     World::healthy(1).stays_healthy(600, |world| {
         let open = block(world);
         let partition = &mut world.partitions[0];
-        (partition.client.fetch_offset, partition.client.is_blocked) = (open, true);
+        partition.client.fetch_offset = open;
+        partition.client.is_blocked = true;
         partition.commit(open, world.now_s);
         if world.now_s % 20 == 0 {
-            (partition.open, partition.log.blocked_ms) = (None, 0);
+            partition.open = None;
+            partition.log.blocked_ms = 0;
         }
     });
 }
@@ -474,7 +483,8 @@ fn rebalances_are_a_cause_only_if_they_delay_the_group() {
         world.partitions[0].consume(10, world.now_s);
     });
     let mut world = World::healthy(1);
-    (world.group.is_rebalancing, world.group.awaited_member) = (true, Some("x".into()));
+    world.group.is_rebalancing = true;
+    world.group.awaited_member = Some("x".into());
     world.stays_healthy(90, World::hang);
     assert!(world.findings[0].diagnosis.message.contains("waits for member x"));
 
@@ -526,14 +536,16 @@ fn throttled_unassigned_and_expired_partitions() {
     // Retention deletes the marker of the last transaction.
     let mut world = World::new(1);
     world.partitions[0].commit(9, 0);
-    (world.partitions[0].log.start_offset, world.partitions[0].log.end_offset) = (10, 10);
+    world.partitions[0].log.start_offset = 10;
+    world.partitions[0].log.end_offset = 10;
     assert_eq!(world.run(600, |_| {}), BTreeSet::new());
 }
 
 #[test]
 fn mirrored_groups_are_inactive() {
     let mut world = World::new(1);
-    (world.group.members, world.group.has_copied_offsets) = (0, true);
+    world.group.members = 0;
+    world.group.has_copied_offsets = true;
     world.shows(Cause::Inactive, "a mirror has copied its offsets", World::keep_up);
     assert!(world.commands().is_empty());
 }
@@ -546,7 +558,8 @@ fn long_names_are_not_repeated_for_each_partition() {
     world.group.id = long.as_str().into();
     world.becomes_stuck("usually commits", World::hang);
     assert!(size(&world) < 2_000);
-    (world.group.is_rebalancing, world.group.awaited_member) = (true, Some(long.into()));
+    world.group.is_rebalancing = true;
+    world.group.awaited_member = Some(long.into());
     world.run(60, World::hang);
     world.rebalance(2, "member n joined");
     world.run(60, World::hang);

@@ -195,7 +195,8 @@ impl StateBudget {
     fn limit_producers(&self, accounts: &Accounts) {
         let room = |bytes: usize| bytes.saturating_sub(accounts.coordinator_bytes());
         let limit = accounts.shares.limit();
-        let (target, max) = (room(limit / 4 * 3), room(limit));
+        let target = room(limit / 4 * 3);
+        let max = room(limit);
         self.producer_count.set_limits(target / PRODUCER_BYTES, max / PRODUCER_BYTES);
     }
 
@@ -264,7 +265,8 @@ impl StateBudget {
         growth: Size,
         effect: Growth,
     ) -> Result<(), StateLimitExceeded> {
-        let (shares, memory) = (&accounts.shares, self.memory(accounts));
+        let shares = &accounts.shares;
+        let memory = self.memory(accounts);
         let limit = shares.limit();
         let (has_room, elsewhere) = match effect {
             Growth::Existing => (true, None),
@@ -300,7 +302,8 @@ impl StateBudget {
     /// Returns the current use of the budget.
     pub fn usage(&self) -> Usage {
         let accounts = self.accounts.lock();
-        let (charged, limit) = (accounts.shares.total(), accounts.shares.limit());
+        let charged = accounts.shares.total();
+        let limit = accounts.shares.limit();
         let memory = self.memory(&accounts);
         // Eviction keeps the memory near three quarters of the limit for as long as any producer is idle.
         let used = if memory > limit - limit / 8 { memory.max(charged) } else { charged };
@@ -412,11 +415,12 @@ mod tests {
     #[test]
     fn restarts_neither_renew_a_share_nor_lock_out_another_principal() {
         let [alice, bob] = ["alice", "bob"].map(|user| Some(Principal::user(user)));
-        let (step, mut stored) = (Size::retained(1_000), Size::ZERO);
+        let step = Size::retained(1_000);
+        let mut stored = Size::ZERO;
         for _ in 0..100 {
             let budget = Arc::new(StateBudget::new(LIMIT, Arc::default()));
-            let (mut loaded, mut added) =
-                (Charge::new(&budget, None), Charge::new(&budget, alice.clone()));
+            let mut loaded = Charge::new(&budget, None);
+            let mut added = Charge::new(&budget, alice.clone());
             loaded.resize(stored);
             while budget.check(&alice, step).is_ok() {
                 added.resize(added.size() + step);

@@ -177,7 +177,8 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
             let partitions = std::mem::take(&mut *self.shared.with_tasks.lock());
             let shards = partitions.into_iter().filter_map(|index| self.shared.shard(index).ok());
             let take_tasks = |shard: Arc<Shard<M>>| {
-                let (partition, epoch) = (shard.partition(), shard.epoch());
+                let partition = shard.partition();
+                let epoch = shard.epoch();
                 let (shard, tasks) = (shard.number(), shard.take_tasks().into_iter());
                 tasks.map(move |task| ShardTask { partition, epoch, shard, task })
             };

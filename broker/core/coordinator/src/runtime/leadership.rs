@@ -80,8 +80,10 @@ mod tests {
     fn leader_changes_and_unrelated_configs_do_not_reach_the_state_machines() {
         let topic_id = Uuid::ONE;
         let partition = |partition_id, replicas: [i32; 2], leader| {
-            let (replicas, leader) = (replicas.map(BrokerId).to_vec(), Some(BrokerId(leader)));
-            let (isr, directories) = (replicas.clone(), vec![Uuid::ZERO; 2]);
+            let replicas = replicas.map(BrokerId).to_vec();
+            let leader = Some(BrokerId(leader));
+            let isr = replicas.clone();
+            let directories = vec![Uuid::ZERO; 2];
             let registration =
                 PartitionRegistration { replicas, directories, isr, leader, ..Default::default() };
             MetadataRecord::Partition { topic_id, partition_id, registration }

@@ -79,7 +79,8 @@ impl<M: StateMachine> Loader<M> {
                 .map_err(|error| ReplayError::Corrupt(error.to_string()))?;
             let Some(record) = record else { continue };
             if header.attributes.is_transactional() {
-                let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
+                let producer_id = header.producer_id;
+                let producer_epoch = header.producer_epoch;
                 self.machine.replay_pending(producer_id, producer_epoch, record);
             } else {
                 self.machine.replay(&record);

@@ -293,7 +293,8 @@ impl<M: StateMachine> Shard<M> {
         drop(inner);
         self.deadline_ms.store(NEVER, Ordering::Release);
         if was_alive {
-            let (topic, partition) = (M::TOPIC, self.info.partition);
+            let topic = M::TOPIC;
+            let partition = self.info.partition;
             if *error == AppendError::NotLeader {
                 // This is normal during a leader change, and the metadata update follows shortly.
                 debug!("{topic}-{partition}: {error}");

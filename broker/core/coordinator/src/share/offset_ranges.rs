@@ -83,7 +83,8 @@ impl<T: Clone + PartialEq> OffsetRanges<T> {
             let at = *at;
             self.ranges.remove(&at);
         }
-        let (mut first, mut last) = (first, last);
+        let mut first = first;
+        let mut last = last;
         if let Some((before, (range_last, range_value))) = self.ranges.range(..first).next_back()
             && range_last.saturating_add(1) == first
             && *range_value == value
@@ -93,7 +94,8 @@ impl<T: Clone + PartialEq> OffsetRanges<T> {
         if let Some((range_last, range_value)) = self.ranges.get(&last.saturating_add(1))
             && *range_value == value
         {
-            let (after, range_last) = (last.saturating_add(1), *range_last);
+            let after = last.saturating_add(1);
+            let range_last = *range_last;
             self.ranges.remove(&after);
             last = range_last;
         }
@@ -167,7 +169,8 @@ mod tests {
                 .iter()
                 .flat_map(|range| (range.first..=range.last).map(|at| (at, *range.value)));
             assert!(all.eq(single.iter().map(|(at, value)| (*at, *value))));
-            let (from, to) = (i64::from(draw(70)), i64::from(draw(70)));
+            let from = i64::from(draw(70));
+            let to = i64::from(draw(70));
             let some = map.between(from, to).map(|range| range.count()).sum::<i64>();
             assert_eq!(some, single.keys().filter(|at| (from..=to).contains(*at)).count() as i64);
         }

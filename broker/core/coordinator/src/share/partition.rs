@@ -201,7 +201,8 @@ impl SharePartition {
     }
 
     fn restore_batch(&mut self, batch: &StateBatch) {
-        let (first, last) = (batch.first.max(self.start), batch.last);
+        let first = batch.first.max(self.start);
+        let last = batch.last;
         if first > last || batch.is_undelivered() {
             return;
         }
@@ -213,7 +214,8 @@ impl SharePartition {
             RecordState::Acknowledged => DeliveryState::Acknowledged,
             RecordState::Archived => DeliveryState::Archived,
             RecordState::Archiving => {
-                let (reason, needs_dlq) = (ArchiveReason::Inherited, true);
+                let reason = ArchiveReason::Inherited;
+                let needs_dlq = true;
                 self.archived.push(ArchivedRange { first, last, deliveries, reason, needs_dlq });
                 DeliveryState::Archiving
             }
@@ -325,7 +327,9 @@ impl SharePartition {
         reason: ArchiveReason,
         needs_dlq: bool,
     ) {
-        let (first, last, deliveries) = (range.first, range.last, range.value.deliveries);
+        let first = range.first;
+        let last = range.last;
+        let deliveries = range.value.deliveries;
         self.archived.push(ArchivedRange { first, last, deliveries, reason, needs_dlq });
     }
 

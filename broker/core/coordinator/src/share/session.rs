@@ -145,7 +145,8 @@ impl ShareSessions {
         now_ms: i64,
         ended: &mut Vec<SessionMember>,
     ) -> Result<SessionPartitions, ErrorCode> {
-        let (mut sessions, owner) = (self.sessions.lock(), request.principal);
+        let mut sessions = self.sessions.lock();
+        let owner = request.principal;
         let existing = sessions.owner(member).map(|known| known == owner);
         let mut fresh = None;
         let session = match request.epoch {
@@ -373,7 +374,8 @@ mod tests {
 
     #[test]
     fn evicted_and_outgrown_sessions_are_reported_as_ended() {
-        let (sessions, bob) = (ShareSessions::new(2, 10_000), Principal::user("bob"));
+        let sessions = ShareSessions::new(2, 10_000);
+        let bob = Principal::user("bob");
         let [a, b, c] =
             ["a", "b", "c"].map(|id| SessionMember { group: "g".into(), id: id.into() });
         let mut ended = Vec::new();

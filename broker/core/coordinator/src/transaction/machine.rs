@@ -95,8 +95,8 @@ impl StateMachine for TransactionMachine {
     }
 
     fn new(config: Arc<TransactionConfig>) -> Self {
-        let (transactions, parked) =
-            (TransactionStore::new(Arc::clone(&config.budget)), BTreeMap::new());
+        let transactions = TransactionStore::new(Arc::clone(&config.budget));
+        let parked = BTreeMap::new();
         let (unwritten, timers, state_counts) = Default::default();
         Self {
             config,

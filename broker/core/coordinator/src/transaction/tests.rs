@@ -41,8 +41,10 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (now, log) = (Now::exact(0, 1_000_000), Vec::new());
-        let (responses, tasks) = (Vec::new(), Vec::new());
+        let now = Now::exact(0, 1_000_000);
+        let log = Vec::new();
+        let responses = Vec::new();
+        let tasks = Vec::new();
         let machine = TransactionMachine::new(config());
         Self { config: config(), machine, log, now, tokens: 0, responses, tasks }
     }
@@ -76,7 +78,8 @@ impl World {
     }
 
     fn init(&mut self, producer: Option<ProducerIdAndEpoch>) -> Result<TxnResponse, Token> {
-        let (transactional_id, timeout_ms) = (ID.into(), TIMEOUT_MS);
+        let transactional_id = ID.into();
+        let timeout_ms = TIMEOUT_MS;
         let new_producer_id = Some(7 + i64::try_from(self.tokens).unwrap());
         let init = InitProducer { transactional_id, timeout_ms, producer, new_producer_id };
         self.submit(|token| Event::Init(token, init))
@@ -126,7 +129,8 @@ impl World {
     /// Completes all marker tasks.
     fn finish(&mut self) {
         for markers in std::mem::take(&mut self.tasks) {
-            let (transactional_id, producer) = (markers.transactional_id, markers.producer);
+            let transactional_id = markers.transactional_id;
+            let producer = markers.producer;
             let event = Event::MarkersWritten { transactional_id, producer };
             let outcome = self.machine.handle(self.now, event);
             self.apply(outcome);

@@ -65,7 +65,8 @@ impl ChangeEntry {
 
 fn log_group(changes: &[ChangeEntry]) {
     let Some(ChangeEntry { level, summary, .. }) = changes.first() else { return };
-    let (partitions, examples) = (changes.len(), examples(changes));
+    let partitions = changes.len();
+    let examples = examples(changes);
     match *level {
         Level::ERROR => tracing::error!(partitions, examples, "{summary}"),
         Level::WARN => tracing::warn!(partitions, examples, "{summary}"),

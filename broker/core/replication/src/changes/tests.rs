@@ -11,7 +11,8 @@ const TOPIC: Uuid = Uuid::ONE;
 const DIRECTORY: Uuid = Uuid::from_bytes([7; 16]);
 
 fn broker(id: i32, epoch: i64) -> MetadataRecord {
-    let (id, log_dirs) = (BrokerId(id), vec![DIRECTORY]);
+    let id = BrokerId(id);
+    let log_dirs = vec![DIRECTORY];
     MetadataRecord::RegisterBroker(BrokerRegistration { id, epoch, log_dirs, ..Default::default() })
 }
 
@@ -65,7 +66,8 @@ fn every_change_of_leader_has_a_reason() {
             ..Default::default()
         })
     };
-    let (moved, grown) = (replicas(&[3, 1]), replicas(&[1, 2, 3, 4]));
+    let moved = replicas(&[3, 1]);
+    let grown = replicas(&[1, 2, 3, 4]);
     for (leader, records, expected) in [
         (1, vec![fenced], "broker 2 was fenced"),
         (1, vec![changed(stops)], "broker 2 is shutting down"),

@@ -41,7 +41,8 @@ async fn a_leader_removes_its_own_records_before_it_serves_requests() {
     for (is_compacted, end) in [(false, Offset(2)), (true, Offset::ZERO)] {
         let logs = open_logs();
         let partition = lead(&logs);
-        let (log, mut config) = (partition.log().unwrap(), LogConfig::default());
+        let log = partition.log().unwrap();
+        let mut config = LogConfig::default();
         config.cleanup_policy.compact = is_compacted;
         log.update_config(config);
         (0..3).for_each(|_| append_one_record(log));
@@ -140,7 +141,8 @@ async fn a_follower_discards_its_log_only_if_a_failback_truncates_compacted_reco
     {
         let logs = open_logs();
         let partition = lead(&logs);
-        let (log, mut config) = (partition.log().unwrap(), LogConfig::default());
+        let log = partition.log().unwrap();
+        let mut config = LogConfig::default();
         config.cleanup_policy.compact = is_compacted;
         log.update_config(config);
         commit_records(log, 3);
@@ -169,7 +171,8 @@ fn mode_in(state: MirrorState, partition: MirrorPartition) -> WriteMode {
         source_fence: None,
         has_transactions: false,
     };
-    let (mut image, id) = (MetadataImage::default(), (Uuid::from_bytes([1; 16]), 0));
+    let mut image = MetadataImage::default();
+    let id = (Uuid::from_bytes([1; 16]), 0);
     image.mirrors.topics.insert(id.0, topic);
     image.mirrors.partitions.insert(id, partition);
     WriteMode::of(&image, id)
@@ -281,7 +284,8 @@ fn restore_epochs(partition: &Partition) {
 
 #[tokio::test(start_paused = true)]
 async fn a_failback_waits_for_lost_epochs() {
-    let (logs, epoch) = (open_logs(), LeaderEpoch(9));
+    let logs = open_logs();
+    let epoch = LeaderEpoch(9);
     let partition = with_lost_epochs(&logs, 5);
     let point = CutoverPoint { end_offset: Offset(3), last_epoch: Some(LEADER_EPOCH) };
     reset(&partition, &elect(&partition, 9, i32::MAX, Some(point)));

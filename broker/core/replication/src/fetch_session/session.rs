@@ -160,7 +160,8 @@ impl FetchSession {
         if let Some(entry) = self.activate(slot) {
             if position.tags.stream != entry.position.tags.stream {
                 // The follower ignores the responses of the previous stream that are still in flight.
-                (entry.cursor, entry.sent) = (Cursor::AtFetchOffset, None);
+                entry.cursor = Cursor::AtFetchOffset;
+                entry.sent = None;
             }
             entry.position = position;
         }
@@ -223,10 +224,12 @@ impl FetchSession {
     pub fn refresh(&mut self, view: SessionView) {
         if view != self.view {
             // Dropping `changes` cancels all watches.
-            (self.view, self.changes) = (view, None);
+            self.view = view;
+            self.changes = None;
             for slot in 0..self.slots.len() as u32 {
                 if let Some(entry) = self.activate(slot) {
-                    (entry.is_resolved, entry.is_watched) = (false, false);
+                    entry.is_resolved = false;
+                    entry.is_watched = false;
                 }
             }
         }

@@ -22,14 +22,16 @@ fn step(
     for (epoch, start) in epochs {
         cache.assign(LeaderEpoch(*epoch), Offset(*start));
     }
-    let (start, end) = (Offset(start), Offset(end));
+    let start = Offset(start);
+    let end = Offset(end);
     next_action(&response, LocalOffsets { start, end, verified_end: start }, |epoch| {
         cache.end_offset_for_epoch(epoch, end)
     })
 }
 
 fn diverged(epoch: i32, end_offset: i64) -> LeaderResponse {
-    let (epoch, end_offset) = (LeaderEpoch(epoch), Offset(end_offset));
+    let epoch = LeaderEpoch(epoch);
+    let end_offset = Offset(end_offset);
     LeaderResponse { diverging: Some(EpochEndOffset { epoch, end_offset }), ..EMPTY_RESPONSE }
 }
 

@@ -71,7 +71,8 @@ impl LeaderState {
     pub(crate) fn apply_idle_fetches(&mut self) {
         self.idle_fetches.retain(|link| {
             // The session's time is loaded first, so a request after the end of the link is never counted.
-            let (session_ms, ended_ms) = (link.session.0.load(SeqCst), link.ended_ms.load(SeqCst));
+            let session_ms = link.session.0.load(SeqCst);
+            let ended_ms = link.ended_ms.load(SeqCst);
             let fetched_ms = if ended_ms == i64::MAX { session_ms } else { ended_ms };
             for follower in self.followers.iter_mut().filter(|item| item.id == link.broker_id) {
                 follower.fetched_ms = follower.fetched_ms.max(fetched_ms);

@@ -37,8 +37,9 @@ impl Scenario {
         offset: i64,
         now_ms: i64,
     ) -> Result<(), FollowerFetchError> {
-        let (broker_id, offset, log_start) =
-            (BrokerId(broker_id), Offset(offset), Some(Offset::ZERO));
+        let broker_id = BrokerId(broker_id);
+        let offset = Offset(offset);
+        let log_start = Some(Offset::ZERO);
         let fetch = FollowerFetch {
             has_records_in_flight: false,
             broker_id,
@@ -407,7 +408,8 @@ fn idle_follower_lags_only_from_the_last_request_of_its_session() {
 #[test]
 fn requests_after_the_end_of_an_idle_fetch_do_not_count() {
     let followers = [BrokerId(1)].into();
-    let (mut scenario, session) = (Scenario::with_isr(&[0, 1]), LastFetch::default());
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    let session = LastFetch::default();
     scenario.fetch(1, 10, 0);
     let idle = scenario.leader.start_idle_fetch(BrokerId(1), Offset(10), &session);
     session.set(4_000);
@@ -421,7 +423,8 @@ fn requests_after_the_end_of_an_idle_fetch_do_not_count() {
 
 #[test]
 fn follower_that_is_behind_or_out_of_sync_is_not_idle() {
-    let (mut scenario, session) = (Scenario::with_isr(&[0, 1]), LastFetch::default());
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    let session = LastFetch::default();
     for (id, offset) in [(1, 9), (2, 10)] {
         scenario.fetch(id, offset, 0);
         assert!(scenario.leader.start_idle_fetch(BrokerId(id), Offset(10), &session).is_none());
@@ -430,7 +433,8 @@ fn follower_that_is_behind_or_out_of_sync_is_not_idle() {
 
 #[test]
 fn a_joining_follower_is_idle_while_its_proposal_is_pending() {
-    let (mut scenario, session) = (Scenario::with_isr(&[0, 1]), LastFetch::default());
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    let session = LastFetch::default();
     scenario.fetch(2, 10, 0);
     assert_eq!(scenario.proposed(0), Some(vec![0, 1, 2]));
     assert!(scenario.leader.start_idle_fetch(BrokerId(2), Offset(10), &session).is_some());

@@ -17,7 +17,8 @@ use crate::replica_manager::fetcher::follow::{Followup, follow};
 pub(crate) const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 pub(crate) fn open_logs() -> Arc<LogManager> {
-    let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
+    let fs = MemFs::default();
+    let log_dirs = vec!["/data".into()];
     let config =
         DataDirsConfig { log_dirs, metadata_dir: None, node_id: BrokerId(0), cluster_id: None };
     let locked = LockedDirs::lock(&config, MetadataLocation::Remote, &fs).unwrap();
@@ -28,7 +29,8 @@ pub(crate) fn open_logs() -> Arc<LogManager> {
 
 /// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
 pub(crate) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
-    let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
+    let name = TopicPartition::new("t", 0);
+    let topic_id = Uuid::from_bytes([1; 16]);
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
     let shared = ReplicaContext {
         node_id: BrokerId(0),
@@ -49,7 +51,8 @@ pub(crate) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
         leader_epoch: LEADER_EPOCH,
         ..PartitionRegistration::default()
     };
-    let (shared, mode) = (Arc::new(shared), WriteMode::default());
+    let shared = Arc::new(shared);
+    let mode = WriteMode::default();
     Partition::new(name, topic_id, shared, Some(log), &registration, mode, Arc::default())
 }
 

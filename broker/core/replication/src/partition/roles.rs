@@ -34,7 +34,8 @@ impl Partition {
     }
 
     fn check_update(&self, registration: &PartitionRegistration) -> Result<(), Violation> {
-        let (before, now) = (self.leadership(), Leadership::from_registration(registration));
+        let before = self.leadership();
+        let now = Leadership::from_registration(registration);
         ensure_invariant!(
             now.epoch > before.epoch || now == before,
             self.topic_partition,

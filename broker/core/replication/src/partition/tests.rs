@@ -11,8 +11,8 @@ use super::*;
 #[test]
 fn replica_summary_survives_packing() {
     for (replicas, in_sync, node_id) in [(1, 1, 0), (3, 2, 2), (300, 299, 1)] {
-        let (replicas, isr) =
-            ((0..replicas).map(BrokerId).collect(), (0..in_sync).map(BrokerId).collect());
+        let replicas = (0..replicas).map(BrokerId).collect();
+        let isr = (0..in_sync).map(BrokerId).collect();
         let last_known_elr = (0..node_id / 2).map(BrokerId).collect();
         let registration =
             PartitionRegistration { replicas, isr, last_known_elr, ..Default::default() };
@@ -24,7 +24,8 @@ fn replica_summary_survives_packing() {
 #[test]
 fn min_isr_is_capped_at_the_replica_count() {
     let is_enough = |replicas: &[i32], isr: &[i32], required| {
-        let (replicas, isr) = (BrokerId::list_from_wire(replicas), BrokerId::list_from_wire(isr));
+        let replicas = BrokerId::list_from_wire(replicas);
+        let isr = BrokerId::list_from_wire(isr);
         let registration = PartitionRegistration { replicas, isr, ..Default::default() };
         ReplicaSummary::new(&registration, BrokerId(0)).is_enough(required)
     };
@@ -49,8 +50,8 @@ fn nothing_is_committed_without_an_eligible_replica() {
 #[test]
 fn has_other_replicas_throughout_a_reassignment() {
     let has_others = |replicas: &[i32], adding: &[i32]| {
-        let (replicas, adding_replicas) =
-            (BrokerId::list_from_wire(replicas), BrokerId::list_from_wire(adding));
+        let replicas = BrokerId::list_from_wire(replicas);
+        let adding_replicas = BrokerId::list_from_wire(adding);
         let registration =
             PartitionRegistration { replicas, adding_replicas, ..Default::default() };
         ReplicaSummary::new(&registration, BrokerId(0)).has_others

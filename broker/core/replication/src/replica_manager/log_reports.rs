@@ -125,6 +125,7 @@ fn log_report(partition: &Partition, all_dirs_online: bool) -> Option<LogReport>
         }
         None | Some(_) => LogState::Offline,
     };
-    let (topic_id, partition_id) = (partition.topic_id(), partition.topic_partition().partition);
+    let topic_id = partition.topic_id();
+    let partition_id = partition.topic_partition().partition;
     Some(LogReport { topic_id, partition_id, leader_epoch, state })
 }

@@ -70,7 +70,8 @@ impl Repairs {
             let damaged = logs.values().filter(|work| work.is_damaged).count();
             self.damaged_logs.store(damaged, Ordering::Relaxed);
             if search_due <= Instant::now() {
-                let (image, now) = (node.image(), node.clock.read());
+                let image = node.image();
+                let now = node.clock.read();
                 let is_known =
                     move |id| image.topics.by_id(&id).is_some() || image.topics.was_deleted(&id);
                 blocking::allow(|| {

@@ -58,7 +58,8 @@ impl Progress {
         } else {
             self.credit = 0;
         }
-        (self.last.produced, self.used_at_ms) = (produced, now_ms);
+        self.last.produced = produced;
+        self.used_at_ms = now_ms;
     }
 }
 
@@ -124,7 +125,8 @@ mod tests {
     /// A follower learns about new records only from responses.
     fn finish_times<const N: usize>(moves: [(i64, i64); N], is_leader: bool) -> [i64; N] {
         let mut limit = ReassignmentLimit::default();
-        let (mut copied, mut finished) = ([0; N], [-1; N]);
+        let mut copied = [0; N];
+        let mut finished = [-1; N];
         for now_ms in 0..100_000 {
             for turn in 0..N {
                 let index = (turn + usize::try_from(now_ms / 100).unwrap()) % N;
@@ -138,7 +140,8 @@ mod tests {
                     continue;
                 }
                 let amount = RESPONSE_BYTES.min(produced - copied[index]);
-                let (bytes, high_watermark) = (usize::try_from(amount).unwrap(), Offset(produced));
+                let bytes = usize::try_from(amount).unwrap();
+                let high_watermark = Offset(produced);
                 let transfer = Transfer { bytes, amount, produced, high_watermark };
                 limit.record(key, transfer, RATE, now_ms);
                 copied[index] += amount;
@@ -171,7 +174,8 @@ mod tests {
 
     #[test]
     fn interrupted_move_accumulates_no_credit() {
-        let (mut limit, key) = (ReassignmentLimit::default(), (Uuid::ONE, 0, BrokerId(2)));
+        let mut limit = ReassignmentLimit::default();
+        let key = (Uuid::ONE, 0, BrokerId(2));
         let transfer =
             Transfer { bytes: 1000, amount: 1000, produced: 5000, high_watermark: Offset(50) };
         limit.record(key, transfer, 1, 0);

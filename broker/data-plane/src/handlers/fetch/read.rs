@@ -135,8 +135,11 @@ pub(super) fn read_all(
 ) -> (Vec<PartitionRead>, bool) {
     let mut reads = Vec::with_capacity(session.active_count());
     let mut remaining = params.max_bytes;
-    let (mut bytes, mut regions) = (0, 0);
-    let (mut held_bytes, mut is_downloading, mut enough) = (0, false, false);
+    let mut bytes = 0;
+    let mut regions = 0;
+    let mut held_bytes = 0;
+    let mut is_downloading = false;
+    let mut enough = false;
     let mut is_full = false;
     let mut last_authorized = None;
     for entry in session.active() {
@@ -204,7 +207,8 @@ fn add_tags(
     if let Some(follower) = reader.follower().filter(|_| read.log_start_offset.is_some()) {
         read.tags = partition.leader_tags(follower.broker_id(), offset);
         if read.tags.must_recopy {
-            (read.error, read.data) = (ErrorCode::OffsetOutOfRange, PartitionData::default());
+            read.error = ErrorCode::OffsetOutOfRange;
+            read.data = PartitionData::default();
         }
     } else if entry.position.tags.removal_offset.is_some() && read.error == ErrorCode::None {
         read.tags.removal_offset = partition.log().and_then(|log| {
@@ -273,7 +277,8 @@ fn read_partition(
     if read.diverging.is_some() || read.preferred.is_some() || is_ahead || must_wait {
         return read;
     }
-    let (offset, follower) = (wanted.fetch_offset, params.reader.follower());
+    let offset = wanted.fetch_offset;
+    let follower = params.reader.follower();
     let found = if let Some(follower) = follower {
         let limit = follower.max_bytes(params.broker, partition, log, wanted);
         let (max_bytes, min_one_batch) = limit.map_or((0, false), |n| (capped(n), min_one_batch));
@@ -282,7 +287,8 @@ fn read_partition(
             PartitionData::read_as_follower(partition, log, id, offset, max_bytes, min_one_batch);
         data.map(|data| (data, Source::Local)).map_err(ConsumerReadError::Local)
     } else {
-        let (max_bytes, read_committed) = (capped(wanted.max_bytes), params.read_committed);
+        let max_bytes = capped(wanted.max_bytes);
+        let read_committed = params.read_committed;
         let limits = ConsumerRead { offset, max_bytes, read_committed, min_one_batch, held_bytes };
         limits.run(partition, log, params.broker.tier(), params.principal)
     };

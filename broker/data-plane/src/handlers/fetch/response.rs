@@ -40,7 +40,8 @@ pub(super) fn build(
     hints: &LeaderHints<'_>,
 ) -> FetchReply {
     let mut reply = FetchReply::default();
-    let (mut reads, mut last_served) = (reads.into_iter(), None);
+    let mut reads = reads.into_iter();
+    let mut last_served = None;
     let is_follower = session.view().follower.is_some();
     session.retain_active(|entry| {
         let Some(read) = reads.next() else { return true };
@@ -79,7 +80,8 @@ pub(super) fn build(
 /// Returns whether the client has all records and offsets. An empty read does not show this, because size limits and
 /// throttles can withhold records.
 fn is_up_to_date(entry: &CachedPartition, read: &PartitionRead, is_follower: bool) -> bool {
-    let (offset, high_watermark) = (entry.position.fetch_offset, read.data.high_watermark);
+    let offset = entry.position.fetch_offset;
+    let high_watermark = read.data.high_watermark;
     if is_follower {
         // An advance of the high watermark does not activate a follower's partition.
         entry.idle_fetch.is_some() && high_watermark >= offset

@@ -85,7 +85,8 @@ pub(super) fn resume<'a>(
     version: i16,
     position: (i32, i32),
 ) -> Result<FetchContext<'a>, ErrorCode> {
-    let (by_id, now_ms) = (version >= TOPIC_IDS_FROM, broker.clock().monotonic_ms());
+    let by_id = version >= TOPIC_IDS_FROM;
+    let now_ms = broker.clock().monotonic_ms();
     let mut session = broker.fetch_sessions().take(owner, position, by_id, now_ms)?;
     session.sweep(now_ms);
     Ok(FetchContext { broker, owner, kind: FetchKind::Incremental, session })
@@ -96,7 +97,8 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
     if session.active().all(|entry| entry.is_resolved) {
         return;
     }
-    let (topics, image) = (broker.replicas().topics(), broker.image());
+    let topics = broker.replicas().topics();
+    let image = broker.image();
     let by_id = session.uses_topic_ids;
     session.update_active(|entry| {
         if entry.is_resolved {
@@ -157,7 +159,8 @@ impl FetchContext<'_> {
         if session.is_empty() {
             // As in Kafka, a session without partitions is closed.
             self.broker.fetch_sessions().remove(self.owner, session.id);
-            (session.id, self.kind) = (0, FetchKind::Sessionless);
+            session.id = 0;
+            self.kind = FetchKind::Sessionless;
         }
     }
 
@@ -174,7 +177,9 @@ impl FetchContext<'_> {
         if self.owner.is_follower || self.kind == FetchKind::Sessionless {
             return;
         }
-        let (mut reads, mut is_valid, mut unknown) = (reads.iter(), true, 0);
+        let mut reads = reads.iter();
+        let mut is_valid = true;
+        let mut unknown = 0;
         self.session.update_active(|entry| {
             let Some(read) = reads.next() else { return };
             entry.has_existed |= !matches!(

@@ -50,7 +50,8 @@ async fn look_up(broker: &Broker, partitions: InitialOffsets) -> BTreeMap<(StrBy
     // The client may have newer metadata than this broker.
     let is_current = partitions.iter().all(|key| find(key).is_some())
         || matches!(timeout(LOOKUP_TIMEOUT, broker.controller().submit(Barrier)).await, Ok(Ok(())));
-    let (mut offsets, mut queries) = (BTreeMap::new(), OffsetQueries::new());
+    let mut offsets = BTreeMap::new();
+    let mut queries = OffsetQueries::new();
     for key in partitions {
         match find(&key) {
             Some(Some(leader)) if leader == broker.node_id() => {

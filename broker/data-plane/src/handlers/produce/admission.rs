@@ -50,7 +50,8 @@ impl ProduceContext<'_> {
             return charge();
         }
         let rejected = connection.extensions.get::<Mutex<RejectedBatches>>();
-        let (mut rejected, key) = (rejected.lock(), batch_key(partition, batch));
+        let mut rejected = rejected.lock();
+        let key = batch_key(partition, batch);
         if rejected.follows_rejected(key, batch) {
             return Err(EARLIER_BATCH_REJECTED.to_owned());
         }

@@ -59,7 +59,8 @@ impl BatchValidator {
         if self.is_own_write {
             rules.max_record_bytes = ProduceRules::default().max_record_bytes;
             rules.max_message_bytes = rules.max_record_bytes;
-            (rules.timestamp_before_max_ms, rules.timestamp_after_max_ms) = (i64::MAX, i64::MAX);
+            rules.timestamp_before_max_ms = i64::MAX;
+            rules.timestamp_after_max_ms = i64::MAX;
         }
         let budget = DECOMPRESSED_INLINE_MAX.saturating_sub(self.decompressed);
         let work = ValidationCost::estimate(records, &rules, budget);

@@ -97,7 +97,8 @@ impl ProduceContext<'_> {
                         Ok(_) => Some(self.not_in_transaction()),
                         Err(error) => Some(self.verification_failed(*error)),
                     };
-                    let (number, bytes) = (pending.number, pending.records.len() as u64);
+                    let number = pending.number;
+                    let bytes = pending.records.len() as u64;
                     let appended = rejection.map_or_else(|| self.append_verified(pending), Err);
                     results.push((number, appended, bytes));
                 }
@@ -142,7 +143,8 @@ impl ProduceContext<'_> {
         pending: UnverifiedBatch,
     ) -> Result<Option<AppendInfo>, BatchRejection> {
         let log = pending.partition.log().ok_or(PartitionError::Offline)?;
-        let (target, verified) = ((&pending.partition, log), Verification::Done(pending.guard));
+        let target = (&pending.partition, log);
+        let verified = Verification::Done(pending.guard);
         if log.config().barnabas_read_only {
             return Err(self.reject_by_config(&pending.partition, log, &pending.records));
         }

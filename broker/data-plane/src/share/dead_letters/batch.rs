@@ -72,7 +72,8 @@ pub(super) fn build(
     range: ArchivedRange,
     format: Format,
 ) -> Result<Option<DeadLetterBatch>, BuildError> {
-    let (batch, omitted) = (BatchBuilder::new(), Vec::new());
+    let batch = BatchBuilder::new();
+    let omitted = Vec::new();
     let mut builder = Builder { leader, range, format, batch, next: range.first, omitted };
     let filled = if format.copies {
         builder.copy_range(tier)
@@ -117,7 +118,9 @@ struct Builder<'a> {
 
 impl Builder<'_> {
     fn copy_range(&mut self, tier: Option<&Arc<Tier>>) -> Result<(), Stop> {
-        let (leader, last, mut decompressed) = (self.leader, self.range.last, 0);
+        let leader = self.leader;
+        let last = self.range.last;
+        let mut decompressed = 0;
         while self.next <= last {
             // Other partitions wait while this batch is built, so its CPU time is limited too.
             if decompressed >= DECOMPRESSED_BYTES_MAX {
@@ -176,7 +179,8 @@ impl Builder<'_> {
     fn push(&mut self, source: Source<'_>) -> Result<(), Stop> {
         let leader = self.leader;
         let from = leader.partition.topic_partition();
-        let (partition, offset) = (from.partition.to_string(), self.next.to_string());
+        let partition = from.partition.to_string();
+        let offset = self.next.to_string();
         let deliveries = self.range.deliveries.to_string();
         let own = [
             ("__dlq.errors.topic", &*from.topic),

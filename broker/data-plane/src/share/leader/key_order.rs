@@ -130,7 +130,8 @@ impl ShareLeader {
         fetch: &PartitionFetch<'_>,
         mut offsets: &[i64],
     ) -> Result<Selection, ErrorCode> {
-        let (mut selection, mut read_bytes) = (Selection::default(), 0);
+        let mut selection = Selection::default();
+        let mut read_bytes = 0;
         while let Some(&from) = offsets.first().filter(|_| read_bytes < READ_BYTES_MAX) {
             let read = self.read_batches(log, fetch.tier, from, READ_BYTES)?;
             if read.is_empty() {
@@ -190,7 +191,8 @@ impl ShareLeader {
 
 /// Returns at most `records_max` keys from offset `from` on, and the reason if it stops at an unreadable batch.
 fn scan(read: &[(LogBatch, Batch)], from: i64, records_max: usize) -> (KeyScan, Option<String>) {
-    let (mut scan, mut decompressed) = (KeyScan { from, end: from, ..KeyScan::default() }, 0);
+    let mut scan = KeyScan { from, end: from, ..KeyScan::default() };
+    let mut decompressed = 0;
     for (LogBatch { first, last, has_records, .. }, batch) in read {
         let known = scan.keys.len();
         scan.end = scan.end.max(*first);
@@ -218,13 +220,15 @@ fn scan(read: &[(LogBatch, Batch)], from: i64, records_max: usize) -> (KeyScan, 
 
 /// Adds the keys of a batch from `scan.end` on. Returns the decompressed size, or the reason why it is unreadable.
 fn read_keys(batch: &Batch, scan: &mut KeyScan, records_max: usize) -> Result<usize, String> {
-    let (view, header) = (batch.view(), batch.header());
+    let view = batch.view();
+    let header = batch.header();
     view.verify_checksum().map_err(|error| error.to_string())?;
     let records = view.plain_records(DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
     let mut next = header.base_offset;
     for record in &records {
         let record = record.map_err(|error| error.to_string())?;
-        let (offset, last) = (header.offset_of(record.offset_delta), header.last_offset());
+        let offset = header.offset_of(record.offset_delta);
+        let last = header.last_offset();
         if !(next..=last).contains(&offset) {
             return Err(format!("a record has offset {offset}, expected {next} to {last}"));
         }
@@ -247,11 +251,14 @@ fn hash(key: &[u8]) -> KeyHash {
 /// Returns the batch with only the records at `offsets`, as compaction would leave it, and the offsets that it has.
 /// Returns `None` for a compressed or corrupt batch, which must be sent unchanged.
 fn trim(batch: &Batch, offsets: &[i64]) -> Option<(Vec<u8>, Vec<i64>)> {
-    let (view, mut header) = (batch.view(), *batch.header());
+    let view = batch.view();
+    let mut header = *batch.header();
     view.records()?;
     // The new checksum must not hide a corruption from the member.
     view.verify_checksum().ok()?;
-    let (mut kept, mut present, mut rest) = (Vec::new(), Vec::new(), view.payload());
+    let mut kept = Vec::new();
+    let mut present = Vec::new();
+    let mut rest = view.payload();
     while !rest.is_empty() && present.len() < offsets.len() {
         let start = rest;
         let offset = header.offset_of(RecordView::read(&mut rest).ok()?.offset_delta);

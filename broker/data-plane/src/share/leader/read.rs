@@ -213,11 +213,14 @@ impl ShareLeader {
 
 /// Returns the batches in `bytes` and their byte ranges, ignoring a partial batch at the end.
 pub(super) fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, usize)>) {
-    let (mut batches, mut positions, mut at) = (Vec::new(), Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut positions = Vec::new();
+    let mut at = 0;
     for batch in split_batches(bytes.clone()) {
         let Ok(batch) = batch else { break };
         let header = batch.header();
-        let (first, last) = (header.base_offset, header.last_offset());
+        let first = header.base_offset;
+        let last = header.last_offset();
         let contains_batch = |txn: &AbortedTxn| {
             txn.producer_id.0 == header.producer_id
                 && (txn.first_offset..=txn.last_offset).contains(&Offset(first))
@@ -247,6 +250,7 @@ fn slice_batches(
         .zip(positions)
         .filter(|(batch, _)| batch.last >= first && batch.first <= last);
     let Some((_, head)) = among.next() else { return Bytes::new() };
-    let (begin, end) = (head.0, among.next_back().map_or(head.1, |(_, last)| last.1));
+    let begin = head.0;
+    let end = among.next_back().map_or(head.1, |(_, last)| last.1);
     bytes.slice(begin..end)
 }

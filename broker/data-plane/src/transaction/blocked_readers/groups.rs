@@ -68,8 +68,8 @@ pub(crate) fn report(
         return;
     };
     let offset = format!("{topic}-{partition}");
-    let (now_ms, grace_ms) =
-        (context.node.clock.wall_ms(), context.node.config().transactions.abort_grace_ms);
+    let now_ms = context.node.clock.wall_ms();
+    let grace_ms = context.node.config().transactions.abort_grace_ms;
     let report =
         BlockedGroupReport { group: owned_str(group), offset, producer_id, now_ms, grace_ms };
     spawn(report.log(coordinators(context)));
@@ -111,7 +111,9 @@ mod tests {
 
     #[test]
     fn long_wait_is_logged_once() {
-        let (blocked, group, start) = (BlockedGroups::default(), "g".into(), Instant::now());
+        let blocked = BlockedGroups::default();
+        let group = "g".into();
+        let start = Instant::now();
         let mut logged = Vec::new();
         for ms in [0, 900, 1000, 1100, 20_000, 60_000, 60_500, 61_000] {
             if blocked.on_blocked(&group, start + Duration::from_millis(ms)) {

@@ -177,7 +177,8 @@ pub fn report<'a>(
     client_id: Option<&StrBytes>,
     blocked: impl Iterator<Item = (&'a Arc<Partition>, Offset)>,
 ) {
-    let (now, tracker) = (Instant::now(), context.held_back.readers());
+    let now = Instant::now();
+    let tracker = context.held_back.readers();
     let mut by_producer: BTreeMap<i64, Vec<_>> = BTreeMap::new();
     for (partition, at) in blocked {
         let key = partition.topic_partition();
@@ -301,7 +302,8 @@ mod tests {
 
     #[test]
     fn long_wait_triggers_lookups_until_the_transaction_is_found() {
-        let (tracker, start) = (BlockedPartitions::default(), Instant::now());
+        let tracker = BlockedPartitions::default();
+        let start = Instant::now();
         let partition = TopicPartition::new("t", 0);
         let at = |seconds| start + Duration::from_secs(seconds);
         // A different transaction each time.
@@ -343,7 +345,8 @@ mod tests {
 
     #[test]
     fn log_lines_are_a_minute_apart() {
-        let (tracker, start) = (BlockedPartitions::default(), Instant::now());
+        let tracker = BlockedPartitions::default();
+        let start = Instant::now();
         let logged = (0..150).filter(|s| tracker.may_log(start + Duration::from_secs(*s)));
         assert_eq!(logged.collect::<Vec<_>>(), [0, 60, 120]);
     }

@@ -57,7 +57,8 @@ mod tests {
     use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
 
     fn init(id: &'static str) -> InitProducer {
-        let (transactional_id, new_producer_id) = (id.into(), Some(7));
+        let transactional_id = id.into();
+        let new_producer_id = Some(7);
         InitProducer { transactional_id, timeout_ms: 60_000, producer: None, new_producer_id }
     }
 
@@ -118,7 +119,8 @@ mod tests {
         coordinator.notify(0, first.shard, finished());
         assert_eq!(state().await, "PrepareCommit");
 
-        let (mut queue, last) = (MarkerQueue::default(), again.shard);
+        let mut queue = MarkerQueue::default();
+        let last = again.shard;
         let first = queue.submit(first).unwrap();
         assert!(queue.submit(again).is_none(), "the first is not done");
         let again = queue.next(&first.task.transactional_id).unwrap();

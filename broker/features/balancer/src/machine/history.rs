@@ -54,7 +54,8 @@ impl History {
             }
         }
         for (topic_id, indexes) in &delta.partitions_changed {
-            let (old, new) = (previous.topics.by_id(topic_id), image.topics.by_id(topic_id));
+            let old = previous.topics.by_id(topic_id);
+            let new = image.topics.by_id(topic_id);
             for &index in indexes {
                 let old = old.and_then(|topic| topic.partition(index)).map(|state| &**state);
                 let new = new.and_then(|topic| topic.partition(index)).map(|state| &**state);

@@ -21,7 +21,8 @@ impl Balancer {
         let model = self.model();
         let mut planner = Planner::new(&model);
         let chosen = self.chosen(&model, request)?;
-        let (mut is_manual, mut is_rebalance) = (false, false);
+        let mut is_manual = false;
+        let mut is_rebalance = false;
         match &request.goal {
             PlanGoal::Spread(ids) => {
                 let ids = || ids.iter().copied().map(BrokerId);
@@ -99,7 +100,8 @@ fn describe(model: &Model<'_>, planner: &Planner<'_>) -> Plan {
 fn effects(model: &Model<'_>, planner: &Planner<'_>) -> Vec<BrokerEffect> {
     let mut effects = vec![BrokerEffect::default(); model.brokers.len()];
     for (index, partition) in model.partitions.iter().enumerate() {
-        let (before, after) = (model.slots(partition.established()), planner.target(index));
+        let before = model.slots(partition.established());
+        let after = planner.target(index);
         let size = partition.size.unwrap_or(0);
         for slot in &before {
             effects[*slot].replicas_before += 1;

@@ -89,7 +89,8 @@ impl Balancer {
             }
             BalancerRequest::CancelDrain { broker } => {
                 // The next round removes the drain's moves, and healing later refills the broker.
-                let (broker_id, mark) = (BrokerId(*broker), Some(BrokerMark::New));
+                let broker_id = BrokerId(*broker);
+                let mark = Some(BrokerMark::New);
                 let drain = self.history.image.brokers.drain(broker_id);
                 let changes = drain.map(|_| BalancerChange::Mark { broker_id, mark });
                 done(&drain.is_some(), Vec::from_iter(changes))

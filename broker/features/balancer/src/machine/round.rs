@@ -31,7 +31,8 @@ struct Outcome {
 
 impl Balancer {
     pub(super) fn run_round(&mut self) -> Vec<BalancerChange> {
-        let (mut progress, now_ms) = (std::mem::take(&mut self.progress), self.now.ms);
+        let mut progress = std::mem::take(&mut self.progress);
+        let now_ms = self.now.ms;
         let model = self.model();
         progress.update(&model, now_ms);
         let holds = Holds {
@@ -70,7 +71,9 @@ impl Balancer {
         let changes = changes.chain(marks).collect();
         drop(model);
 
-        (self.moves, self.blocked_drains, self.progress) = (moves, blocked_drains, progress);
+        self.moves = moves;
+        self.blocked_drains = blocked_drains;
+        self.progress = progress;
         self.relieved_ms.extend(outcome.relieved.into_iter().map(|id| (id, now_ms)));
         self.moved_ms.retain(|_, ms| now_ms - *ms < COOLDOWN_MS);
         for (id, reason) in outcome.completed {

@@ -167,7 +167,8 @@ impl Scheduler<'_> {
 
     /// Checks for destinations that are absent, cordoned, draining or too full to take the partition.
     fn check_destinations(&self, partition: &Partition<'_>) -> Result<(), Blocked> {
-        let (model, limit_percent) = (self.model, self.model.config.disk_limit_percent());
+        let model = self.model;
+        let limit_percent = self.model.config.disk_limit_percent();
         for id in partition.target().filter(|id| !partition.is_established(*id)) {
             let slot = model.slot(id);
             if model.brokers[slot].presence >= Presence::Absent {
@@ -202,7 +203,8 @@ impl Scheduler<'_> {
         partition: &Partition<'_>,
         is_stalled: bool,
     ) -> Result<(), Blocked> {
-        let (model, state) = (self.model, partition.state);
+        let model = self.model;
+        let state = partition.state;
         state.leader.ok_or(Blocked::NoLeader)?;
         let is_missing = |id: &_| !state.isr.contains(id) && !state.removing_replicas.contains(id);
         // A step that adds no missing replica waits for the replicas that stay.
@@ -225,8 +227,8 @@ impl Scheduler<'_> {
             return Err(Blocked::Paused);
         }
         let leader = model.slot(partition.state.leader.ok_or(Blocked::NoLeader)?);
-        let (current, target) =
-            (model.slots(remaining(partition)), model.slots(partition.target()));
+        let current = model.slots(remaining(partition));
+        let target = model.slots(partition.target());
         let missing: Replicas =
             target.iter().copied().filter(|slot| !current.contains(slot)).collect();
         if missing.is_empty() {
@@ -235,7 +237,8 @@ impl Scheduler<'_> {
         if self.holds.is_isr_shrinking && !is_repair(model, partition) {
             return Err(Blocked::IsrShrinking);
         }
-        let (size, limit) = (partition.copyable_size()?, model.config.disk_limit_percent());
+        let size = partition.copyable_size()?;
+        let limit = model.config.disk_limit_percent();
         missing.iter().try_for_each(|slot| model.check_space(&model.disks, *slot, size, limit))?;
         let (added, step) = next_step(model, &current, &target, &missing);
         let capacity = model.config.moves_per_broker * WEIGHT;

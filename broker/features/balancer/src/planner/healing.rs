@@ -47,7 +47,8 @@ impl Planner<'_> {
 
     /// Chooses another destination, if there is one, for a running move off a lost or draining broker.
     pub(crate) fn redirect(&mut self, index: usize) {
-        let (model, partition) = (self.model, &self.model.partitions[index]);
+        let model = self.model;
+        let partition = &self.model.partitions[index];
         let reason = partition.queued.map(|queued| queued.reason);
         let Some(reason @ (MoveReason::LostBroker | MoveReason::Drain)) = reason else { return };
         let state = partition.state;
@@ -60,7 +61,8 @@ impl Planner<'_> {
     pub(crate) fn movable(&self, is_cooling_down: impl Fn(usize) -> bool) -> Vec<usize> {
         let is_movable = |index: &usize| {
             let partition = &self.model.partitions[*index];
-            let (topic, state) = (&self.model.topics[partition.topic], partition.state);
+            let topic = &self.model.topics[partition.topic];
+            let state = partition.state;
             let is_busy = partition.queued.is_some()
                 || state.is_reassigning()
                 || self.changed.contains_key(index);
@@ -73,7 +75,8 @@ impl Planner<'_> {
     /// Returns whether the partition has a leader, and each replica is in sync or on a full disk. A full disk takes its
     /// replicas out of the ISR, and they cannot return until some of them have moved.
     fn is_healthy(&self, partition: &Partition<'_>) -> bool {
-        let (model, state) = (self.model, partition.state);
+        let model = self.model;
+        let state = partition.state;
         let is_on_full_disk = |slot: Slot| {
             model.brokers[slot].presence == Presence::Online
                 && partition.log(slot).is_some_and(|log| {
@@ -89,7 +92,8 @@ impl Planner<'_> {
     pub(crate) fn relieve(&mut self, slot: Slot, movable: &[usize]) {
         let model = self.model;
         let reason = MoveReason::FullDisk;
-        let (threshold, target) = (model.config.disk_percent, model.config.disk_target_percent());
+        let threshold = model.config.disk_percent;
+        let target = model.config.disk_target_percent();
         for (dir, usage) in
             model.brokers[slot].report.iter().flat_map(|report| &report.dirs).enumerate()
         {

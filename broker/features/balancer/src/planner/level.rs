@@ -98,8 +98,8 @@ impl Planner<'_> {
         let most = slots.iter().map(|slot| totals[*slot]).max().unwrap_or(0);
         for &to in slots.iter().filter(|slot| totals[**slot] + 2 <= most) {
             let lacks_space = |&index: &usize| {
-                let (replicas, topic) =
-                    (&self.placement[index], self.model.partitions[index].topic);
+                let replicas = &self.placement[index];
+                let topic = self.model.partitions[index].topic;
                 let is_source = |from: &Slot| {
                     totals[*from] >= totals[to] + 2
                         && self.replicas.of(topic, *from).0 > self.replicas.of(topic, to).0
@@ -128,7 +128,8 @@ impl Planner<'_> {
         let brokers = self.model.brokers.len();
         let held = self.held_by_size(partitions, pool.role);
         let mut cursors = vec![0; brokers * brokers];
-        let (mut sources, mut receivers) = (pool.sources.clone(), pool.receivers.to_vec());
+        let mut sources = pool.sources.clone();
+        let mut receivers = pool.receivers.to_vec();
         let mut has_moved = false;
         'steps: loop {
             sources.sort_by_key(|slot| self.count(pool.role, topic, *slot));
@@ -173,7 +174,8 @@ impl Planner<'_> {
 
     /// Returns whether a transfer preserves the topic's balance and the partition's racks, and fits on the disk.
     fn can_transfer(&self, index: usize, from: Slot, to: Slot, pool: &Pool<'_>) -> bool {
-        let (replicas, topic) = (&self.placement[index], Some(self.model.partitions[index].topic));
+        let replicas = &self.placement[index];
+        let topic = Some(self.model.partitions[index].topic);
         if self.count(pool.role, topic, from).0 <= self.count(pool.role, topic, to).0 {
             return false;
         }

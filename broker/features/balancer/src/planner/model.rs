@@ -173,7 +173,8 @@ impl<'a> Model<'a> {
     }
 
     fn add_topic(&mut self, image: &'a TopicImage, is_manual: bool) {
-        let (start, topic) = (self.partitions.len(), self.topics.len());
+        let start = self.partitions.len();
+        let topic = self.topics.len();
         self.partitions.extend(image.numbered_partitions().map(|(index, state)| Partition {
             id: (image.id, index),
             topic,
@@ -216,7 +217,8 @@ impl<'a> Model<'a> {
         let is_reported = state.isr.iter().any(|id| self.broker(*id).report.is_some());
         let size = partition.logs.iter().map(|log| log.size).max().unwrap_or(0);
         for id in &state.replicas {
-            let (slot, is_adding) = (self.slot(*id), state.adding_replicas.contains(id));
+            let slot = self.slot(*id);
+            let is_adding = state.adding_replicas.contains(id);
             match partition.log(slot) {
                 Some(log) if is_adding => self.disks.add(slot, log.dir, size - log.size),
                 None if is_adding || state.isr.contains(id) => {

@@ -43,7 +43,8 @@ proptest! {
     fn a_spread_is_even_and_final(brokers in 3..6, added in 0..3, racks in 0..4, topics in topics()) {
         let mut world = world(brokers, racks, &topics);
         world.config.heals = false;
-        let (before, all) = (shape(&world), 1..=brokers + added);
+        let before = shape(&world);
+        let all = 1..=brokers + added;
         (brokers + 1..=brokers + added).for_each(|id| world.join(id, &rack(id, racks)));
         let goal = PlanGoal::Spread(all.clone().collect());
         let plan = world.preview(goal.clone(), None).unwrap();
@@ -79,7 +80,8 @@ proptest! {
             let total = world.usage(id).space.used + free * GIB;
             world.disks.insert(id, Space { total, used: 0 });
         }
-        let (before, held) = (shape(&world), world.usage(1).space.used);
+        let before = shape(&world);
+        let held = world.usage(1).space.used;
         let limits = [2, 3, 4, 5, 6].map(|id| (id, world.percent(id).max(85.0)));
         let is_within_limits = |world: &World| limits.iter().all(|(id, limit)| world.percent(*id) <= *limit);
         world.config.heals = false;

@@ -151,12 +151,14 @@ impl World {
     }
 
     pub(super) fn start(&mut self, id: i32) {
-        let (broker_id, broker_epoch) = (BrokerId(id), self.epoch(BrokerId(id)));
+        let broker_id = BrokerId(id);
+        let broker_epoch = self.epoch(BrokerId(id));
         self.command(&UnfenceBroker { broker_id, broker_epoch }).unwrap();
     }
 
     pub(super) fn stop(&mut self, id: i32) {
-        let (broker_id, broker_epoch) = (BrokerId(id), self.epoch(BrokerId(id)));
+        let broker_id = BrokerId(id);
+        let broker_epoch = self.epoch(BrokerId(id));
         self.command(&FenceBroker { broker_id, broker_epoch }).unwrap();
     }
 
@@ -181,7 +183,8 @@ impl World {
     pub(super) fn create_on(&mut self, name: &str, replicas: &[i32], sizes: &[u64]) {
         let replicas: Vec<BrokerId> = replicas.iter().copied().map(BrokerId).collect();
         let assignments = (0..).zip(sizes).map(|(index, _)| (index, replicas.clone())).collect();
-        let (name, configs) = (name.into(), Vec::new());
+        let name = name.into();
+        let configs = Vec::new();
         self.create_topic(
             NewTopic { name, num_partitions: -1, replication_factor: -1, assignments, configs },
             sizes,

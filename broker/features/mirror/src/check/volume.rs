@@ -120,7 +120,8 @@ async fn read_offsets(source: &Cluster, logs: &mut Logs) -> Result<(), ClusterEr
     let ends = list_offsets::list(source, &queries(logs, LATEST), isolation).await?;
     for (partition, log) in logs {
         if let Some((start, end)) = starts.get(partition).zip(ends.get(partition)) {
-            (log.start_offset, log.records) = (*start, end.abs_diff(*start));
+            log.start_offset = *start;
+            log.records = end.abs_diff(*start);
         }
     }
     Ok(())

@@ -112,7 +112,8 @@ fn append_step(step: Appends, sent_at: Instant) {
 
 /// Appends the records of one partition, and updates its progress.
 fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Result<(), Problem> {
-    let (leader, offsets) = (&assignment.leader, &accepted.offsets);
+    let leader = &assignment.leader;
+    let offsets = &accepted.offsets;
     let was_empty = leader.log.log_start_offset() >= offsets.start;
     if !offsets.is_empty() {
         let appending = leader.appending.try_lock();
@@ -142,7 +143,9 @@ fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Res
     status.missed_offsets += missed;
     status.source = Some(accepted.source.clone());
     if was_empty {
-        (status.complete_at, status.target, status.is_initial_copy) = (Some(sent_at), None, true);
+        status.complete_at = Some(sent_at);
+        status.target = None;
+        status.is_initial_copy = true;
     }
     status.note_fetch(sent_at, offsets.end);
     if !accepted.records.is_empty() {

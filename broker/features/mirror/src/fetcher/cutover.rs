@@ -97,7 +97,8 @@ async fn wait_for_durable_start(leader: &Leader) {
 }
 
 fn finish_copy(leader: &Leader, first_local_epoch: LeaderEpoch) -> Result<CopyEnd, CopyError> {
-    let (image, now_ms) = (leader.shared.node.image(), leader.shared.node.clock.wall_ms());
+    let image = leader.shared.node.image();
+    let now_ms = leader.shared.node.clock.wall_ms();
     let must_fence = |producer_id| image.mirrors.may_collide(producer_id);
     leader.copying().finish_copy(first_local_epoch, &must_fence, now_ms)
 }

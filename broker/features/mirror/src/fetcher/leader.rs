@@ -166,11 +166,14 @@ impl Status {
 
     /// Records a successful fetch that was sent at `sent_at`, after which the log ends at `end`.
     pub(super) fn note_fetch(&mut self, sent_at: Instant, end: Offset) {
-        (self.fetched_at, self.failures, self.error) = (Some(sent_at), 0, None);
+        self.fetched_at = Some(sent_at);
+        self.failures = 0;
+        self.error = None;
         let Some(latest) = self.source.as_ref().map(|source| (sent_at, source.end)) else { return };
         let target = *self.target.get_or_insert(latest);
         if let Some((at, _)) = [latest, target].into_iter().find(|it| end >= it.1) {
-            (self.complete_at, self.target) = (Some(at), Some(latest));
+            self.complete_at = Some(at);
+            self.target = Some(latest);
             self.is_initial_copy = false;
         }
     }
@@ -219,8 +222,10 @@ impl Leader {
     /// Retires the state of an earlier epoch, and keeps its history.
     pub(super) fn succeed(&self, old: &Self) {
         old.retire();
-        let (old, mut status) = (old.status.lock(), self.status.lock());
-        (status.complete_at, status.missed_offsets) = (old.complete_at, old.missed_offsets);
+        let old = old.status.lock();
+        let mut status = self.status.lock();
+        status.complete_at = old.complete_at;
+        status.missed_offsets = old.missed_offsets;
         status.is_initial_copy = old.is_initial_copy;
     }
 
@@ -236,7 +241,9 @@ impl Leader {
             return false;
         }
         status.revoke();
-        (status.phase, status.error, status.change) = (phase, None, None);
+        status.phase = phase;
+        status.error = None;
+        status.change = None;
         if phase == Phase::Fetch {
             // A promotion must not rely on offsets from before a pause.
             status.source = None;
@@ -248,7 +255,8 @@ impl Leader {
     pub(super) fn assign(self: &Arc<Self>, status: &mut Status) -> Assignment {
         status.revoke();
         status.is_assigned = true;
-        let (generation, source_epoch) = (status.generation, status.source_epoch);
+        let generation = status.generation;
+        let source_epoch = status.source_epoch;
         Assignment { leader: self.clone(), generation, source_epoch }
     }
 
@@ -354,7 +362,8 @@ mod tests {
 
     #[test]
     fn a_constant_lag_does_not_accumulate() {
-        let (mut status, start) = (Status::default(), Instant::now());
+        let mut status = Status::default();
+        let start = Instant::now();
         let at = |hour: i64| start + Duration::from_secs(3600 * hour.unsigned_abs());
         for hour in 0..48 {
             status.source = Some(Offset::ZERO..Offset(hour + 1));

@@ -184,7 +184,8 @@ impl Position {
         removal_offset: Option<Offset>,
     ) -> Result<Accepted, Problem> {
         let mut records = fetched.records;
-        let (from, mut first) = (self.end, self.next);
+        let from = self.end;
+        let mut first = self.next;
         let mut bytes = 0;
         let mut has_gap = false;
         for header in headers(&records) {

@@ -34,8 +34,10 @@ fn by_topic(leaders: &Leaders) -> BTreeMap<&str, Vec<&Leader>> {
 }
 
 fn of_partition(leader: &Leader, now: Instant) -> PartitionProgress {
-    let (log, config) = (&leader.log, leader.log.config());
-    let (high_watermark, end) = (log.high_watermark(), log.log_end_offset());
+    let log = &leader.log;
+    let config = leader.log.config();
+    let high_watermark = log.high_watermark();
+    let end = log.log_end_offset();
     let last_stable_offset = log.last_stable_offset().min(high_watermark);
     let status = leader.status.lock();
     let source = status.source.as_ref();
@@ -73,9 +75,12 @@ fn is_near_start(source: &Range<Offset>, end: Offset) -> bool {
 
 /// Logs at most one warning for the stalled partitions, and one for those near the source's retention.
 pub(super) fn warn(mirror: &str, leaders: &Leaders) {
-    let (now, mut stalled, mut endangered) = (Instant::now(), Vec::new(), Vec::new());
+    let now = Instant::now();
+    let mut stalled = Vec::new();
+    let mut endangered = Vec::new();
     for leader in leaders.values() {
-        let (name, progress) = (leader.partition.topic_partition(), of_partition(leader, now));
+        let name = leader.partition.topic_partition();
+        let progress = of_partition(leader, now);
         stalled.extend(progress.error.map(|error| (name, error)));
         endangered.extend(progress.is_near_retention.then_some(name));
     }
@@ -100,14 +105,18 @@ pub(super) fn collect(shared: &Shared, leaders: &Leaders, out: &mut Exposition) 
     let labels = [("mirror", &*shared.name)];
     let help = "Bytes that this broker has copied from the source.";
     out.counter("barnabas_mirror_fetched_bytes_total", help, &labels, shared.bytes.load(Relaxed));
-    let (help, records) = ("Records that this broker has copied.", shared.records.load(Relaxed));
+    let help = "Records that this broker has copied.";
+    let records = shared.records.load(Relaxed);
     out.counter("barnabas_mirror_fetched_records_total", help, &labels, records);
     let help = "Offsets that the source deleted before this broker could copy them.";
     let missed = shared.missed_offsets.load(Relaxed);
     out.counter("barnabas_mirror_missed_offsets_total", help, &labels, missed);
     let now = Instant::now();
     for (topic, leaders) in by_topic(leaders) {
-        let (mut records, mut stalled, mut endangered, mut oldest) = (0_i64, 0.0, 0.0, now);
+        let mut records = 0_i64;
+        let mut stalled = 0.0;
+        let mut endangered = 0.0;
+        let mut oldest = now;
         for leader in leaders {
             let progress = of_partition(leader, now);
             stalled += f64::from(progress.error.is_some());

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn throughput_converges_and_decays() {
-        let (mut throughput, start) = (Throughput::default(), Instant::now());
+        let mut throughput = Throughput::default();
+        let start = Instant::now();
         for tenth in 0..=600 {
             throughput.record(128, 2, start + SECOND / 10 * tenth);
         }

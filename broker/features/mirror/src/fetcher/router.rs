@@ -74,7 +74,8 @@ pub(super) async fn run(shared: Arc<Shared>, source: Source, leaders: watch::Rec
         if is_refresh {
             refresh_at = now + REFRESH_INTERVAL;
         }
-        let (mut due, mut wake_at) = (Vec::new(), refresh_at);
+        let mut due = Vec::new();
+        let mut wake_at = refresh_at;
         let current = leaders.borrow().clone();
         for leader in current.values() {
             let status = leader.status.lock();
@@ -231,7 +232,9 @@ fn decide(
             return Err(Problem::EpochTooLow(epoch));
         }
         (Ok((broker, epoch)), _) => {
-            (status.source_epoch, status.divergence, status.confirmations) = (epoch, None, 0);
+            status.source_epoch = epoch;
+            status.divergence = None;
+            status.confirmations = 0;
             status.witnesses.clear();
             return Ok(Some(broker));
         }
@@ -283,7 +286,8 @@ mod tests {
 
     #[test]
     fn a_recreated_topic_diverges_but_a_missing_one_does_not() {
-        let (old, topic_id) = (Uuid::from_bytes([1; 16]), Uuid::from_bytes([2; 16]));
+        let old = Uuid::from_bytes([1; 16]);
+        let topic_id = Uuid::from_bytes([2; 16]);
         let topic = MetadataResponseTopic { topic_id, ..Default::default() };
         assert!(matches!(find_leader(Some(&topic), old, 0), Err(Problem::Diverged(_))));
         assert!(matches!(find_leader(None, old, 0), Err(Problem::Retriable(_))));

@@ -127,7 +127,8 @@ impl FetchTask {
     pub(super) async fn run(mut self, has_topic_ids: bool) {
         let newest = if has_topic_ids { VERSION_WITH_IDS } else { VERSION_WITH_NAMES };
         if let Err(error) = self.fetch(newest).await {
-            let (problem, arrived) = (source_error(error), std::mem::take(&mut *self.inbox.lock()));
+            let problem = source_error(error);
+            let arrived = std::mem::take(&mut *self.inbox.lock());
             let assignments = self.entries.values().map(|entry| &*entry.assignment).chain(&arrived);
             assignments.for_each(|assignment| assignment.interrupt(problem.clone()));
         }
@@ -288,7 +289,8 @@ impl FetchTask {
         let mut appends = Appends::new();
         let mut out_of_range = Vec::new();
         let mut unvalidated = Vec::new();
-        let (now, mut bytes) = (Instant::now(), 0);
+        let now = Instant::now();
+        let mut bytes = 0;
         if !self.is_probing {
             self.session.on_response(response.session_id);
         }
@@ -481,7 +483,8 @@ impl Entry {
         let fetched = Fetched { records, is_converted, is_compacted, is_exhausted };
         let accepted = self.position.advance(data, fetched)?;
         if accepted.as_ref().is_some_and(|it| it.offsets.end >= it.source.end) {
-            (self.starved_since, self.empty_probes) = (None, 0);
+            self.starved_since = None;
+            self.empty_probes = 0;
         }
         Ok(accepted)
     }

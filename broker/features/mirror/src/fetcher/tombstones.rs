@@ -74,7 +74,8 @@ pub(super) fn check(leader: &Leader, accepted: &Accepted) -> Result<(), Problem>
         return Ok(());
     }
     let status = leader.status.lock();
-    let (complete_at, is_initial_copy) = (status.complete_at, status.is_initial_copy);
+    let complete_at = status.complete_at;
+    let is_initial_copy = status.is_initial_copy;
     let described_ms = status.described_retention.map_or(0, |(_, ms)| ms);
     drop(status);
     let elapsed_ms = |at: Instant| at.elapsed().as_millis() as i64;

@@ -113,7 +113,8 @@ pub(crate) fn group_synced(facts: &Facts, name: &str) -> Obstacles {
 
 /// Checks that the selected topics are copied, and have had neither a producer nor a group on the source for `idle_ms`.
 pub(crate) fn source_unused(facts: &Facts, matcher: &Matcher, idle_ms: i64) -> Obstacles {
-    let (mut permanent, mut transient) = (Reasons::default(), Reasons::default());
+    let mut permanent = Reasons::default();
+    let mut transient = Reasons::default();
     let topics = facts.selected(matcher);
     for topic in &topics {
         transient_reason(topic, idle_ms)

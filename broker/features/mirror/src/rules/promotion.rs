@@ -204,7 +204,8 @@ fn warnings(facts: &Facts, topics: &[&TopicFacts], no_fence: bool) -> Vec<String
 fn group_obstacles(facts: &Facts, confirmed: Option<&[String]>) -> Obstacles {
     let mut obstacles =
         Obstacles { permanent: Vec::new(), transient: Vec::from_iter(facts.answer.error.clone()) };
-    let (mut on_source, mut unconfirmed) = (Vec::new(), Vec::new());
+    let mut on_source = Vec::new();
+    let mut unconfirmed = Vec::new();
     for group in &facts.answer.groups {
         match (group.state, confirmed) {
             (GroupState::Diverged, _) => obstacles.permanent.extend(group.reason.clone()),
@@ -248,11 +249,13 @@ fn first_reason(
     topic: &TopicFacts,
     rule: &dyn Fn(i64, &PartitionProgress) -> Option<String>,
 ) -> Option<String> {
-    let (name, source) = (&topic.name, &topic.source);
+    let name = &topic.name;
+    let source = &topic.source;
     if let Some(error) = &source.error {
         return Some(format!("topic {name} cannot be read: {error}"));
     }
-    let (theirs, ours) = (source.ends.len(), topic.partition_count);
+    let theirs = source.ends.len();
+    let ours = topic.partition_count;
     if theirs != ours {
         return Some(format!(
             "topic {name} has {theirs} partitions on the source, but {ours} here"
@@ -276,7 +279,8 @@ const NOT_COMPARED: &str = "has not been compared with the source by its current
 /// Checks that the records before `end` are copied and their transactions have ended. That one condition covers a large
 /// lag, a stalled partition and an abandoned transaction, and it tolerates a later transaction.
 fn lacks_old_records(end: i64, progress: &PartitionProgress) -> Option<String> {
-    let (copied, stable) = (progress.high_watermark, progress.last_stable_offset);
+    let copied = progress.high_watermark;
+    let stable = progress.last_stable_offset;
     if copied < end {
         Some(format!(
             "is still {} offset(s) behind; run `barnabas mirror wait NAME --max-lag 10000`",
@@ -291,7 +295,8 @@ fn lacks_old_records(end: i64, progress: &PartitionProgress) -> Option<String> {
 
 /// Checks that a partition equals its source, and has no open transaction.
 fn differs(end: i64, progress: &PartitionProgress) -> Option<String> {
-    let (copied, stable) = (progress.high_watermark, progress.last_stable_offset);
+    let copied = progress.high_watermark;
+    let stable = progress.last_stable_offset;
     if copied != end {
         Some(format!("is copied up to offset {copied}, but ends at {end} on the source"))
     } else if progress.source_end_offset != Some(end) {
@@ -309,7 +314,8 @@ fn differs(end: i64, progress: &PartitionProgress) -> Option<String> {
 
 /// Returns the unmet condition of a draining topic, apart from its fence and the final sync.
 pub(super) fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
-    let (promotion, source) = (topic.mirrored.promotion?, &topic.source);
+    let promotion = topic.mirrored.promotion?;
+    let source = &topic.source;
     if let Some(reason) = facts.paused_reason() {
         return Some(reason);
     }

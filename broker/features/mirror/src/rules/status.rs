@@ -168,7 +168,8 @@ fn cutover_problems(facts: &Facts) -> Vec<String> {
 }
 
 fn fence_problem(topic: &TopicFacts) -> Option<String> {
-    let (fence, view) = (topic.fence()?, topic.source.fence.as_ref()?);
+    let fence = topic.fence()?;
+    let view = topic.source.fence.as_ref()?;
     if fence.state != FenceState::Wanted {
         let error = view
             .error
@@ -244,8 +245,8 @@ pub(super) fn groups_used_before_cutover<'a>(
         GroupState::Moved => true,
         _ => group.destination != GroupActivity::default(),
     };
-    let (groups, copied) =
-        (facts.sync.iter().flat_map(|sync| &sync.offsets.listed), Matcher::exactly(&names));
+    let groups = facts.sync.iter().flat_map(|sync| &sync.offsets.listed);
+    let copied = Matcher::exactly(&names);
     groups
         .filter(is_used)
         .filter(|group| !names.is_empty() && goals::uses(group, &copied))
@@ -354,7 +355,8 @@ fn sync_notes(facts: &Facts, sync: &SyncStatus) -> Vec<String> {
 /// Writes the metrics of one mirror's sync. `now_ms` is in milliseconds since the Unix epoch.
 pub(crate) fn collect(facts: &Facts, now_ms: i64, out: &mut Exposition) {
     let Some(SyncStatus { offsets, .. }) = &facts.sync else { return };
-    let (mirror, topics) = (("mirror", &*facts.mirror.name), || facts.topics.values());
+    let mirror = ("mirror", &*facts.mirror.name);
+    let topics = || facts.topics.values();
     for (state, name) in TopicState::ALL {
         let count = topics().filter(|topic| topic.mirrored.state.shown() == state).count();
         out.gauge(

@@ -55,7 +55,8 @@ pub(crate) fn next(facts: &Facts) -> Vec<(&TopicFacts, Step)> {
 }
 
 fn fence_step(topic: &TopicFacts, may_set: bool) -> Option<Step> {
-    let (fence, view) = (topic.fence()?, topic.view()?);
+    let fence = topic.fence()?;
+    let view = topic.view()?;
     let is_settled = fence.late_set_s == 0 && fence.late_lift_s == 0;
     if !is_settled && view.version_ms >= COUNTDOWN_MS {
         let seconds = u8::try_from(view.version_ms / 1_000).unwrap_or(u8::MAX);

@@ -36,7 +36,9 @@ fn scenarios() {
     assert!(paths.len() > 3, "only {} scenarios were found", paths.len());
     for path in paths {
         let expected = std::fs::read_to_string(&path).unwrap();
-        let (mut world, mut actual, mut is_output) = (World::default(), Vec::new(), false);
+        let mut world = World::default();
+        let mut actual = Vec::new();
+        let mut is_output = false;
         for line in expected.lines() {
             if let Some(command) = line.strip_prefix("> ") {
                 actual.push(line.to_owned());
@@ -113,7 +115,8 @@ impl World {
     fn run(&mut self, line: &str) -> Vec<String> {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let (first, others) = rest.split_once(' ').unwrap_or((rest, ""));
-        let (facts, all) = (&self.facts, &Matcher::ALL);
+        let facts = &self.facts;
+        let all = &Matcher::ALL;
         match (command, first) {
             ("promote", _) => return self.promote(rest),
             ("failover", _) => {
@@ -271,7 +274,8 @@ impl World {
     }
 
     fn steps(&mut self, sends: bool) -> Vec<String> {
-        let (mut lines, mut changes) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut changes = Vec::new();
         for (topic, step) in steps::next(&self.facts) {
             match step {
                 Step::Record(fence) => changes.extend(topic.replace_fence(fence)),

@@ -221,8 +221,8 @@ fn submitted(request: &SchemaRequest, latest: Option<&Content>) -> Result<Conten
             |raw| parse_object(raw.get().as_bytes()).map(Object::new),
         )
     };
-    let (metadata, rule_set) =
-        (object(request.metadata.as_deref())?, object(request.rule_set.as_deref())?);
+    let metadata = object(request.metadata.as_deref())?;
+    let rule_set = object(request.rule_set.as_deref())?;
     let Some(text) = request.schema.clone().filter(|text| !text.trim().is_empty()) else {
         let Some(latest) = latest.filter(|_| !metadata.is_empty() || !rule_set.is_empty()) else {
             fail!(INVALID_SCHEMA, "The field 'schema' is missing or empty.");

@@ -14,7 +14,8 @@ use crate::subject;
 impl Change<'_> {
     /// Adds a version unless the subject already has the schema, and returns the version.
     pub(crate) fn register(&mut self, candidate: &Candidate<'_>) -> Result<Value> {
-        let (store, subject) = (self.store, candidate.subject);
+        let store = self.store;
+        let subject = candidate.subject;
         // Clients send 0 or -1 for an absent number.
         let id = candidate.request.id.filter(|id| *id > 0);
         let requested = candidate.request.version.filter(|number| *number > 0);
@@ -56,7 +57,8 @@ impl Change<'_> {
     }
 
     fn issued(&self, candidate: &Candidate<'_>, number: i32) -> Result<Version> {
-        let (store, subject) = (self.store, candidate.subject);
+        let store = self.store;
+        let subject = candidate.subject;
         let context = subject::split(subject).0;
         let conflicts = candidate.conflicts(None)?;
         if !conflicts.is_empty() {

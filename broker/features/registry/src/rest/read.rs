@@ -41,7 +41,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the first readable version with the ID or GUID in the path.
     pub(super) fn identified(self) -> Result<&'a Arc<Version>> {
-        let (id, principal) = (self.route.argument, self.caller.principal);
+        let id = self.route.argument;
+        let principal = self.caller.principal;
         match self.with_identifier().find(|v| self.caller.may_read(&v.subject)) {
             Some(version) => Ok(version),
             None if self.with_identifier().next().is_none() => {
@@ -150,7 +151,8 @@ impl<'a> Reader<'a> {
     /// Returns the newest version whose metadata has the properties in the query.
     pub(super) fn by_metadata(self) -> Result<&'a Arc<Version>> {
         let Self { store, route, .. } = self;
-        let (keys, values) = (route.parameters("key"), route.parameters("value"));
+        let keys = route.parameters("key");
+        let values = route.parameters("value");
         let versions = decide::versions(store, &route.subject, route.flag("deleted"))?;
         let found = versions.into_iter().rfind(|v| {
             let metadata = v.content.metadata.value();
@@ -243,7 +245,8 @@ impl<'a> Reader<'a> {
     }
 
     fn visible<'v>(self, versions: &mut dyn Iterator<Item = &'v Arc<Version>>) -> Vec<&'v Version> {
-        let (deleted, only) = (self.route.flag("deleted"), self.route.flag("deletedOnly"));
+        let deleted = self.route.flag("deleted");
+        let only = self.route.flag("deletedOnly");
         let selected = versions.filter(|v| if v.deleted { deleted || only } else { !only });
         selected.filter(|v| self.caller.may_read(&v.subject)).map(|v| &**v).collect()
     }

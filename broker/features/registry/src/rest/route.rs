@@ -180,7 +180,8 @@ impl<'a> Route<'a> {
                 .find(|(part, _)| **part == name)
                 .map(|(_, segment)| *segment)
         };
-        let (name, argument) = (capture("S"), capture("N").unwrap_or_default());
+        let name = capture("S");
+        let argument = capture("N").unwrap_or_default();
         if action == Action::DeleteContext {
             context = argument;
         }

@@ -18,7 +18,8 @@ struct Fixture {
 impl Fixture {
     fn send(&mut self, line: &str, body: Value) -> Value {
         let (method, target) = line.split_once(' ').unwrap();
-        let (tenant, body) = (self.tenant, body.to_string());
+        let tenant = self.tenant;
+        let body = body.to_string();
         let allows = |operation: Operation, resource: Resource<'_>, _: Purpose| {
             self.denied != Some(operation)
                 && tenant.is_none_or(|topic| resource == Resource::Topic(topic))

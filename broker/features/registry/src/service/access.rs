@@ -64,7 +64,8 @@ impl Registry {
         let has_topic = self.host.node.image().topics.by_name(SCHEMAS_TOPIC).is_some();
         let partition = has_topic.then(|| self.partition()).transpose()?;
         let rejection = self.rejection(partition.as_ref()).await?;
-        let (store, limits) = (self.store(), self.limits());
+        let store = self.store();
+        let limits = self.limits();
         let used = store.size_of_owner(&principal);
         Ok(WriteAccess {
             principal,

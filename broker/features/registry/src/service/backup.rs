@@ -109,7 +109,8 @@ impl Registry {
         if Some(self.read_chunk(previous).await.map_err(text)?.next) == previous {
             return Ok(None);
         }
-        let (mut records, mut from) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut from = None;
         loop {
             let chunk = self.read_chunk(from).await.map_err(text)?;
             if chunk.is_first {
@@ -144,7 +145,8 @@ impl Registry {
     ) -> Result<(), String> {
         let mut remaining = records.into_iter();
         loop {
-            let (mut records, mut bytes) = (Vec::new(), 0);
+            let mut records = Vec::new();
+            let mut bytes = 0;
             while bytes < REQUEST_BYTES
                 && let Some((key, value)) = remaining.next()
             {

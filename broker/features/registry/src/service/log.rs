@@ -37,8 +37,10 @@ impl Chunk {
         if partition.is_behind_epoch(log) {
             return Err("its new leader is waiting for the followers".into());
         }
-        let (topic_id, end) = (partition.topic_id(), log.high_watermark());
-        let (log_start, removal_offset) = (log.log_start_offset(), log.removal_offset().0);
+        let topic_id = partition.topic_id();
+        let end = log.high_watermark();
+        let log_start = log.log_start_offset();
+        let removal_offset = log.removal_offset().0;
         let epoch_before = |offset: i64| log.epoch_for_offset(Offset(offset - 1)).map(|it| it.0);
         let from = from.filter(|from| {
             from.topic_id == topic_id
@@ -47,7 +49,9 @@ impl Chunk {
                 && (from.offset >= removal_offset || from.removal_offset == removal_offset)
         });
         let start = from.map_or(log_start, |from| Offset(from.offset));
-        let (mut batches, mut length, mut offset) = (Bytes::new(), 0, end.0);
+        let mut batches = Bytes::new();
+        let mut length = 0;
+        let mut offset = end.0;
         if start < end {
             batches = repair::read_checked(log, start, CHUNK_BYTES, end, true)?.to_bytes()?;
         }
@@ -96,7 +100,8 @@ impl Chunk {
     ) -> Result<(), Unavailable> {
         for batch in split_batches(self.batches.clone()) {
             let batch = batch?;
-            let (view, header) = (batch.view(), batch.header());
+            let view = batch.view();
+            let header = batch.header();
             view.verify_checksum()?;
             if header.attributes.is_control() {
                 continue;

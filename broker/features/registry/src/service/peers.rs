@@ -143,7 +143,8 @@ impl Registry {
         write: PeerRequest,
         is_repeatable: bool,
     ) -> Result<Response, RegistryError> {
-        let (node, deadline) = (&self.host.node, Instant::now() + LEADER_TIMEOUT);
+        let node = &self.host.node;
+        let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             if node.image().topics.by_name(SCHEMAS_TOPIC).is_none() {
                 (self.host.create_topic)();
@@ -197,7 +198,8 @@ impl Registry {
 /// Returns the context in which the leader authorizes a client's write.
 fn context_of(principal: Principal, peer: SocketAddr) -> RequestContext {
     let internal = RequestContext::internal(ApiKey::Registry, 0);
-    let (kind, protocol) = (internal.connection.kind, internal.connection.protocol);
+    let kind = internal.connection.kind;
+    let protocol = internal.connection.protocol;
     let listener = ListenerInfo { name: "REGISTRY".into(), kind, protocol };
     let connection = ConnectionInfo::new(0, &listener, peer);
     connection.authenticated_as(principal);

@@ -106,7 +106,8 @@ impl Registry {
 
     /// Waits until the store has the committed records of the leader in the local metadata.
     pub(super) async fn replay(self: &Arc<Self>) -> Result<(), RegistryError> {
-        let (number, mut published) = (self.request_round(), self.tail.published.subscribe());
+        let number = self.request_round();
+        let mut published = self.tail.published.subscribe();
         let served = async { published.wait_for(|it| it.served >= number).await.is_ok() };
         let reason = tokio::select! {
             true = served => return Ok(()),
@@ -134,7 +135,8 @@ impl Registry {
     }
 
     async fn follow(self: &Arc<Self>) {
-        let (tail, mut replayed) = (&self.tail, Replayed::default());
+        let tail = &self.tail;
+        let mut replayed = Replayed::default();
         loop {
             if !self.is_enabled() && self.host.node.image().tier.restoring.is_none() {
                 // The last broker with listeners has removed them.

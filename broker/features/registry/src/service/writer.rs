@@ -35,7 +35,8 @@ impl Registry {
         decide: &(dyn Fn(&Store) -> Outcome + Sync),
     ) -> Result<Response, Unavailable> {
         let _lock = self.write_lock.lock().await;
-        let (partition, image) = (self.partition()?, self.host.node.image());
+        let partition = self.partition()?;
+        let image = self.host.node.image();
         // The epoch is that of the image, so that the catch-up reads from this broker.
         let state = image.topics.by_id(&partition.topic_id()).and_then(|topic| topic.partition(0));
         let state = state.ok_or("its leader has changed")?;
@@ -102,7 +103,8 @@ impl Registry {
         records: &[Record],
     ) -> Result<(), Unavailable> {
         let (log, _) = partition.leader_log(Some(epoch))?;
-        let (now_ms, mut end) = (self.host.node.clock.wall_ms(), Offset::ZERO);
+        let now_ms = self.host.node.clock.wall_ms();
+        let mut end = Offset::ZERO;
         let (codec, level) = log.config().compression().unwrap_or((Compression::None, None));
         for batch in batches(records, now_ms)? {
             let appended = blocking::allow(|| {
@@ -135,7 +137,9 @@ fn begin_epoch(writer: Writer, replayed: &mut Replayed) -> Result<Vec<Record>, U
 }
 
 fn batches(records: &[Record], now_ms: i64) -> Result<Vec<ValidatedBatch>, Unavailable> {
-    let (mut batches, mut builder, mut bytes) = (Vec::new(), BatchBuilder::new(), 0);
+    let mut batches = Vec::new();
+    let mut builder = BatchBuilder::new();
+    let mut bytes = 0;
     for Record { key, value } in records {
         let size = key.len() + value.as_ref().map_or(0, Vec::len);
         if bytes > 0 && bytes + size > BATCH_BYTES {

@@ -65,7 +65,8 @@ impl Store {
 
     /// Returns the target of a reference from a schema in `context`. The version -1 is the latest.
     pub(crate) fn referenced(&self, context: &str, reference: &Reference) -> Result<&Arc<Version>> {
-        let (subject, number) = (subject::qualify(context, &reference.subject), reference.version);
+        let subject = subject::qualify(context, &reference.subject);
+        let number = reference.version;
         let target =
             if number == -1 { self.latest(&subject) } else { self.version(&subject, number) };
         let Some(target) = target else {

@@ -119,7 +119,8 @@ impl Version {
         owner: String,
     ) -> Self {
         let digest = content.digest();
-        let (subject, content) = (subject.into(), Arc::new(content));
+        let subject = subject.into();
+        let content = Arc::new(content);
         Self { subject, version, id, guid: digest, content, digest, owner, ..Self::default() }
     }
 

@@ -86,7 +86,8 @@ async fn send(
     let mut listed = 0;
     // This broker cannot list the series, so its first sequence may be in use.
     for _ in 0..2 {
-        let (series, sequence) = (new.series.clone(), uploaded.next_sequence(&new.series, listed));
+        let series = new.series.clone();
+        let sequence = uploaded.next_sequence(&new.series, listed);
         let key = OffsetsKey { generation: owner.generation, series, epoch, sequence, time_ms: 0 };
         match call(client, &store_request(key.to_string(), &new.bytes, is_empty)).await? {
             Some(last) => listed = last,

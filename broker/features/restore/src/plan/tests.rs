@@ -54,7 +54,8 @@ fn backup(groups: Vec<GroupOffsets>) -> Backup {
 }
 
 fn plan(backup: &Backup, current: &MetadataImage, generation: u64) -> Plan {
-    let (manifests, topic_defaults) = (&Manifests::default(), &TopicDefaults::new());
+    let manifests = &Manifests::default();
+    let topic_defaults = &TopicDefaults::new();
     Inputs { backup, manifests, current, topic_defaults, generation }.plan().unwrap()
 }
 
@@ -95,7 +96,8 @@ fn an_offset_in_a_missing_segment_moves_to_the_restored_start_offset() {
     let backup = &backup(vec![group("g", ORDERS, 0, 5)]);
     let pointer = backup.image.tier.pointer((ORDERS, 0)).starting_at(Offset(30));
     let manifests = &Manifests { newer: [((ORDERS, 0), pointer)].into(), ..Manifests::default() };
-    let (current, topic_defaults) = (&image(&[]), &TopicDefaults::new());
+    let current = &image(&[]);
+    let topic_defaults = &TopicDefaults::new();
     let plan = Inputs { backup, manifests, current, topic_defaults, generation: 2 }.plan().unwrap();
     assert_eq!(plan.groups, [group("g", ORDERS, 0, 30)]);
 }

@@ -110,7 +110,8 @@ async fn read_history(
         }
     };
     let (objects, current) = try_join(objects, current).await?;
-    let (listing, mut history) = (Listing { partition, objects }, History::default());
+    let listing = Listing { partition, objects };
+    let mut history = History::default();
     for id in listing.candidates(origin, rules) {
         let is_current = old.manifest == Some(id);
         let result =
@@ -180,7 +181,8 @@ fn replay_uploads(listing: &Listing, old: ManifestPointer, history: &History) ->
         |it: &Manifest| !it.segments.is_empty() && listing.first_missing(&it.segments).is_none();
     let count = history.manifests.iter().position(|(_, manifest)| is_whole(manifest))?;
     let ((base_id, base), later) = history.manifests.get(..=count)?.split_last()?;
-    let (mut manifest, mut newest) = (base.clone(), None);
+    let mut manifest = base.clone();
+    let mut newest = None;
     'manifests: for (id, source) in later.iter().rev() {
         if !is_same_generation(id.leader_epoch, base_id.leader_epoch) {
             break;
@@ -269,12 +271,14 @@ fn describe_alternative(
                 || (chosen.hole.is_some() && hole.is_none()))
     })?;
     let key = pointer.manifest?.manifest_key(partition.0, partition.1);
-    let (first, last) = (pointer.start_offset, pointer.end_offset - 1);
+    let first = pointer.start_offset;
+    let last = pointer.end_offset - 1;
     Some(format!(" instead of offsets {first} to {last} in {key}"))
 }
 
 fn describe(name: &str, missing: &str, State { pointer, hole, .. }: &State) -> String {
-    let (first, last) = (pointer.start_offset, pointer.end_offset - 1);
+    let first = pointer.start_offset;
+    let last = pointer.end_offset - 1;
     match hole {
         Some(key) => format!(
             "{name} (offsets {first} to {last}, but consumers stall until {key} is restored)"

@@ -28,7 +28,8 @@ fn id(version: u64, epoch: i32) -> ObjectId {
 
 /// Returns a tiered topic whose partitions have the offsets 10 to 100 in the bucket.
 fn image(partitions: i32) -> MetadataImage {
-    let (resource, name) = (ConfigResource::topic("t"), "remote.storage.enable".into());
+    let resource = ConfigResource::topic("t");
+    let name = "remote.storage.enable".into();
     let mut records = vec![
         MetadataRecord::Topic { name: "t".into(), topic_id: TOPIC },
         MetadataRecord::Config { resource, name, value: Some("true".into()) },
@@ -230,10 +231,12 @@ async fn the_newest_readable_manifest_of_a_current_leader_is_used() {
 /// The clock is simulated, so the elapsed time is an exact count of sequential requests.
 #[tokio::test(start_paused = true)]
 async fn a_thousand_partitions_need_sixteen_round_trips() {
-    let (store, latency) = (FaultyBackend::new(), Duration::from_millis(100));
+    let store = FaultyBackend::new();
+    let latency = Duration::from_millis(100);
     (0..1000).for_each(|partition| put_manifest(&store, partition, id(4, EPOCH), 200));
     store.set_hook(move |_| Fault::Slow(latency));
-    let (bucket, start) = (store.bucket(), Instant::now());
+    let bucket = store.bucket();
+    let start = Instant::now();
     assert_eq!(read_manifests(&bucket, &image(1000), WRITABLE).await.unwrap().newer.len(), 1000);
     assert_eq!(start.elapsed().as_millis() / latency.as_millis(), 16);
     assert_eq!((bucket.stats().list.requests, bucket.stats().get.requests), (1000, 2000));

@@ -20,7 +20,8 @@ pub(super) fn find(
     chosen: &State,
     rules: Rules,
 ) -> Option<ObjectKey> {
-    let (old, new) = (origin.pointer, chosen.pointer);
+    let old = origin.pointer;
+    let new = chosen.pointer;
     let is_missing = |segment: &&RemoteSegment| listing.missing_part(segment).is_some();
     let holes: Vec<_> = chosen.manifest.segments.iter().filter(is_missing).collect();
     let is_restored = |it: &RemoteSegment| {

@@ -110,7 +110,8 @@ impl TestBroker {
 }
 
 fn open_logs() -> Arc<LogManager> {
-    let (fs, log_dirs) = (MemFs::new(), vec!["/logs".into()]);
+    let fs = MemFs::new();
+    let log_dirs = vec!["/logs".into()];
     let dirs = DataDirsConfig { log_dirs, metadata_dir: None, node_id: NODE, cluster_id: None };
     let locked = LockedDirs::lock(&dirs, MetadataLocation::Remote, &fs).unwrap();
     let dirs = locked.format(Some("cluster".to_owned()), &fs).unwrap();

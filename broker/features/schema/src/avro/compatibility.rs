@@ -44,7 +44,8 @@ impl<'a> Comparison<'a> {
     }
 
     fn compare(&mut self, reader_id: TypeId, writer_id: TypeId) -> Result<bool, Undecided> {
-        let (reader, writer) = (&self.reader[reader_id], &self.writer[writer_id]);
+        let reader = &self.reader[reader_id];
+        let writer = &self.writer[writer_id];
         match (reader, writer) {
             (_, Type::Union(branches)) => branches
                 .iter()

@@ -172,7 +172,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a zigzag-encoded integer of at most `bits` bits.
     fn varint(&mut self, bits: u32) -> Result<i64, ValueError> {
-        let (mut value, mut shift) = (0_u64, 0);
+        let mut value = 0_u64;
+        let mut shift = 0;
         loop {
             let [byte] = self.array()?;
             if bits - shift < 7 && byte >> (bits - shift) != 0 {

@@ -97,8 +97,10 @@ impl<'a> Comparison<'a> {
     /// Returns whether a pair is compatible, without reporting why it is not.
     fn trial(&mut self, pair: Pair<'a>) -> Result<bool, Undecided> {
         self.report.work.enter()?;
-        let (start, outer) = (self.tasks.len(), (self.current, self.is_trial, self.has_failed));
-        (self.is_trial, self.has_failed) = (true, false);
+        let start = self.tasks.len();
+        let outer = (self.current, self.is_trial, self.has_failed);
+        self.is_trial = true;
+        self.has_failed = false;
         let is_compatible = !self.refuted.contains(&pair) && self.run(pair)?;
         if !is_compatible {
             self.refuted.insert(pair);
@@ -165,7 +167,8 @@ impl<'a> Comparison<'a> {
         writer: &Combination<'a>,
         reader: &Combination<'a>,
     ) -> Result<(), Undecided> {
-        let (before, after) = (writer.branches.len(), reader.branches.len());
+        let before = writer.branches.len();
+        let after = reader.branches.len();
         let is_wider = writer.keyword == reader.keyword
             || reader.keyword == "anyOf"
             || (writer.is_single() && (reader.is_single() || !reader.is_all()))

@@ -190,7 +190,8 @@ impl<'a> Compiler<'a> {
         if let Some(rule) = self.read("required", required)? {
             self.add("required", OBJECT, rule, Vec::new());
         }
-        let (named, matched) = (self.members("properties")?, self.members("patternProperties")?);
+        let named = self.members("properties")?;
+        let matched = self.members("patternProperties")?;
         let mut children: Vec<_> =
             named.iter().chain(matched).map(|member| self.node(&member.value)).collect();
         children.push(self.child("additionalProperties"));

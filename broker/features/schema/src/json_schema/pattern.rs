@@ -169,7 +169,9 @@ fn ranges(class: &str) -> Option<Vec<(char, char)>> {
 
 /// Converts to the syntax of the parser, whose escapes cover all of Unicode and whose classes have operators.
 fn translate(source: &str) -> Option<String> {
-    let (mut out, mut characters, mut is_in_class) = (String::new(), source.chars(), false);
+    let mut out = String::new();
+    let mut characters = source.chars();
+    let mut is_in_class = false;
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
         match character {

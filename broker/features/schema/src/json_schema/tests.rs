@@ -57,7 +57,8 @@ fn the_official_suite_passes() {
     let remotes = suite["remotes"].to_string();
     let remotes = Json::parse(&remotes, &mut Budget::new(usize::MAX)).unwrap();
     let remotes: Vec<_> = remotes.members().iter().map(|it| (&*it.key, &it.value)).collect();
-    let (mut count, mut failures) = (0, Vec::new());
+    let mut count = 0;
+    let mut failures = Vec::new();
     for (draft, groups) in suite["drafts"].as_object().unwrap() {
         for group in groups.as_array().unwrap() {
             let mut schema = group["schema"].clone();

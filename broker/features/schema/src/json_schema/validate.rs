@@ -36,7 +36,8 @@ impl JsonSchema {
         if validator.node(ROOT, &value)? {
             return Ok(());
         }
-        let (mut value, mut path) = (&value, Vec::new());
+        let mut value = &value;
+        let mut path = Vec::new();
         for index in validator.path.into_iter().rev() {
             let key = value.members().get(index).map(|member| abbreviate(&member.key));
             path.push(key.map_or_else(|| index.to_string(), str::to_owned));
@@ -77,7 +78,8 @@ impl<'a> Validator<'a> {
     fn node(&mut self, id: NodeId, value: &Json<'_>) -> Result<bool, Undecided> {
         self.work.enter()?;
         self.work.spend(value.as_number().map_or(0, Number::weight))?;
-        let (start, value_type) = (self.evaluated.len(), type_of(value));
+        let start = self.evaluated.len();
+        let value_type = type_of(value);
         let is_valid = all(&self.schema.nodes[id].keywords, |keyword| {
             self.work.spend(1)?;
             Ok(keyword.types & value_type == 0 || self.keyword(keyword, value, start)?)
@@ -105,7 +107,8 @@ impl<'a> Validator<'a> {
             }
             None => {}
         }
-        let (start, steps_left) = (self.evaluated.len(), self.work.steps_left());
+        let start = self.evaluated.len();
+        let steps_left = self.work.steps_left();
         let is_valid = self.node(id, value)?;
         if steps_left - self.work.steps_left() >= KEPT_STEPS {
             let mut evaluated = self.evaluated[start..].to_vec();
@@ -127,7 +130,8 @@ impl<'a> Validator<'a> {
         value: &Json<'_>,
         start: usize,
     ) -> Result<bool, Undecided> {
-        let (children, mut parts) = (&keyword.children, 0..part_count(value));
+        let children = &keyword.children;
+        let mut parts = 0..part_count(value);
         let is_valid = match &keyword.rule {
             // These keywords keep the failure of their subschema, which is more specific.
             Rule::Reference => return self.reference(keyword.last(), value),

@@ -14,7 +14,8 @@ use crate::rejection::{INCOMPATIBILITIES_MAX, Incompatibility};
 impl ProtoFile {
     /// Returns the reasons why `reader` cannot read all messages of `writer`.
     pub(crate) fn incompatibilities(reader: &Self, writer: &Self) -> Vec<Incompatibility> {
-        let (reader, writer) = (&reader.symbols, &writer.symbols);
+        let reader = &reader.symbols;
+        let writer = &writer.symbols;
         let mut check = Comparison { reader, writer, found: Vec::new() };
         if reader.package != writer.package {
             let [new, old] = [reader, writer].map(|file| file.package.trim_start_matches('.'));

@@ -59,7 +59,8 @@ fn strip(messages: &mut [DescriptorProto], enums: &mut [EnumDescriptorProto]) {
         (message.options, message.extension, message.extension_range) = Default::default();
         message.oneof_decl.iter_mut().for_each(|oneof| oneof.options = None);
         for field in &mut message.field {
-            (field.options, field.json_name) = (None, None);
+            field.options = None;
+            field.json_name = None;
         }
         strip(&mut message.nested_type, &mut message.enum_type);
     }

@@ -94,7 +94,8 @@ impl<'a> Converter<'a> {
         if kind.ends_with("Options") {
             return self.options(message, bytes, scope);
         }
-        let (mut out, mut inner) = (Vec::new(), scope.to_owned());
+        let mut out = Vec::new();
+        let mut inner = scope.to_owned();
         for entry in fields(bytes) {
             let (number, value) = entry.map_err(malformed)?;
             charge(self.work, VALUE_BYTES)?;
@@ -123,7 +124,8 @@ impl<'a> Converter<'a> {
         bytes: &[u8],
         scope: &str,
     ) -> Result<Vec<u8>, InvalidSchema> {
-        let (mut binary, mut undeclared) = (Vec::new(), Vec::new());
+        let mut binary = Vec::new();
+        let mut undeclared = Vec::new();
         for entry in fields(bytes) {
             match entry.map_err(malformed)? {
                 (ALLOW_ALIAS, Value::Number(value)) => {
@@ -176,14 +178,16 @@ impl<'a> Converter<'a> {
         value: &str,
         scope: &str,
     ) -> Option<Vec<u8>> {
-        let (mut parent, mut path) = (Some(message), Vec::new());
+        let mut parent = Some(message);
+        let mut path = Vec::new();
         for part in &option.name {
             self.enter(path.len()).ok()?;
             let field = self.find(parent?, &part.name_part, part.is_extension.then_some(scope))?;
             parent = self.message(&field.type_name);
             path.push(field);
         }
-        let (tokens, mut out) = (text::tokens(value).collect::<Vec<_>>(), Vec::new());
+        let tokens = text::tokens(value).collect::<Vec<_>>();
+        let mut out = Vec::new();
         self.encode(path.pop()?, &mut tokens.as_slice(), &mut out, option.name.len())?;
         for field in path.iter().rev() {
             let inner = std::mem::take(&mut out);
@@ -310,8 +314,10 @@ impl<'a> Converter<'a> {
         values: &[Value<'_>],
         depth: usize,
     ) -> Result<Vec<String>, InvalidSchema> {
-        let (mut out, mut merged) = (Vec::new(), Vec::new());
-        let (message, wire) = (self.message(&field.type_name), wire_type(field.kind));
+        let mut out = Vec::new();
+        let mut merged = Vec::new();
+        let message = self.message(&field.type_name);
+        let wire = wire_type(field.kind);
         for (index, value) in values.iter().enumerate() {
             charge(self.work, MESSAGE_BYTES)?;
             match (*value, message) {

@@ -143,7 +143,8 @@ impl Printer {
     ) -> Scope<'a> {
         let mut ordinary: HashMap<_, _> =
             messages.iter().map(|message| (message.name(), message)).collect();
-        let (mut inline, prefix) = (HashMap::new(), format!("{name}."));
+        let mut inline = HashMap::new();
+        let prefix = format!("{name}.");
         // The sorted text must not depend on the position of a map among the messages.
         let mut unplaced = HashSet::new();
         for field in fields.iter().chain(extensions) {
@@ -272,7 +273,8 @@ impl Printer {
             Label::Optional => "optional ",
         };
         let kind = |field: &FieldDescriptorProto| type_name(field.r#type(), field.type_name());
-        let (name, number) = (field.name(), format!("{}{}", field.number(), brackets(&options)));
+        let name = field.name();
+        let number = format!("{}{}", field.number(), brackets(&options));
         match scope.inline.get(name) {
             Some(group) if field.r#type() == Type::Group => {
                 self.message(

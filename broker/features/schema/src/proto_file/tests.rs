@@ -33,7 +33,8 @@ fn text_compiles_to_the_descriptor_of_protoc() {
         (ORDER, include_str!("fixtures/order.base64")),
         (LEGACY, include_str!("fixtures/legacy.base64")),
     ] {
-        let (file, encoded) = (parse(text), encoded.replace('\n', ""));
+        let file = parse(text);
+        let encoded = encoded.replace('\n', "");
         for same in [&encoded, &file.serialized(), &file.canonical()] {
             assert_eq!(parse(same).canonical, file.canonical);
         }
@@ -54,7 +55,8 @@ fn spelling_and_order_do_not_change_the_identity() {
     let entry = "repeated AEntry a = 2; message AEntry { option map_entry = true; string key = 1; M value = 2; }";
     assert_eq!(message(entry).canonical, message("map<string, .M> a = 2; /* ' */").canonical);
     assert!(message(&format!("{entry} message N {{}}")).canonical.contains("message AEntry"));
-    let (a, b) = (message("M a = 1; M b = 2;"), message("M b = 2; M a = 1;"));
+    let a = message("M a = 1; M b = 2;");
+    let b = message("M b = 2; M a = 1;");
     assert_ne!(a.canonical, b.canonical);
     assert_eq!(a.normalized(), b.normalized());
     let tagged = message("M a = 1 [(other) = 1, (confluent.field_meta).tags = 'PII'];");
@@ -177,7 +179,8 @@ fn each_rule_applies_to_top_level_nested_and_imported_messages() {
             assert_eq!(rules(&reader, &writer), rule, "{old} to {new}");
             assert_eq!(rules(&import(&reader), &import(&writer)), rule, "{old} to {new}");
             if rule.is_empty() {
-                let (kind, mut seed) = (pool(&reader).get_message_by_name(&name[1..]).unwrap(), 1);
+                let kind = pool(&reader).get_message_by_name(&name[1..]).unwrap();
+                let mut seed = 1;
                 for _ in 0..20 {
                     let bytes = generate(&writer, writer.symbols.message(name).unwrap(), &mut seed);
                     DynamicMessage::decode(kind.clone(), bytes.as_slice()).unwrap();
@@ -185,14 +188,16 @@ fn each_rule_applies_to_top_level_nested_and_imported_messages() {
             }
         }
     }
-    let (a, b) = (parse("package a; message M {}"), parse("package b; message M {}"));
+    let a = parse("package a; message M {}");
+    let b = parse("package b; message M {}");
     assert_eq!(rules(&a, &b), "PACKAGE_CHANGED");
     assert_eq!(rules(&import(&a), &import(&b)), "MESSAGE_REMOVED");
 }
 
 #[test]
 fn validation_agrees_with_a_decoder_on_damaged_messages() {
-    let (file, mut seed) = (parse(ORDER), 1);
+    let file = parse(ORDER);
+    let mut seed = 1;
     // The decoder ignores the wire type of a map, so it gets the equivalent repeated field.
     let entries = "message Entry { string key = 1; Line value = 2; } repeated Entry";
     let equivalent = parse(&ORDER.replace("map<string, Line>", entries));

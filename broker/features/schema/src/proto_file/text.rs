@@ -17,7 +17,9 @@ pub(super) fn parse(text: &str, work: &mut Budget) -> Result<FileDescriptorProto
     let mut source = String::with_capacity(text.len());
     // The parser copies the options of an `extensions` statement to each of its ranges, and the name in an `extend`
     // statement to each of its fields.
-    let (mut ranges, mut braces, mut name_bytes) = (0_usize, 0_usize, 0);
+    let mut ranges = 0_usize;
+    let mut braces = 0_usize;
+    let mut name_bytes = 0;
     for token in tokens(text) {
         match token {
             "extensions" if ranges == 0 => ranges = 1,

@@ -88,7 +88,8 @@ impl ProtoFile {
         let mut present = std::collections::BTreeSet::new();
         while group.is_some() || !bytes.is_empty() {
             let tag = varint(bytes)?;
-            let (number, wire) = (tag >> 3, tag & 7);
+            let number = tag >> 3;
+            let wire = tag & 7;
             if wire == GROUP_END && group == Some(number) {
                 break;
             }

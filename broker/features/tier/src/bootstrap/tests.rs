@@ -42,7 +42,8 @@ fn an_optional_bootstrap_stops_waiting_for_a_slow_or_failed_store() {
 
 /// Uploads one transactional batch at offset 0. Its marker is only in the leader's active segment.
 async fn upload_part_of_a_transaction(broker: &TestBroker, committed: bool) {
-    let (log, now_ms) = (broker.log(0), broker.tier.wall_ms());
+    let log = broker.log(0);
+    let now_ms = broker.tier.wall_ms();
     let mut builder = BatchBuilder::new().producer(PRODUCER.0, 0, 0).transactional(true);
     builder.append(now_ms, None, Some(b"value"), &[]).unwrap();
     let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();

@@ -67,7 +67,8 @@ impl Target {
 
     /// Downloads the footer of a segment.
     pub(super) async fn open(&self, segment: &RemoteSegment) -> Result<Input<'_>, CompactionError> {
-        let (location, mut failures) = (self.locate(segment), 0);
+        let location = self.locate(segment);
+        let mut failures = 0;
         loop {
             match SegmentStream::open(self.tier.bucket(), location).await {
                 Ok(stream) => return Ok(Input { target: self, segment: *segment, stream }),
@@ -81,7 +82,8 @@ impl Target {
         &self,
         segment: &RemoteSegment,
     ) -> Result<Bytes, CompactionError> {
-        let (location, mut failures) = (self.locate(segment), 0);
+        let location = self.locate(segment);
+        let mut failures = 0;
         let bytes = loop {
             match read_range(self.tier.bucket(), &location, segment.snapshot_range()).await {
                 Ok(bytes) => break bytes,
@@ -97,7 +99,8 @@ impl Target {
         &self,
         last: &RemoteSegment,
     ) -> Result<Option<Offset>, CompactionError> {
-        let (location, mut failures) = (self.locate(last), 0);
+        let location = self.locate(last);
+        let mut failures = 0;
         loop {
             match read_producers(self.tier.bucket(), &location).await {
                 Ok((_, open)) => return Ok(open.iter().map(|txn| txn.first_offset).min()),
@@ -131,7 +134,8 @@ pub(super) struct Input<'a> {
 impl Input<'_> {
     /// Returns the aborted transactions that overlap the segment.
     pub(super) fn aborted(&self) -> Vec<AbortedTxn> {
-        let (mut aborted, Target { tier, partition }) = (self.aborted_in_footer(), self.target);
+        let mut aborted = self.aborted_in_footer();
+        let Target { tier, partition } = self.target;
         let offsets = self.segment.base_offset..self.segment.end_offset;
         tier.image().tier.add_aborted(partition.key, offsets, &mut aborted);
         aborted
@@ -144,7 +148,8 @@ impl Input<'_> {
 
     /// Returns the next whole batches, or `None` at the end of the segment.
     pub(super) async fn next_chunk(&mut self) -> Result<Option<Bytes>, CompactionError> {
-        let (target, mut failures) = (self.target, 0);
+        let target = self.target;
+        let mut failures = 0;
         target.check_wanted()?;
         let chunk = loop {
             match self.stream.next_chunk().await {

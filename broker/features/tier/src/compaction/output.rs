@@ -53,7 +53,8 @@ impl LockedGroup {
 /// Returns the indexes of `group` in `segments`. Retention may have removed the first segments of the group. Returns
 /// `None` after any other change, for example if tiering was disabled and enabled again.
 fn find_group(segments: &[RemoteSegment], group: &[RemoteSegment]) -> Option<Range<usize>> {
-    let (first, last) = (group.first()?, group.last()?);
+    let first = group.first()?;
+    let last = group.last()?;
     let start = segments.partition_point(|segment| segment.end_offset <= first.base_offset);
     let end = segments.partition_point(|segment| segment.base_offset < last.end_offset);
     let found = segments.get(start..end)?;

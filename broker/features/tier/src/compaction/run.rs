@@ -108,7 +108,8 @@ impl Plan {
 
     /// Maps the keys of the dirty range until the offset map is full.
     async fn map_keys(&self) -> Result<StreamFilter, CompactionError> {
-        let (target, dirty) = (&self.target, &self.dirty.offsets);
+        let target = &self.target;
+        let dirty = &self.dirty.offsets;
         let mut mapper = KeyMapper::new(&target.tier.config().storage.cleaner, dirty.clone());
         for segment in self.segments_below(dirty.end) {
             if segment.end_offset <= dirty.start || mapper.is_full() {
@@ -135,7 +136,8 @@ async fn clean_group(
     group: &[RemoteSegment],
     clean_end: Offset,
 ) -> Result<bool, CompactionError> {
-    let (mut output, mut records_removed) = (None, 0);
+    let mut output = None;
+    let mut records_removed = 0;
     for segment in group {
         let mut input = target.open(segment).await?;
         filter.start_segment(&input.aborted());

@@ -200,7 +200,8 @@ async fn the_last_segment_keeps_the_producer_snapshot() {
 async fn a_corrupt_object_is_reported_and_never_rewritten() {
     let mut replicas = Replicas::start(&[], &[("min.cleanable.dirty.ratio", "1")]).await;
     upload_keys(&mut replicas, &["a", "a"], 100).await;
-    let (store, pointer) = (replicas.broker.store.clone(), replicas.broker.pointer(0));
+    let store = replicas.broker.store.clone();
+    let pointer = replicas.broker.pointer(0);
     let key = segment_ids(&replicas)[0].part_key(replicas.broker.key(0).0, 0, 0);
     let intact = store.object(&key).unwrap();
     let mut corrupt = intact.to_vec();

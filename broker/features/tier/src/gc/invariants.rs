@@ -28,7 +28,8 @@ pub(super) fn check_garbage(
     garbage: &[String],
 ) -> Result<(), Violation> {
     let Some(topic) = image.topics.by_id(&key.0) else { return Ok(()) };
-    let (name, current) = (TopicPartition::new(topic.name.clone(), key.1), image.tier.pointer(key));
+    let name = TopicPartition::new(topic.name.clone(), key.1);
+    let current = image.tier.pointer(key);
     let Observed { version, start_offset, end_offset, .. } = observed;
     ensure_invariant!(
         current.version >= version && current.start_offset >= start_offset,

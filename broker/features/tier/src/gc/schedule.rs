@@ -83,9 +83,10 @@ impl Schedule {
                 let key = (topic.id, index);
                 if is_tiered || image.tier.pointers.contains_key(&key) {
                     let pointer = image.tier.pointer(key);
-                    let (version, manifest) = (pointer.version, pointer.manifest);
-                    let (leader_epoch, start_offset) =
-                        (partition.leader_epoch, pointer.start_offset);
+                    let version = pointer.version;
+                    let manifest = pointer.manifest;
+                    let leader_epoch = partition.leader_epoch;
+                    let start_offset = pointer.start_offset;
                     observe(
                         Target::Partition(key),
                         Observed {
@@ -134,7 +135,8 @@ impl Schedule {
         match target {
             // A former leader may still be uploading, so the prefix must stay empty for a grace period.
             Target::DeletedTopic(_) if deleted > 0 => {
-                (observation.time, observation.collected_in) = (now, None);
+                observation.time = now;
+                observation.collected_in = None;
             }
             // This was the one sweep after the topic had left the metadata.
             Target::DeletedTopic(topic_id) if !image.tier.deleted_topics.contains(&topic_id) => {

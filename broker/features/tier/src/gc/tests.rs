@@ -61,7 +61,8 @@ async fn wait_until_collected(broker: &TestBroker) {
 async fn only_objects_that_can_never_be_committed_are_garbage() {
     let broker = TestBroker::start(1, &CONFIGS).await;
     upload_twice(&broker).await;
-    let (manifest, current) = (broker.manifest(0), broker.pointer(0).manifest.unwrap());
+    let manifest = broker.manifest(0);
+    let current = broker.pointer(0).manifest.unwrap();
     let observed = Observed {
         version: 2,
         manifest: Some(current),
@@ -260,7 +261,8 @@ async fn disabling_and_deleting_a_topic_empty_its_prefix() {
 async fn a_violated_invariant_deletes_nothing() {
     let broker = TestBroker::start(1, &CONFIGS).await;
     upload_twice(&broker).await;
-    let (key, before) = (broker.key(0), objects(&broker));
+    let key = broker.key(0);
+    let before = objects(&broker);
     let valid = Observed {
         version: 2,
         manifest: broker.pointer(0).manifest,

@@ -36,7 +36,9 @@ async fn assert_no_writes(broker: &TestBroker) {
 async fn a_claim_survives_each_fault_of_each_request() {
     for failing in 0..6 {
         for fault in [Fault::Fail, Fault::Hang, Fault::LoseResponse, Fault::ApplyLate(MINUTE)] {
-            let (store, mut fault, mut requests) = (FaultyBackend::new(), Some(fault), 0);
+            let store = FaultyBackend::new();
+            let mut fault = Some(fault);
+            let mut requests = 0;
             store.set_hook(move |_: &Request| {
                 requests += 1;
                 fault.take_if(|_| requests > failing).unwrap_or(Fault::None)
@@ -70,7 +72,8 @@ async fn the_bucket_of_another_cluster_is_rejected_even_without_its_marker() {
 async fn simultaneous_claims_are_rejected_until_one_marker_is_deleted() {
     let store = FaultyBackend::new();
     store.set_hook(|_: &Request| Fault::Slow(Duration::from_secs(1)));
-    let (first, second) = (launch(&store, 1), launch(&store, 2));
+    let first = launch(&store, 1);
+    let second = launch(&store, 2);
     for broker in [&first, &second] {
         assert!(rejection(broker).await.contains("at the same time"));
         assert_no_writes(broker).await;
@@ -98,7 +101,8 @@ async fn an_empty_bucket_is_claimed_again_only_before_the_first_upload() {
 #[tokio::test(start_paused = true)]
 async fn a_higher_generation_fences_the_owner_but_an_outage_or_a_late_claim_does_not() {
     let broker = TestBroker::start(1, &[]).await;
-    let (owner, bucket) = (broker.tier.check_owner().unwrap(), broker.store.bucket());
+    let owner = broker.tier.check_owner().unwrap();
+    let bucket = broker.store.bucket();
     let id = Uuid::from_bytes([0xFF; 16]);
     write_marker(&bucket, BucketOwner { generation: 1, id }).await.unwrap();
     assert_eq!(broker.tier.verify_owner().await.unwrap(), owner);
@@ -133,7 +137,8 @@ async fn an_unannounced_backup_suspends_the_cluster_however_far_its_metadata_adv
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_lags_behind_the_announcement_of_a_backup_is_not_suspended() {
     let broker = TestBroker::start(1, &[]).await;
-    let (owner, stale) = (broker.tier.check_owner().unwrap(), broker.tier.image());
+    let owner = broker.tier.check_owner().unwrap();
+    let stale = broker.tier.image();
     let position = stale.backup_position();
     broker.controller.submit(AnnounceBackup(position));
     broker.store.insert(&format!("metadata/1-1-{}-0", position.index), Bytes::new());
@@ -222,7 +227,8 @@ async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
         broker.wait_until_uploaded(0).await;
     }
     // A compaction has replaced the second segment, and its output is missing.
-    let (topic_id, mut manifest) = (broker.key(0).0, broker.manifest(0));
+    let topic_id = broker.key(0).0;
+    let mut manifest = broker.manifest(0);
     manifest.segments[1].id.version = manifest.segments[2].id.version + 1;
     let key = broker.pointer(0).manifest.unwrap().manifest_key(topic_id, 0);
     broker.store.remove(&key);
@@ -272,7 +278,8 @@ async fn a_missing_last_upload_stops_only_its_partition_until_it_returns() {
 
 #[test]
 fn only_the_claimant_writes_the_marker_while_it_is_active() {
-    let (owner, claimant) = (BucketOwner { generation: 1, id: Uuid::ONE }, BrokerId(1));
+    let owner = BucketOwner { generation: 1, id: Uuid::ONE };
+    let claimant = BrokerId(1);
     let decision = |node_id, fenced| {
         let broker = BrokerRegistration { id: claimant, fenced, ..Default::default() };
         let claim = TierRecord::Owner { owner, claimant: Some(claimant) };

@@ -85,7 +85,8 @@ pub(super) fn select(
     max_bytes: usize,
     min_one_batch: bool,
 ) -> Result<Option<(Range<usize>, Offset)>, BatchError> {
-    let (mut selected, mut next_offset) = (0..0, None);
+    let mut selected = 0..0;
+    let mut next_offset = None;
     while let Some(rest @ [_, ..]) = block.get(selected.end..) {
         let header = *BatchView::read(rest)?.header();
         let end = selected.end + header.size();
@@ -97,7 +98,8 @@ pub(super) fn select(
         if !fits || Offset(header.last_offset()) >= offsets.end {
             break;
         }
-        (selected.end, next_offset) = (end, Some(Offset(header.next_offset())));
+        selected.end = end;
+        next_offset = Some(Offset(header.next_offset()));
     }
     Ok(next_offset.map(|offset| (selected, offset)))
 }

@@ -56,7 +56,8 @@ impl TimestampQuery {
         loop {
             let local = blocking::allow(|| self.run_local(log))?;
             // Read after the search, so that the remote search covers the segments that were deleted during it.
-            let (start, local_start) = (log.log_start_offset(), log.local_log_start_offset());
+            let start = log.log_start_offset();
+            let local_start = log.local_log_start_offset();
             if start >= local_start {
                 return Ok(local);
             }
@@ -67,7 +68,8 @@ impl TimestampQuery {
                 tokio::time::sleep(super::pool::TICK / 100).await;
                 continue;
             }
-            let (reader, start) = (tier.reader(), start.max(pointer.start_offset));
+            let reader = tier.reader();
+            let start = start.max(pointer.start_offset);
             let remote = match self {
                 Self::AtLeast(timestamp_ms) => {
                     reader

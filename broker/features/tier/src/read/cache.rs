@@ -225,7 +225,8 @@ impl Cache {
         else {
             return false;
         };
-        let (cache, blocks) = (self.clone(), run.iter().map(|(_, block)| *block).collect());
+        let cache = self.clone();
+        let blocks = run.iter().map(|(_, block)| *block).collect();
         spawn(async move { cache.download_blocks(location, blocks, tickets).await });
         true
     }

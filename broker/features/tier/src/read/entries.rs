@@ -118,7 +118,8 @@ impl<T> Entry<T> {
         now: Instant,
     ) -> Urgency {
         let is_held = matches!(&self.stage, Stage::Loaded(value) if Arc::strong_count(value) > 1);
-        let (theirs, ours) = (shares.held(&self.owner) as u64, shares.held(&owner) as u64);
+        let theirs = shares.held(&self.owner) as u64;
+        let ours = shares.held(&owner) as u64;
         if self.unread.is_none() && !is_held {
             // A smaller owner keeps its memory between two downloads, or it would have to wait for it each time.
             let is_kept = theirs + bytes < ours && now - self.used < UNREAD_TIMEOUT;
@@ -232,7 +233,8 @@ impl<T: Cached> Entries<T> {
         now: Instant,
     ) -> Option<Vec<Key>> {
         let excess = (self.used_bytes + bytes).saturating_sub(self.capacity_bytes);
-        let (mut missing, mut victims) = (excess.min(self.used_bytes), Vec::new());
+        let mut missing = excess.min(self.used_bytes);
+        let mut victims = Vec::new();
         let levels = [
             Urgency::ReadAhead,
             Urgency::Waiting,

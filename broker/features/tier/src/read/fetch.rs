@@ -144,10 +144,12 @@ impl RemoteReader {
     ) -> Result<RemoteRecords, RemoteReadError> {
         let OpenSegment { location, footer, .. } = segment;
         let held_bytes_max = self.cache.blocks.capacity_bytes() / RESPONSE_DIVISOR;
-        let (mut records, mut next, mut data) =
-            (RemoteRecords::default(), fetch.offset, Some(data));
+        let mut records = RemoteRecords::default();
+        let mut next = fetch.offset;
+        let mut data = Some(data);
         for (index, block) in footer.blocks().iter().enumerate().skip(first) {
-            let (key, size) = (key_of(location, index), u64::from(block.size));
+            let key = key_of(location, index);
+            let size = u64::from(block.size);
             let max_bytes = fetch.max_bytes.saturating_sub(records.slices.len());
             let min_one_batch = fetch.min_one_batch && index == first;
             let held_bytes = fetch.held_bytes + records.held_bytes;
@@ -160,16 +162,19 @@ impl RemoteReader {
                     .map_err(|error| location.corrupt(block.range(), error))
                     .inspect_err(|error| self.cache.report(fetch.partition, error))?;
             let Some((range, end)) = selected else { break };
-            let (position, len) = (range.start as u64, range.len());
+            let position = range.start as u64;
+            let len = range.len();
             records.slices.regions.push(FileRegion { file: Arc::new(data), position, len });
-            (records.held_bytes, next) = (records.held_bytes + size, end);
+            records.held_bytes += size;
+            next = end;
             if range.end < block.size as usize {
                 break;
             }
             self.cache.blocks.mark_read(&key);
         }
         if !records.slices.is_empty() {
-            let (at, bytes) = ((fetch.partition, fetch.offset), records.slices.len() as u64);
+            let at = (fetch.partition, fetch.offset);
+            let bytes = records.slices.len() as u64;
             self.streams.lock().advance(at, next, bytes, Instant::now());
             if fetch.read_committed {
                 records.aborted = footer.aborted_between(fetch.offset, next);
@@ -187,7 +192,8 @@ impl RemoteReader {
         later: &[RemoteSegment],
         fetch: &RemoteFetch,
     ) {
-        let (now, total) = (Instant::now(), read_ahead_bytes(self.cache.blocks.capacity_bytes()));
+        let now = Instant::now();
+        let total = read_ahead_bytes(self.cache.blocks.capacity_bytes());
         let bytes = self.streams.lock().window((fetch.partition, fetch.offset), total, now);
         // A larger window would use up the quota of other readers for more than a second.
         let bytes = bytes.min((self.cache.parts.bytes_per_second)());
@@ -199,8 +205,8 @@ impl RemoteReader {
             if window.blocks == 0 || next.base_offset >= end {
                 return;
             }
-            let (location, manifest) =
-                (SegmentLocation { segment: next, ..segment.location }, segment.manifest.clone());
+            let location = SegmentLocation { segment: next, ..segment.location };
+            let manifest = segment.manifest.clone();
             let key = key_of(&location, 0);
             if !self.cache.footers.touch(&key, now) {
                 if window.bytes == 0 {
@@ -223,7 +229,8 @@ impl RemoteReader {
     /// stay unread too, because the window shrinks when other readers start.
     fn fill(&self, segment: &OpenSegment, first: usize, window: &mut Window) {
         let blocks = segment.footer.blocks();
-        let (mut run, mut run_bytes): (Vec<(usize, Block)>, u64) = (Vec::new(), 0);
+        let mut run: Vec<(usize, Block)> = Vec::new();
+        let mut run_bytes: u64 = 0;
         for (index, block) in blocks.iter().enumerate().skip(first).take(window.blocks) {
             let size = u64::from(block.size);
             let is_present = self.cache.blocks.touch(&key_of(&segment.location, index), window.now);
@@ -232,7 +239,8 @@ impl RemoteReader {
                 window.blocks = 0;
                 return;
             }
-            (window.bytes, window.blocks) = (window.bytes.saturating_sub(size), window.blocks - 1);
+            window.bytes = window.bytes.saturating_sub(size);
+            window.blocks -= 1;
             if !is_present {
                 run.push((index, *block));
                 run_bytes += size;
@@ -243,7 +251,8 @@ impl RemoteReader {
                 if !self.cache.prefetch_blocks(segment, &run) {
                     window.bytes = 0;
                 }
-                (run, run_bytes) = (Vec::new(), 0);
+                run = Vec::new();
+                run_bytes = 0;
             }
             if reaches_local {
                 window.blocks = 0;

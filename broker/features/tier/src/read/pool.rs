@@ -229,7 +229,8 @@ impl<T: Cached> Pool<T> {
         }
         entries.evict(&victims);
         let start = |&(key, size): &(Key, u64)| {
-            let (stage, bytes) = (Stage::Downloading, size + ENTRY_BYTES);
+            let stage = Stage::Downloading;
+            let bytes = size + ENTRY_BYTES;
             entries
                 .insert(key, Entry { stage, bytes, ..Entry::queued(owner, parents.clone(), now) });
             Ticket { pool: self.clone(), key, owner, outcome: None }
@@ -278,7 +279,10 @@ impl<T: Cached> Ticket<T> {
             return false;
         };
         entries.evict(&victims);
-        entries.update(&self.key, |entry| (entry.stage, entry.bytes) = (Stage::Downloading, bytes));
+        entries.update(&self.key, |entry| {
+            entry.stage = Stage::Downloading;
+            entry.bytes = bytes;
+        });
         true
     }
 

@@ -102,7 +102,8 @@ pub(crate) async fn read_producers(
     bucket: &Bucket,
     location: &SegmentLocation,
 ) -> Result<(Bytes, Vec<UploadedTransaction>), RemoteReadError> {
-    let (segment, end_offset) = (&location.segment, location.segment.end_offset);
+    let segment = &location.segment;
+    let end_offset = location.segment.end_offset;
     let corrupt = |cause: String| location.corrupt(segment.snapshot_range(), cause);
     let bytes = read_range(bucket, location, segment.snapshot_range()).await?;
     let file = segment.decode_snapshot(&bytes).map_err(|error| corrupt(error.to_string()))?;

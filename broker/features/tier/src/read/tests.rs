@@ -19,7 +19,8 @@ async fn a_sequential_reader_gets_few_large_requests_across_segments() {
     let mut world = World::new(256 * BLOCK);
     let end = world.upload(0, &[100 * BATCHES; 10], BATCH);
     world.delay(Duration::from_millis(100));
-    let (mut consumer, started) = (world.consumer([0]), Instant::now());
+    let mut consumer = world.consumer([0]);
+    let started = Instant::now();
     consumer.poll().await.unwrap();
     assert_eq!(world.gets(), 3, "a seek needs the manifest, a footer and a block");
     consumer.read_to(end).await;
@@ -106,7 +107,8 @@ async fn a_corrupt_or_missing_object_fails_the_fetch_until_it_is_restored() {
         let end = world.upload(0, &[20 * BATCHES; 2], BATCH);
         let suffix = if case < 4 { ".0" } else { ".manifest" };
         let key = world.store.keys().into_iter().rfind(|key| key.ends_with(suffix)).unwrap();
-        let (intact, block) = (world.store.object(&key).unwrap(), BATCHES * batch_bytes(BATCH));
+        let intact = world.store.object(&key).unwrap();
+        let block = BATCHES * batch_bytes(BATCH);
         let (broken, readable) = match case {
             // The checksum of a batch does not cover this byte of its offset.
             0 => (flip(&intact, 10 * block + 7), 30),

@@ -44,7 +44,8 @@ pub(super) fn must_await_followers(log: &Log, pointer: &ManifestPointer) -> bool
 impl JobState {
     /// Returns whether a job may have something to do. Performs no I/O.
     pub(super) fn has_work(&self, partition: &LedPartition, pointer: &ManifestPointer) -> bool {
-        let (log, from) = (&partition.log, next_offset(&partition.log, pointer));
+        let log = &partition.log;
+        let from = next_offset(&partition.log, pointer);
         let is_trimmed = pointer.start_offset == self.trimmed_at.unwrap_or(Offset::ZERO);
         let may_be_stale = !is_trimmed || !pointer.has_records();
         // Followers of a tiered partition learn the log start offset only from the pointer.
@@ -65,7 +66,8 @@ impl JobState {
             return Ok(());
         }
         loop {
-            let (log, now_ms) = (writer.partition().log.clone(), tier.wall_ms());
+            let log = writer.partition().log.clone();
+            let now_ms = tier.wall_ms();
             let export = tier.blocking(move || export(&log, from, required_end, now_ms)).await?;
             let Some(export) = export else { return Ok(()) };
             from = export.end_offset;
@@ -140,7 +142,8 @@ pub(super) async fn prepare(
         outrank_abandoned_uploads(tier, &writer).await?;
         state.must_list = false;
     }
-    let (old, log) = (*writer.pointer(), writer.partition().log.clone());
+    let old = *writer.pointer();
+    let log = writer.partition().log.clone();
     let from = next_offset(&log, &old);
     if must_await_followers(&log, &old) {
         return Ok(None);
@@ -148,7 +151,8 @@ pub(super) async fn prepare(
     // A gap that appears only because the pointer is outdated is harmless, because the controller rejects the commit.
     let has_gap = from > old.end_offset && old.has_records();
     let pointer = if has_gap {
-        let (first, last) = (old.end_offset, from - 1);
+        let first = old.end_offset;
+        let last = from - 1;
         let message = format!(
             "offsets {first} to {last} are neither in the bucket nor in the local log. The earlier \
              records become readable again with the next upload, and consumers then skip the gap"
@@ -223,16 +227,19 @@ impl Draft {
         let export = self.next_export(tier, writer.partition(), required_end).await?;
         let Some(export) = export else { return Ok(false) };
         tier.count(Some(key), |counters| counters.copy_requests += 1);
-        let (epochs, last_epoch) = (export.epochs.clone(), export.last_epoch);
+        let epochs = export.epochs.clone();
+        let last_epoch = export.last_epoch;
         self.pointer.markers_end = export.markers_end;
-        let (start, end) = (export.base_offset, export.end_offset);
+        let start = export.base_offset;
+        let end = export.end_offset;
         let segment = writer.write_segment(export).await.inspect_err(|error| {
             if matches!(error, TierError::Log(_)) {
                 repair::suspect(&writer.partition().log, start, end);
             }
         })?;
         self.manifest.push(segment, &epochs).map_err(TierError::log)?;
-        (self.pointer.end_offset, self.pointer.last_epoch) = (segment.end_offset, last_epoch);
+        self.pointer.end_offset = segment.end_offset;
+        self.pointer.last_epoch = last_epoch;
         Ok(true)
     }
 
@@ -243,7 +250,9 @@ impl Draft {
         partition: &LedPartition,
         required_end: Option<Offset>,
     ) -> Result<Option<Export>, TierError> {
-        let (log, from, now_ms) = (partition.log.clone(), self.pointer.end_offset, tier.wall_ms());
+        let log = partition.log.clone();
+        let from = self.pointer.end_offset;
+        let now_ms = tier.wall_ms();
         let export = tier.blocking(move || export(&log, from, required_end, now_ms)).await?;
         let Some(export) = export else { return Ok(None) };
         let previous = self.manifest.segments.last().filter(|it| it.end_offset == from);
@@ -282,7 +291,8 @@ fn export(
     required_end: Option<Offset>,
     now_ms: i64,
 ) -> Result<Option<Export>, TierError> {
-    let (segments, config) = (tiering::local_segments(log).map_err(TierError::log)?, log.config());
+    let segments = tiering::local_segments(log).map_err(TierError::log)?;
+    let config = log.config();
     let end = required_end.unwrap_or_else(|| {
         plan::due_end(&segments, &config, now_ms).min(tiering::uploadable_end(log))
     });

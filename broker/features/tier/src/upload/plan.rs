@@ -15,7 +15,8 @@ const RETENTION_DIVISOR: u64 = 10;
 /// Returns the end of the segments that `remote.copy.lag.ms` and `remote.copy.lag.bytes` no longer delay (KIP-1241).
 /// A segment is due when it is old enough, or when enough newer data follows it.
 pub(super) fn due_end(segments: &[LocalSegment], config: &LogConfig, now_ms: i64) -> Offset {
-    let (lag_ms, lag_bytes) = (config.effective_copy_lag_ms(), config.effective_copy_lag_bytes());
+    let lag_ms = config.effective_copy_lag_ms();
+    let lag_bytes = config.effective_copy_lag_bytes();
     if lag_ms == 0 || lag_bytes == 0 || lag_ms < 0 && lag_bytes < 0 {
         return Offset::MAX;
     }

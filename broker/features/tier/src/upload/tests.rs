@@ -43,7 +43,8 @@ fn remote_batches(broker: &TestBroker, partition: i32) -> Vec<u8> {
     for segment in broker.manifest(partition).segments {
         let key = |part| segment.id.part_key(broker.key(partition).0, partition, part);
         let parts = (0..segment.part_count()).map(|part| broker.store.object(&key(part)).unwrap());
-        let (bytes, index) = (parts.collect::<Vec<Bytes>>().concat(), segment.index_range());
+        let bytes = parts.collect::<Vec<Bytes>>().concat();
+        let index = segment.index_range();
         assert_eq!(bytes.len() as u64, segment.total_size());
         let footer = Footer::decode(&segment, &bytes[index.start as usize..index.end as usize]);
         for block in footer.unwrap().blocks() {
@@ -115,7 +116,8 @@ async fn uploads_are_limited_and_commits_are_batched() {
     broker.wait_until("the lag is 0", || broker.tier.status().lag_segments == 0).await;
     assert_eq!(*broker.controller.commit_sizes.lock(), [4, 4, 4]);
 
-    let (image, gets) = (broker.tier.image(), broker.tier.bucket().stats().get.requests);
+    let image = broker.tier.image();
+    let gets = broker.tier.bucket().stats().get.requests;
     sleep(100 * SECOND).await;
     assert!(Arc::ptr_eq(&image, &broker.tier.image()), "idle partitions change no metadata");
     assert_eq!(
@@ -270,7 +272,8 @@ async fn retries_back_off_up_to_the_maximum() {
 #[tokio::test(start_paused = true)]
 async fn lost_local_segments_do_not_delete_the_remote_history() {
     let broker = TestBroker::start(1, &[]).await;
-    let (log, epoch) = (broker.log(0), LeaderEpoch(0));
+    let log = broker.log(0);
+    let epoch = LeaderEpoch(0);
     let mut written = broker.append_segment(0, 3, b"value").to_vec();
     broker.wait_until_uploaded(0).await;
     log.become_follower(epoch);

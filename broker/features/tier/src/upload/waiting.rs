@@ -97,7 +97,8 @@ mod tests {
         broker.configure(&[("remote.copy.lag.ms", "0")]);
         broker.wait_until_uploaded(0).await;
         // The log does not take the leader role in the new epoch.
-        let (image, (topic_id, partition_id)) = (broker.tier.image(), broker.key(0));
+        let image = broker.tier.image();
+        let (topic_id, partition_id) = broker.key(0);
         let mut registration =
             (**image.topics.by_id(&topic_id).unwrap().partition(0).unwrap()).clone();
         registration.leader_epoch.0 += 1;

@@ -85,7 +85,8 @@ impl ManifestWriter {
     /// # Errors
     /// The log is unreadable or corrupt, a request failed repeatedly, or this broker is no longer the leader.
     pub async fn write_segment(&self, export: Export) -> Result<RemoteSegment, TierError> {
-        let (id, last_part) = (self.new_object_id(), (export.size() / PART_BYTES) as u32);
+        let id = self.new_object_id();
+        let last_part = (export.size() / PART_BYTES) as u32;
         let result = self.write_parts(id, Arc::new(export)).await;
         // Garbage collection keeps these parts until the next commit, so retries would use up any freed space.
         if last_part > 0 && matches!(result, Err(TierError::Bucket(_))) {
@@ -104,7 +105,8 @@ impl ManifestWriter {
         export: Arc<Export>,
     ) -> Result<RemoteSegment, TierError> {
         let mut builder = FooterBuilder::new(id, export.base_offset);
-        let (mut puts, mut index) = (Puts::new(), 0_u32);
+        let mut puts = Puts::new();
+        let mut index = 0_u32;
         loop {
             wait_for_puts(&mut puts, PARTS_IN_FLIGHT_MAX - 1).await?;
             let start = u64::from(index) * PART_BYTES;
@@ -115,7 +117,8 @@ impl ManifestWriter {
             let (mut bytes, progress) = self.tier.blocking(read).await?;
             while !bytes.is_empty() {
                 let part = bytes.split_to(bytes.len().min(PART_BYTES as usize));
-                let (tier, partition) = (self.tier.clone(), self.partition.clone());
+                let tier = self.tier.clone();
+                let partition = self.partition.clone();
                 let memory = memory.clone();
                 puts.spawn(self.tier.until_stopped(async move {
                     let result = put_part(&tier, &partition, id, index, part).await;
@@ -166,7 +169,8 @@ async fn put_part(
     index: u32,
     bytes: Bytes,
 ) -> Result<(), TierError> {
-    let (key, size) = (partition.key, bytes.len() as u64);
+    let key = partition.key;
+    let size = bytes.len() as u64;
     let rate = || tier.tier_config().copy_bytes_per_second;
     let throttled = tier.copy_quota.acquire(size, rate).await;
     tier.put_object(partition, &id.part_key(key.0, key.1, index), bytes).await?;

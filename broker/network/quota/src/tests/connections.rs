@@ -26,7 +26,8 @@ fn rates(overrides: &[&str]) -> ConnectionRates {
 /// Opens `count` connections at once. Returns the number served, the number rejected, and the last delay in
 /// milliseconds.
 fn connect(rates: &ConnectionRates, from: &str, to: &str, count: usize, now_ms: i64) -> [u128; 3] {
-    let (from, to): (IpAddr, Arc<str>) = (from.parse().unwrap(), to.into());
+    let from: IpAddr = from.parse().unwrap();
+    let to: Arc<str> = to.into();
     let mut result = [0, 0, 0];
     for _ in 0..count {
         match rates.on_accept_at(from, &to, now_ms) {

@@ -120,7 +120,8 @@ mod tests {
         }
         assert_eq!(failures.record(&source("one more", false)), Recorded::Uncounted);
         // These sources must not hide password guessing against an existing user.
-        let (alice, bob) = (source("alice", true), source("bob", true));
+        let alice = source("alice", true);
+        let bob = source("bob", true);
         let recorded = [&alice, &alice, &alice, &bob].map(|source| failures.record(source));
         assert_eq!(
             recorded,

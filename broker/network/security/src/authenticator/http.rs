@@ -83,7 +83,8 @@ impl Authenticator {
         wall_ms: i64,
     ) -> Result<FormLogin, AuthFailure> {
         // These are read first, so that a password change during the verification also ends the login.
-        let (image, config) = (self.image.load_full(), self.config.load_full());
+        let image = self.image.load_full();
+        let config = self.config.load_full();
         let (mechanisms, message) = match user {
             Some(user) => (PASSWORDS, client_message(user, secret)),
             None => (TOKENS, bearer_message(secret.trim())),

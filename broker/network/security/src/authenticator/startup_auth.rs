@@ -77,7 +77,8 @@ fn encode<R: Request>(
     reply: SaslReply<R::Response>,
 ) -> io::Result<FrameOutcome> {
     let encode = |response| {
-        let (version, id) = (header.api_version, header.correlation_id);
+        let version = header.api_version;
+        let id = header.correlation_id;
         let encoded = encode_response::<R>(BytesMut::new(), version, id, &response);
         encoded.map(|encoded| encoded.buf.freeze()).map_err(io::Error::other)
     };

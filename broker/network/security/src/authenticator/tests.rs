@@ -75,7 +75,8 @@ impl Fixture {
     }
 
     fn remove(&mut self, user: &str) {
-        let (user, mechanism) = (user.into(), MECHANISM.code());
+        let user = user.into();
+        let mechanism = MECHANISM.code();
         self.commit(MetadataRecord::RemoveUserScramCredential { user, mechanism });
     }
 
@@ -147,8 +148,8 @@ fn deleting_user_revokes_sessions_but_password_change_does_not() {
     assert!(fixture.authenticate("alice", "1").is_none());
     fixture.set_password("alice", "1");
     fixture.set_password("bob", "1");
-    let (alice, bob) =
-        (fixture.authenticate("alice", "1").unwrap(), fixture.authenticate("bob", "1").unwrap());
+    let alice = fixture.authenticate("alice", "1").unwrap();
+    let bob = fixture.authenticate("bob", "1").unwrap();
     fixture.set_password("alice", "2");
     assert!(fixture.serves(&alice));
     assert!(fixture.authenticate("alice", "1").is_none());

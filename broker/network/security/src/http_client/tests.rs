@@ -15,7 +15,8 @@ const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbody";
 
 /// Reads the head of a request, sends `response`, and returns all that the client sent until it disconnected.
 fn respond(stream: impl Read + Write, response: &str) -> io::Result<String> {
-    let (mut stream, mut request) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut request = String::new();
     while stream.read_line(&mut request)? > "\r\n".len() {}
     stream.get_mut().write_all(response.as_bytes())?;
     let _reset = stream.read_to_string(&mut request);
@@ -118,7 +119,8 @@ fn the_environment_selects_the_proxy() {
 #[test]
 fn https_requires_a_trusted_certificate_and_cannot_be_downgraded() {
     let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let (own, other) = (generate(), generate());
+    let own = generate();
+    let other = generate();
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider)

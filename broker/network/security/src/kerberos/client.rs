@@ -51,7 +51,8 @@ impl GssapiClient {
         host: &str,
     ) -> Result<(Self, Vec<u8>), KerberosError> {
         let permit = KDC_THREADS.acquire().await;
-        let (login, host) = (login.clone(), host.to_lowercase());
+        let login = login.clone();
+        let host = host.to_lowercase();
         let (sender, receiver) = oneshot::channel();
         // On Tokio's blocking pool, a KDC that hangs would delay the shutdown.
         let thread = spawn_detached("kerberos", move || {
@@ -196,7 +197,8 @@ fn cache_name(name: &str) -> Result<String, KerberosError> {
 
 /// Returns the principals that the broker on `host` may have, the most likely one first.
 fn server_names(login: &KerberosLogin, host: &str) -> Result<Vec<Name>, KerberosError> {
-    let (service, address) = (&login.service, host.parse::<IpAddr>().ok());
+    let service = &login.service;
+    let address = host.parse::<IpAddr>().ok();
     // Java uses a fully qualified name unchanged, but by default the library replaces it with the result of a reverse
     // lookup. An empty realm stands for the client's realm.
     let mut names =

@@ -129,7 +129,8 @@ functions! {
 /// Calls a function of the library, and converts its status to whether the operation is complete.
 macro_rules! call {
     ($library:expr, $name:ident($($argument:expr),* $(,)?)) => {{
-        let (library, mut minor) = ($library, 0);
+        let library = $library;
+        let mut minor = 0;
         // SAFETY: Each handle is null or owned by a live wrapper of its type. All other pointers are null where the
         // parameter is optional, or borrowed for the call. The library copies what it retains.
         let major = unsafe { (library.$name)(&mut minor, $($argument),*) };
@@ -249,7 +250,8 @@ pub(super) struct Name(Owned);
 impl Name {
     /// Parses a principal. Without `@`, it is in the default realm.
     pub(super) fn principal(principal: &str) -> Result<Self, KerberosError> {
-        let (library, parsed) = (Library::get()?, Self::import(principal, &PRINCIPAL_NAME)?);
+        let library = Library::get()?;
+        let parsed = Self::import(principal, &PRINCIPAL_NAME)?;
         let mut name = Owned::new(library.gss_release_name);
         call!(library, gss_canonicalize_name(parsed.0.handle, &KERBEROS, &mut name.handle))?;
         Ok(Self(name))

@@ -132,7 +132,8 @@ impl Rewrite {
             })
         };
         let mut name = self.expand(parts).ok_or_else(|| {
-            let (format, last) = (&self.format, self.components);
+            let format = &self.format;
+            let last = self.components;
             KerberosError::new(format!("the format {format:?} of {KEY} may use only $0 to ${last}"))
         })?;
         if let Some(filter) = &self.filter

@@ -210,7 +210,8 @@ impl Refresher {
                 }
             };
             drop(provider);
-            let (now, delay) = (Instant::now(), delay.clamp(DELAY_MIN, DELAY_MAX));
+            let now = Instant::now();
+            let delay = delay.clamp(DELAY_MIN, DELAY_MAX);
             if self.signal.wait(now + delay, now + self.refresh.min_pause) == RefreshRequest::Stop {
                 return;
             }

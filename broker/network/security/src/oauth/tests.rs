@@ -47,7 +47,8 @@ impl Rsa {
 
     fn jwk(&self, kid: &str) -> Value {
         let key = self.0.public_key();
-        let (n, e) = (key.modulus(), key.exponent());
+        let n = key.modulus();
+        let e = key.exponent();
         let [n, e] = [n, e].map(|part| base64(part.big_endian_without_leading_zero()));
         json!({"kty": "RSA", "use": "sig", "kid": kid, "n": n, "e": e})
     }

@@ -309,7 +309,8 @@ impl SaslExchange {
         max_reauth: Option<Duration>,
     ) -> Result<Authenticated, AuthFailure> {
         if let Some(before) = &previous {
-            let (old, new) = (&before.login.principal, &login.principal);
+            let old = &before.login.principal;
+            let new = &login.principal;
             if old != new {
                 return Err(AuthFailure::public(format!(
                     "Cannot change principals during re-authentication from {}.{}: {}.{}",

@@ -93,7 +93,8 @@ impl ScramServer {
             None => (decoy, None),
         };
         if keys.iterations < ScramMechanism::ITERATIONS_MIN {
-            let (actual, min) = (keys.iterations, ScramMechanism::ITERATIONS_MIN);
+            let actual = keys.iterations;
+            let min = ScramMechanism::ITERATIONS_MIN;
             return Err(AuthFailure::private(format!(
                 "the user's credential has {actual} iterations, but at least {min} are required; \
                  set the password again"

@@ -154,7 +154,8 @@ fn super_users_need_neither_acls_nor_metadata() {
     let exceptions = AuthorizerConfig { super_users, everyone_if_no_acl_found: true };
     let authorizer = StandardAuthorizer::new(exceptions);
     let decided = |principal: &str| {
-        let (request, read) = (request(principal), Operation::Read);
+        let request = request(principal);
+        let read = Operation::Read;
         let decision = authorizer.authorize(&request, read, Resource::Topic("t"), Purpose::Act);
         (decision, authorizer.authorize_any(&request, read, ResourceType::Topic))
     };

@@ -45,7 +45,8 @@ impl Expiry {
 
     /// Returns a warning if the certificate has expired or expires soon.
     pub fn warning(self, now: UnixTime) -> Option<String> {
-        let (days, day) = (self.days_left(now), format_time(self.not_after));
+        let days = self.days_left(now);
+        let day = format_time(self.not_after);
         let before = WARNING_PERIOD.min(self.lifetime / WARNING_DIVISOR).as_secs();
         if days < 0 {
             return Some(format!(

@@ -63,7 +63,8 @@ fn explain_certificate(error: &CertificateError) -> String {
                 .into()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let (named, wanted) = (names(presented), hosts::host_of(expected));
+            let named = names(presented);
+            let wanted = hosts::host_of(expected);
             format!(
                 "the peer's certificate is for {named}, not {wanted}: create one with {wanted} as \
                  a subject alternative name, or connect to a name in the certificate"

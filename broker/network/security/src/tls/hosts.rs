@@ -81,10 +81,12 @@ fn address(name: &GeneralName<'_>) -> Option<IpAddr> {
 /// Returns whether a name with wildcards matches `host`. A `*` matches within one label, and is not allowed in the
 /// last.
 fn matches(name: &str, host: &str) -> bool {
-    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
-    let (name, host) = (name.trim_end_matches('.'), host.trim_end_matches('.'));
-    let (parts, expected): (Vec<_>, Vec<_>) =
-        (name.split('.').collect(), host.split('.').collect());
+    let name = name.to_ascii_lowercase();
+    let host = host.to_ascii_lowercase();
+    let name = name.trim_end_matches('.');
+    let host = host.trim_end_matches('.');
+    let parts: Vec<_> = name.split('.').collect();
+    let expected: Vec<_> = host.split('.').collect();
     parts.len() == expected.len()
         && parts.last().is_some_and(|last| !last.contains('*'))
         && parts.iter().zip(expected).all(|(part, expected)| part_matches(part, expected))

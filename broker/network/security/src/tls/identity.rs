@@ -167,7 +167,8 @@ impl ResolvesServerCert for Identity {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let issuers = client_hello.certificate_authorities().unwrap_or_default();
         let issuers: Vec<&[u8]> = issuers.iter().map(|name| name.as_ref()).collect();
-        let (schemes, host) = (client_hello.signature_schemes(), client_hello.server_name());
+        let schemes = client_hello.signature_schemes();
+        let host = client_hello.server_name();
         // If no key fits, rustls reports the real reason, such as no common cipher suite, only if it gets a key.
         self.choose(&Wanted { role: PeerRole::Server, issuers: &issuers, schemes, host }).cloned()
     }

@@ -171,7 +171,8 @@ impl JavaRegex {
     ) -> Result<String, MappingError> {
         let too_long = |_| MappingError::TooLong(name.to_owned());
         let mut short = String::new();
-        let (mut copied, mut from) = (0, 0);
+        let mut copied = 0;
+        let mut from = 0;
         for _ in 0..limit {
             let Some(found) = self.part.captures_from_pos(name, from).map_err(too_long)? else {
                 break;

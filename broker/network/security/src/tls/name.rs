@@ -54,7 +54,8 @@ pub(super) fn is_well_formed(name: &X509Name<'_>) -> bool {
 
 /// Returns the elements of a SEQUENCE or SET, or `None` if one of them is malformed.
 fn children<'a>(parent: &Any<'a>) -> Option<Vec<Any<'a>>> {
-    let (mut rest, mut children) = (parent.data, Vec::new());
+    let mut rest = parent.data;
+    let mut children = Vec::new();
     while !rest.is_empty() {
         let (after, child) = Any::from_der(rest).ok()?;
         children.push(child);
@@ -128,8 +129,10 @@ mod tests {
 
     #[test]
     fn a_name_that_is_only_partly_parsed_is_not_well_formed() {
-        let (sequence, set) = (0x30, 0x31);
-        let (common_name, admin) = (der(6, &[&[0x55, 4, 3]]), der(12, &[b"admin"]));
+        let sequence = 0x30;
+        let set = 0x31;
+        let common_name = der(6, &[&[0x55, 4, 3]]);
+        let admin = der(12, &[b"admin"]);
         let attribute = der(sequence, &[&common_name, &admin]);
         let part = der(set, &[&attribute]);
         assert!(is_well_formed(&X509Name::from_der(&der(sequence, &[&part, &part])).unwrap().1));

@@ -61,7 +61,8 @@ impl NodeTls {
         for name in own.union(&others).filter(has_tls) {
             let tls = config.tls(name)?;
             let opened = TlsMaterial::read(tls.clone()).and_then(|material| {
-                let (serves, connects) = (own.contains(name), others.contains(name));
+                let serves = own.contains(name);
+                let connects = others.contains(name);
                 ListenerTls::new(material, serves, connects, !config.controller.quorum.is_empty())
             });
             all.insert((*name).to_owned(), opened.map_err(|problem| problem.for_listener(&tls))?);
@@ -139,7 +140,8 @@ impl NodeTls {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while tls.upgrade().is_some_and(|tls| !tls.0.is_empty()) {
             ticks.tick().await;
-            let (tls, config) = (tls.clone(), config.clone());
+            let tls = tls.clone();
+            let config = config.clone();
             let poll = move || {
                 if let (Some(tls), Some(config)) = (tls.upgrade(), config.upgrade()) {
                     tls.renew(&config.load());

@@ -22,7 +22,8 @@ const UNCOMPRESSED_POINT: u8 = 4;
 /// The algorithms that verify the signatures of certificates and handshakes.
 pub(super) static SIGNATURE_ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let defaults = default_provider().signature_verification_algorithms;
-    let (mut all, mut mapping) = (defaults.all.to_vec(), defaults.mapping.to_vec());
+    let mut all = defaults.all.to_vec();
+    let mut mapping = defaults.mapping.to_vec();
     for scheme in &rsa_pss::SCHEMES {
         let algorithms: &'static [_] = scheme.algorithms().leak();
         all.extend_from_slice(algorithms);

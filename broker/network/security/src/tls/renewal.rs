@@ -118,11 +118,13 @@ pub(super) fn may_replace(
     if is_expired || matches_no_host {
         return Ok(());
     }
-    let (old_names, new_names) = (rfc2253(old.subject()), rfc2253(new.subject()));
+    let old_names = rfc2253(old.subject());
+    let new_names = rfc2253(new.subject());
     if !config.allows_dn_changes && !old_names.eq_ignore_ascii_case(&new_names) {
         return Err(TlsSetupError::DnChanged { old: old_names, new: new_names });
     }
-    let (old_names, new_names) = (hosts::alternatives(&old), hosts::alternatives(&new));
+    let old_names = hosts::alternatives(&old);
+    let new_names = hosts::alternatives(&new);
     let lost: Vec<String> =
         old_names.into_iter().filter(|name| !new_names.contains(name)).collect();
     if !config.allows_san_changes && !lost.is_empty() {

@@ -166,7 +166,8 @@ fn pass<A, B>(
 
 #[test]
 fn maps_client_certificate_to_principal() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let broker = files.stores("broker", &ca.issue("broker"), &[&ca.pem]);
     let alice = client(&files.stores("alice", &ca.issue("alice"), &[&ca.pem]), &[]);
     let anonymous =
@@ -189,7 +190,8 @@ fn maps_client_certificate_to_principal() {
 
 #[test]
 fn accepts_legacy_certificates_like_java() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let alice = files.stores("alice", &ca.issue("alice"), &[&ca.pem]);
     let handshakes = |name: &str, identity: &KeyAndCert, trusted: &str| {
         let settings = files.stores(name, identity, &[&ca.pem, trusted]);
@@ -212,7 +214,8 @@ fn accepts_legacy_certificates_like_java() {
 
 #[test]
 fn trusted_leaf_cannot_issue_certificates() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     // Alice signs a certificate with her own key.
     let key = KeyPair::generate().unwrap();
     let alice = params("alice").signed_by(&key, &ca.issuer).unwrap();
@@ -232,7 +235,8 @@ fn trusted_leaf_cannot_issue_certificates() {
 
 #[test]
 fn explains_certificate_errors() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let alice = files.stores("alice", &ca.issue("alice"), &[&ca.pem]);
     let error = |change: &dyn Fn(&mut CertificateParams), host: &str| {
         let mut params = params("broker");
@@ -267,7 +271,8 @@ fn explains_certificate_errors() {
 
 #[test]
 fn host_names_that_end_in_a_number_are_verified() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let alice = client(&files.stores("alice", &ca.issue("alice"), &[&ca.pem]), &[]);
     let connect = |certified: &str, host: &str| {
         let params = CertificateParams::new(vec![certified.to_owned()]).unwrap();
@@ -287,7 +292,8 @@ fn host_names_that_end_in_a_number_are_verified() {
 
 #[test]
 fn explains_keystore_errors() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let broker = files.stores("broker", &ca.issue("broker"), &[&ca.pem]);
     let error = |settings: &[String], more: &[&str]| {
         let built = material(settings, more).and_then(|material| material.server());
@@ -306,8 +312,10 @@ fn explains_keystore_errors() {
 
 #[test]
 fn reloads_once_key_and_certificate_match() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
-    let (old, new) = (ca.issue("broker"), ca.issue("broker"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
+    let old = ca.issue("broker");
+    let new = ca.issue("broker");
     let settings = files.stores("broker", &old, &[&ca.pem]);
     let config =
         config(&settings, &["listeners=SSL://localhost:9093", "inter.broker.listener.name=SSL"]);
@@ -344,7 +352,8 @@ fn reloads_once_key_and_certificate_match() {
 /// The replacement may have another DN or fewer SANs.
 #[test]
 fn unusable_certificate_can_be_replaced_by_any() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let mut expired = params("broker");
     expired.not_after = date_time_ymd(2020, 1, 1);
     let mut wrong_host = params("broker");
@@ -368,7 +377,8 @@ fn unusable_certificate_can_be_replaced_by_any() {
 /// The CA's clock may be ahead.
 #[test]
 fn retries_certificate_until_it_is_valid() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let settings = files.stores("broker", &ca.issue("broker"), &[&ca.pem]);
     let at = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
     let mut params = params("broker");
@@ -392,7 +402,9 @@ fn retries_certificate_until_it_is_valid() {
 /// The certificate may be from a public CA, while the truststore is only for clients.
 #[test]
 fn single_node_reloads_certificate_from_untrusted_ca() {
-    let (files, ca, public) = (Files::new(), TestCa::new("ca"), TestCa::new("public"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
+    let public = TestCa::new("public");
     let settings = files.stores("broker", &public.issue("broker"), &[&ca.pem]);
     let config = config(&settings, &["listeners=SSL://:9093", "inter.broker.listener.name=SSL"]);
     let tls = NodeTls::open(&config).unwrap();
@@ -407,7 +419,8 @@ fn single_node_reloads_certificate_from_untrusted_ca() {
 
 #[test]
 fn dn_and_san_changes_need_opt_in() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let chain = |identity: &KeyAndCert| {
         let settings = files.stores("x", identity, &[&ca.pem]);
         material(&settings, &[]).unwrap().server().unwrap().chain
@@ -415,7 +428,8 @@ fn dn_and_san_changes_need_opt_in() {
     let mut nameless = params("broker");
     nameless.subject_alt_names.clear();
     let broker = chain(&ca.issue("broker"));
-    let (other, nameless) = (chain(&ca.issue("other")), chain(&ca.sign(&nameless)));
+    let other = chain(&ca.issue("other"));
+    let nameless = chain(&ca.sign(&nameless));
     let error = |new: &[CertificateDer<'_>], more: &[&str]| {
         let tls = config(&[], more).tls("SSL").unwrap();
         renewal::may_replace(&broker, new, &tls, &[]).err().map(|problem| problem.to_string())
@@ -457,7 +471,8 @@ fn reads_inline_pem_configs() {
 
 #[test]
 fn stores_open_with_their_passwords() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let alice = client(&files.stores("alice", &ca.issue("alice"), &[&ca.pem]), &[]);
     let broker = ca.issue("broker");
     for algorithm in [
@@ -484,7 +499,8 @@ fn stores_open_with_their_passwords() {
 fn modified_certificate_never_changes_principal() {
     let ca = TestCa::new("ca");
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let (trusted, alice) = (der(&ca.pem), der(&ca.issue("alice").certificate));
+    let trusted = der(&ca.pem);
+    let alice = der(&ca.issue("alice").certificate);
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_800_000_000));
     let name = |chain: Vec<u8>| verify_client_chain(vec![trusted.clone()], &[chain.into()], now);
     assert_eq!(name(alice.to_vec()).as_deref(), Some("CN=alice"));
@@ -500,7 +516,8 @@ fn modified_certificate_never_changes_principal() {
 
 #[test]
 fn rejects_a_principal_that_is_not_valid_utf8() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let broker = files.stores("broker", &ca.issue("broker"), &[&ca.pem]);
     let pem = ca.issue("alice-?").certificate;
     let mut der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap().to_vec();
@@ -518,7 +535,8 @@ fn rejects_a_principal_that_is_not_valid_utf8() {
 fn spiffe_id_is_the_principal() {
     const SPIFFE: &str = "listener.name.ssl.barnabas.ssl.principal.source=spiffe";
     const RULE: &str = r"ssl.principal.mapping.rules=RULE:^spiffe:\/\/castle\/(.*)$/$1/";
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let broker = files.stores("broker", &ca.issue("broker"), &[&ca.pem]);
     let principal = |uris: &[&str], source: &str, rules: &str| {
         let mut params = params("subject");
@@ -535,7 +553,8 @@ fn spiffe_id_is_the_principal() {
             "localhost",
         )
     };
-    let (alice, bob) = ("spiffe://castle/alice", "spiffe://castle/bob");
+    let alice = "spiffe://castle/alice";
+    let bob = "spiffe://castle/bob";
     assert_eq!(principal(&[alice], SPIFFE, "").unwrap(), "User:spiffe://castle/alice");
     assert_eq!(principal(&[bob], SPIFFE, RULE).unwrap(), "User:bob");
     assert_eq!(principal(&[], SPIFFE, "").unwrap(), "User:CN=subject");

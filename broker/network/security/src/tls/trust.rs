@@ -101,7 +101,8 @@ impl Trust {
         let roots = Arc::new(roots);
         let client_verifier =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let (client_verifier, provider) = (client_verifier.build().ok(), provider.clone());
+        let client_verifier = client_verifier.build().ok();
+        let provider = provider.clone();
         Self {
             anchors,
             roots,
@@ -173,7 +174,8 @@ impl Trust {
         // The validators do not report their path, so the chain is validated again without the rejected CAs.
         let candidates = intermediates.get(..chain::INTERMEDIATES_MAX).unwrap_or(intermediates);
         self.check_restrictions(certificate, candidates, now)?;
-        let (mut allowed, mut reason) = (Vec::new(), None);
+        let mut allowed = Vec::new();
+        let mut reason = None;
         for ca in candidates {
             match self.check_restrictions(ca, candidates, now) {
                 Ok(()) => allowed.push(ca.clone()),

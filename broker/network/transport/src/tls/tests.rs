@@ -70,7 +70,8 @@ async fn accept(
 
 /// Returns a client and a server that have completed the handshake.
 async fn pair(version: &'static SupportedProtocolVersion) -> (Transport, Transport) {
-    let ((server_config, client_config), (client, server)) = (configs(version), sockets().await);
+    let (server_config, client_config) = configs(version);
+    let (client, server) = sockets().await;
     let name = ServerName::try_from("localhost").unwrap();
     let handshakes = HandshakeLimiter::default();
     let (client, server) = tokio::join!(
@@ -144,7 +145,8 @@ async fn rejects_forged_record() {
 
 /// Returns the handshake error for a client that sends `first`.
 async fn handshake_error(first: &[u8]) -> (HandshakeError, TcpStream) {
-    let ((config, _), (mut client, server)) = (configs(&TLS13), sockets().await);
+    let (config, _) = configs(&TLS13);
+    let (mut client, server) = sockets().await;
     client.write_all(first).await.unwrap();
     let handshakes = HandshakeLimiter::default();
     let result = accept(server, config, &handshakes).await;
@@ -168,8 +170,8 @@ async fn detects_wrong_protocols() {
 /// With TLS 1.3, a client sends requests before it learns that a certificate was required.
 #[tokio::test]
 async fn rejected_client_gets_alert_despite_unread_data() {
-    let ((server_config, client_config), (client, server)) =
-        (configured(&TLS13, true), sockets().await);
+    let (server_config, client_config) = configured(&TLS13, true);
+    let (client, server) = sockets().await;
     let handshakes = HandshakeLimiter::default();
     let name = ServerName::try_from("localhost").unwrap();
     let client = async {
@@ -199,7 +201,8 @@ async fn rejects_oversized_handshake() {
 
 #[tokio::test]
 async fn handshake_timeout_counts_only_client_time() {
-    let ((server_config, client_config), (mut client, server)) = (configs(&TLS13), sockets().await);
+    let (server_config, client_config) = configs(&TLS13);
+    let (mut client, server) = sockets().await;
     let handshakes = HandshakeLimiter::default();
     let name = ServerName::try_from("localhost").unwrap();
     // The client sends a ClientHello and closes, so the handshake ends as soon as the server waits for it.
@@ -216,12 +219,14 @@ async fn handshake_timeout_counts_only_client_time() {
     });
     assert!(matches!(accepted, Err(HandshakeError::Closed)));
 
-    let ((config, _), (_silent, server)) = (configs(&TLS13), sockets().await);
+    let (config, _) = configs(&TLS13);
+    let (_silent, server) = sockets().await;
     let result = accept(server, config, &handshakes).await;
     assert!(matches!(result, Err(HandshakeError::Timeout)));
 
     // Time spent in the handshake is deducted from the time left for SASL.
-    let ((config, _), (slow, server)) = (configs(&TLS13), sockets().await);
+    let (config, _) = configs(&TLS13);
+    let (slow, server) = sockets().await;
     let mut auth_deadline = AuthDeadline::default();
     let accepted = TlsStream::accept(server, || config, &handshakes, &mut auth_deadline);
     let (accepted, ()) = tokio::join!(accepted, async {

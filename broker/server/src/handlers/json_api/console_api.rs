@@ -56,7 +56,8 @@ async fn execute(
     }
     match (request.action, broker.net().console.sessions.get().and_then(Weak::upgrade)) {
         (ConsoleAction::Assume { identity, address }, _) => {
-            let (id, peer) = (broker.net().next_connection_id(), (address, 0).into());
+            let id = broker.net().next_connection_id();
+            let peer = (address, 0).into();
             let person = ConnectionInfo::assumed(
                 id,
                 &connection.listener,
@@ -96,7 +97,8 @@ async fn confirm(broker: &Broker, sender: BrokerId, proof: Uuid) -> Option<()> {
         return Some(());
     }
     let client = client_on(broker.node(), sender, Link::ConsoleProofs)?;
-    let (broker_id, action) = (broker.node_id().0, ConsoleAction::Confirm);
+    let broker_id = broker.node_id().0;
+    let action = ConsoleAction::Confirm;
     let body = encode_body(&ConsoleRequest { broker_id, proof: proof.to_string(), action }).ok()?;
     let response = timeout(CONFIRM_TIMEOUT, client.call(0, &Request { body })).await.ok()?.ok()?;
     response.checked_body().ok()?;

@@ -160,7 +160,8 @@ fn lag(
 ) {
     let mut lag_sum = 0_i64;
     for PartitionProgress { partition, committed_offset, done } in partitions {
-        let (partition, committed_offset) = (*partition, *committed_offset);
+        let partition = *partition;
+        let committed_offset = *committed_offset;
         let replica = broker.replicas().partition(topic, partition);
         // Computing the lag may read the log, which would block on a hung disk.
         let log =

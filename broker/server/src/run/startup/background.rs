@@ -103,27 +103,32 @@ pub(in crate::run) fn report_directories(broker: &Arc<Broker>) {
 pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     let broker = broker.clone();
     spawn(async move {
-        let (replicas, controller) = (broker.replicas(), broker.controller());
+        let replicas = broker.replicas();
+        let controller = broker.controller();
         replicas.log_reporter().run(replicas, controller, broker.node_id(), epoch).await;
     });
 }
 
 /// Starts the replication tasks: ISR changes, repairs, follower lag checks and replica fetchers.
 pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
-    let (isr_broker, controller, own) =
-        (broker.clone(), broker.controller().clone(), broker.node().epoch.clone());
+    let isr_broker = broker.clone();
+    let controller = broker.controller().clone();
+    let own = broker.node().epoch.clone();
     spawn(async move {
         let queue = isr_broker.replicas().isr_changes();
         alter_partition::run(queue, controller, isr_broker.node_id(), own).await;
     });
-    let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
+    let node = broker.node().clone();
+    let replicas = broker.replicas().clone();
     spawn(async move { replicas.context().repairs.run(&node, &replicas).await });
     let replicas = broker.replicas().clone();
     spawn(async move { replicas.checkpoint_starts().await });
     let lag_broker = broker.clone();
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
-    let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
-    let (reset_node, reset_replicas) = (node.clone(), replicas.clone());
+    let node = broker.node().clone();
+    let replicas = broker.replicas().clone();
+    let reset_node = node.clone();
+    let reset_replicas = replicas.clone();
     let start_retries = async move {
         reset_replicas.wait_for_postponed_reset().await;
         // A retry can block, so it needs its own task.
@@ -136,7 +141,8 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
 
 /// Reloads the listeners' keys and certificates: immediately on a config change, and periodically from their files.
 pub(super) fn watch_certificates(broker: &Arc<Broker>) {
-    let (tls, config) = (broker.tls(), broker.live_config());
+    let tls = broker.tls();
+    let config = broker.live_config();
     let weak_tls = Arc::downgrade(tls);
     config.subscribe(Box::new(move |_, new| {
         if let Some(tls) = weak_tls.upgrade() {
@@ -181,7 +187,8 @@ pub(super) fn watch_dynamic_configs(broker: &Arc<Broker>, logs: &Arc<LogManager>
     let fetchers = |config: &BrokerConfig| config.replication.num_replica_fetchers;
     broker.replicas().set_fetchers(fetchers(&broker.config()));
     apply_connection_configs(broker, &broker.config());
-    let (weak, logs) = (Arc::downgrade(broker), Arc::downgrade(logs));
+    let weak = Arc::downgrade(broker);
+    let logs = Arc::downgrade(logs);
     broker.live_config().subscribe(Box::new(move |old, new| {
         if let Some(logs) = logs.upgrade() {
             logs.set_producer_id_expiration_ms(producers(new));
@@ -255,7 +262,9 @@ pub(super) fn start_cleaner(
         if old.storage.cleaner == new.storage.cleaner {
             return;
         }
-        let (logs, clock, settings) = (logs.clone(), Arc::clone(&clock), Arc::clone(&settings));
+        let logs = logs.clone();
+        let clock = Arc::clone(&clock);
+        let settings = Arc::clone(&settings);
         // Reconfiguring waits for the cleaner threads, which must not block the metadata publisher.
         let spawned = spawn_detached("log-cleaner-settings", move || {
             let Some(logs) = logs.upgrade() else { return };

@@ -52,7 +52,8 @@ impl ClusterSearch<'_> {
         locked: &LockedDirs,
         host: &dyn Host,
     ) -> Result<Option<StartupQuorum>, StartError> {
-        let (config, is_controller) = (self.config, self.config.roles.is_controller());
+        let config = self.config;
+        let is_controller = self.config.roles.is_controller();
         if is_controller && config.listeners.controller.is_empty() {
             if !locked.has_metadata() && self.initial_voters() != Some(vec![config.node_id]) {
                 return Err(StartError::NoControllerListener);
@@ -155,7 +156,8 @@ impl ClusterSearch<'_> {
         locked: &LockedDirs,
         is_corrupt: bool,
     ) -> Result<StartupQuorum, StartError> {
-        let (config, local) = (self.config, identity.local_voter());
+        let config = self.config;
+        let local = identity.local_voter();
         self.verify_sole_voter(identity).await?;
         let mut listed = config.controller.quorum.clone();
         for (initial, _) in self.format.controllers() {
@@ -178,7 +180,8 @@ impl ClusterSearch<'_> {
         let listen_for = if expects_unlisted { self.timeout() } else { Duration::ZERO };
         let discovery = Discovery { identity, peers: &peers, listen_for };
         let uses_config = self.initial_voters().is_none();
-        let (mut role, mut known_voters) = (QuorumRole::Member, Vec::new());
+        let mut role = QuorumRole::Member;
+        let mut known_voters = Vec::new();
         match discovery.find_cluster(node, uses_config).await {
             BootstrapAction::Create(cluster) => {
                 if let [only] = &listed[..]

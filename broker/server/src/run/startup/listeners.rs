@@ -50,7 +50,8 @@ impl StartupListeners {
         let controller = &config.listeners.controller;
         let controller_listeners = bind_all(config, tls, ListenerKind::Controller, controller)?;
         let controller_listeners = open(controller_listeners, authenticator, logins)?;
-        let (authenticator, logins) = (authenticator.clone(), logins.clone());
+        let authenticator = authenticator.clone();
+        let logins = logins.clone();
         Ok(Self {
             endpoints,
             bound,

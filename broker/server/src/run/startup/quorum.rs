@@ -140,7 +140,8 @@ impl StartupQuorum {
         let controller = ControllerNode::start(controller_config, store, rules, listener, peers)?;
         if let (Some(cluster_id), false) = (self.identity.cluster_id(), initial_voters.is_empty()) {
             // Other nodes join only a cluster in which some node reports membership.
-            let (cluster_id, voters) = (cluster_id.clone(), initial_voters);
+            let cluster_id = cluster_id.clone();
+            let voters = initial_voters;
             self.identity.set_membership(ClusterMembership { cluster_id, voters });
         }
         Ok(controller)
@@ -163,7 +164,8 @@ impl StartupQuorum {
 
     /// Starts reporting lost connections to other controllers and to brokers to the local controller.
     pub(super) fn watch(&self, broker: &Broker) {
-        let (controller, config) = (broker.controller(), broker.config());
+        let controller = broker.controller();
+        let config = broker.config();
         if let QuorumRole::Observer = self.role {
             return;
         }

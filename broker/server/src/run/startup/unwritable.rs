@@ -34,7 +34,9 @@ fn message(config: &BrokerConfig, dir: &Path, cause: &io::Error) -> Option<Strin
         None | Some((_, Origin::BuiltIn)) => "log.dirs (KAFKA_LOG_DIRS)".to_owned(),
         Some((key, origin)) => format!("{key} ({origin})"),
     };
-    let (user, group, dir) = (geteuid().as_raw(), getegid().as_raw(), dir.display());
+    let user = geteuid().as_raw();
+    let group = getegid().as_raw();
+    let dir = dir.display();
     let fix = match cause.kind() {
         ErrorKind::PermissionDenied => format!(
             "Run `mkdir -p {dir} && chown -R {user}:{group} {dir}` as root (for a bind mount, use the \

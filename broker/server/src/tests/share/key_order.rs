@@ -38,7 +38,8 @@ async fn a_fetch_waits_for_its_key_and_gets_only_the_needed_records() {
     append_keys(&client, BatchBuilder::new(), "aab").await;
     append_keys(&client, BatchBuilder::new(), "b").await;
     append_keys(&client, BatchBuilder::new().compression(Compression::Lz4, None), "cc").await;
-    let (mut a, mut b) = (Member::new(&node, "a", topic_id), Member::new(&node, "b", topic_id));
+    let mut a = Member::new(&node, "a", topic_id);
+    let mut b = Member::new(&node, "b", topic_id);
     let data = a.fetch(100, &[]).await;
     let acquired: Vec<_> = data.acquired_records.iter().map(|it| it.first_offset).collect();
     assert_eq!(acquired, [0, 2, 4]);

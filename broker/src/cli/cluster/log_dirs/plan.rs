@@ -162,7 +162,8 @@ pub(super) fn find<'a>(
 ) -> Result<&'a LogDirectory, Failure> {
     let suffix = path.trim_start_matches("./");
     let mut found = dirs.iter().filter(|dir| Path::new(&dir.disk.directory).ends_with(suffix));
-    let (first, second) = (found.next(), found.next());
+    let first = found.next();
+    let second = found.next();
     first.filter(|_| second.is_none()).ok_or_else(|| {
         let known: Vec<&str> = dirs.iter().map(|dir| dir.disk.directory.as_str()).collect();
         Failure::usage(format!(
@@ -191,7 +192,8 @@ pub(super) fn progress(
     moves: &[DirectoryMove],
     dirs: &[LogDirectory],
 ) -> (Vec<DirectoryMove>, Vec<DirectoryMove>) {
-    let (mut current, mut future) = (HashMap::new(), HashMap::new());
+    let mut current = HashMap::new();
+    let mut future = HashMap::new();
     for dir in dirs {
         for (replicas, map) in [(&dir.replicas, &mut current), (&dir.future_replicas, &mut future)]
         {
@@ -200,7 +202,8 @@ pub(super) fn progress(
             }));
         }
     }
-    let (mut running, mut stopped) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut stopped = Vec::new();
     for entry in moves {
         let key = (&entry.topic, entry.partition);
         match (current.get(&key), future.get(&key)) {

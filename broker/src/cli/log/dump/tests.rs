@@ -135,7 +135,8 @@ fn decodes_internal_topics_by_directory_name() {
         Key::OffsetCommit(OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 7 });
     let value = OffsetsValue::OffsetCommit(OffsetCommitValue { offset: 42, ..Default::default() });
     let mut batch = BatchBuilder::new();
-    let (key, value) = (key.encode().unwrap(), value.encode(3).unwrap());
+    let key = key.encode().unwrap();
+    let value = value.encode(3).unwrap();
     batch.append(0, Some(&key), Some(&value), &[]).unwrap();
     batch.append(0, Some(&key), None, &[]).unwrap();
     batch.append(0, Some(b"what is this"), Some(b"v"), &[]).unwrap();

@@ -236,7 +236,8 @@ impl AccessCheck {
         broker: &str,
     ) -> String {
         let reads = (self.operation, self.kind) == (Operation::Read, ResourceType::Topic);
-        let (read, group) = (Operation::Read, ResourceType::Group);
+        let read = Operation::Read;
+        let group = ResourceType::Group;
         if !reads || standard::allow_any(exceptions, index, self.client(), read, group) {
             return String::new();
         }

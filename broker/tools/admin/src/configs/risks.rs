@@ -121,7 +121,8 @@ mod tests {
             ("barnabas.durability", "fsync", "power-loss"),
             ("barnabas.durability", "power-loss", "kafka"),
         ] {
-            let (safer, riskier) = (Some(safer), Some(riskier));
+            let safer = Some(safer);
+            let riskier = Some(riskier);
             for (old, new) in [(safer, riskier), (safer, None), (None, riskier)] {
                 assert!(warning(key, old, new).is_some(), "{key}: {old:?} to {new:?}");
             }

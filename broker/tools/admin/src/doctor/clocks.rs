@@ -39,7 +39,8 @@ fn suspect(id: i32, response: &api_versions::Response) -> Option<Finding> {
 /// `ahead_ms` is how far the active controller's clock is ahead of the local one, if known.
 pub(super) fn evaluate(ahead_ms: Option<i64>) -> Option<Finding> {
     let ahead_ms = ahead_ms.filter(|ms| ms.abs() > SKEW_MS_MAX)?;
-    let (seconds, side) = (ahead_ms.abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
+    let seconds = ahead_ms.abs() / 1000;
+    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
     let message = format!(
         "the active controller's clock is {seconds} s {side} this machine's, which affects record \
          timestamps, retention and certificate validity; synchronize both with NTP (chronyd or \

@@ -89,7 +89,8 @@ pub(super) async fn describe(
     cluster: &Cluster,
     keys: &[&'static str],
 ) -> (BTreeMap<i32, BrokerConfigs>, Vec<String>) {
-    let (mut by_broker, mut errors) = (BTreeMap::new(), Vec::new());
+    let mut by_broker = BTreeMap::new();
+    let mut errors = Vec::new();
     for (id, result) in configs::describe_brokers(cluster, Some(keys), Duration::MAX).await {
         match result {
             Ok(configs) => {

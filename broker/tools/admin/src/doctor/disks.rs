@@ -53,7 +53,8 @@ fn evaluate_disk(broker: i32, disk: &Disk) -> Option<Finding> {
         );
         return Some(Finding::problem(Check::Disks, message));
     }
-    let (total, usable) = (*total_bytes.as_ref()?, *usable_bytes.as_ref()?);
+    let total = *total_bytes.as_ref()?;
+    let usable = *usable_bytes.as_ref()?;
     (usable < total / 100 * FREE_PERCENT_MIN).then(|| {
         let left = size(u64::try_from(usable).unwrap_or(0));
         let message = format!(
@@ -75,7 +76,8 @@ fn evaluate_imbalance(broker: i32, disks: &[Disk]) -> Option<Finding> {
     let uncordoned = usage.filter(|(_, disk)| !disk.is_cordoned);
     let (spare_used, spare) = uncordoned.min_by_key(|(used, _)| *used)?;
     (used > FULL_PERCENT && spare_used <= SPARE_PERCENT).then(|| {
-        let (from, to) = (&fullest.directory, &spare.directory);
+        let from = &fullest.directory;
+        let to = &spare.directory;
         let message = format!(
             "{from} on broker {broker} is {used}% full, but {to} is only {spare_used}% full; move \
              large replicas with barnabas cluster log-dirs move TOPIC --broker {broker} --to {to}"

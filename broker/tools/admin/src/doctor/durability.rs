@@ -15,7 +15,8 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let durabilities = describe_for_topics(cluster, &names, DURABILITY).await?;
     let is_fsynced = |name: &str| durabilities.get(name).is_some_and(|it| has_value(it, "fsync"));
-    let (mut fsynced, mut unsynced) = (Vec::new(), Vec::new());
+    let mut fsynced = Vec::new();
+    let mut unsynced = Vec::new();
     for name in names {
         match (internal_topics::find(name), is_fsynced(name)) {
             (None, true) => fsynced.push(name.to_owned()),
@@ -30,7 +31,8 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     // Every topic has this key, so its absence means that the user may not read the topic's configs.
     let intervals = describe_for_topics(cluster, &unsynced, "flush.messages").await?;
     for topic in unsynced.into_iter().filter_map(internal_topics::find) {
-        let (name, contents) = (topic.name, topic.contents);
+        let name = topic.name;
+        let contents = topic.contents;
         match intervals.get(name) {
             Some(interval) if has_value(interval, "1") => {}
             Some(_) => {

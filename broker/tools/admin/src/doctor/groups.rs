@@ -46,7 +46,8 @@ async fn check_dlq(cluster: &Cluster, group: &str) -> Option<Finding> {
 
 /// Returns a finding for each known cause of each group, and a single one for all inactive groups.
 fn evaluate(groups: &GroupCauses) -> Vec<Finding> {
-    let (mut findings, mut inactive) = (Vec::new(), Vec::new());
+    let mut findings = Vec::new();
+    let mut inactive = Vec::new();
     for (group, causes) in groups {
         for cause in causes {
             match &*cause.cause {

@@ -21,7 +21,8 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
         report
             .findings
             .extend(problems.map(|message| Finding::application(Check::Schedule, message)));
-        let (topic, missing) = (&status.topic, status.unavailable_partitions.len());
+        let topic = &status.topic;
+        let missing = status.unavailable_partitions.len();
         if missing > 0 {
             let reason =
                 format!("no leader reported the status of {missing} partition(s) of {topic}");

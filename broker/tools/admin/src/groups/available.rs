@@ -32,7 +32,8 @@ pub async fn list_available(
     cluster.metadata(Some(&[])).await?;
     let request = |id| (id, list_groups::Request::default());
     let requests = cluster.brokers().into_iter().map(request).collect();
-    let (mut groups, mut errors) = (BTreeMap::new(), BrokerErrors::new());
+    let mut groups = BTreeMap::new();
+    let mut errors = BrokerErrors::new();
     for (broker, response) in cluster.send_to_each_within(requests, timeout).await {
         match response.and_then(|response| check(response.error_code, None).map(|()| response)) {
             Ok(response) => groups.extend(
@@ -62,13 +63,15 @@ pub async fn lag_available(
         if tasks.len() == CONCURRENT_GROUPS {
             states.extend(tasks.join_next().await.map(joined).transpose()?);
         }
-        let (cluster, group) = (cluster.clone(), group.clone());
+        let cluster = cluster.clone();
+        let group = group.clone();
         tasks.spawn(async move { Ok((index, describe_within(&cluster, &group, timeout).await)) });
     }
     while let Some(result) = tasks.join_next().await {
         states.extend([joined(result)?]);
     }
-    let (mut partitions, mut lags) = (BTreeSet::new(), LeaderLags::default());
+    let mut partitions = BTreeSet::new();
+    let mut lags = LeaderLags::default();
     for (described, offsets) in states.values().flatten() {
         partitions.extend(described.assigned().chain(offsets.starts.keys().cloned()));
         lags.add_group(offsets);
@@ -100,7 +103,8 @@ async fn end_offsets(
 ) -> Result<EndOffsets, ClusterError> {
     let topics: BTreeSet<&str> = partitions.iter().map(|entry| &*entry.topic).collect_btree();
     let metadata = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
-    let (mut queries, mut leaderless) = (OffsetQueries::new(), BTreeSet::new());
+    let mut queries = OffsetQueries::new();
+    let mut leaderless = BTreeSet::new();
     for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         for entry in &topic.partitions {

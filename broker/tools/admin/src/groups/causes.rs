@@ -81,7 +81,8 @@ impl LagCause {
 pub async fn causes(cluster: &Cluster, problems_only: bool) -> (GroupCauses, BrokerErrors) {
     let request = Request { group_ids: None, problems_only };
     let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
-    let (mut groups, mut errors) = (GroupCauses::new(), BrokerErrors::new());
+    let mut groups = GroupCauses::new();
+    let mut errors = BrokerErrors::new();
     for (broker, response) in cluster.send_to_each_within(requests, TIMEOUT).await {
         match response {
             // Two brokers may report a group whose coordinator has just moved.
@@ -94,7 +95,8 @@ pub async fn causes(cluster: &Cluster, problems_only: bool) -> (GroupCauses, Bro
                 if response.is_incomplete {
                     let message = "it cannot measure the lag of some groups, because a partition leader or a \
                                    coordinator is unavailable; run barnabas cluster status";
-                    let (code, message) = (ErrorCode::LeaderNotAvailable, Some(message.to_owned()));
+                    let code = ErrorCode::LeaderNotAvailable;
+                    let message = Some(message.to_owned());
                     errors.insert(broker, ClusterError::Rejected { code, message });
                 }
             }

@@ -86,7 +86,8 @@ pub(crate) async fn commit_with_metadata(
     group: &GroupDescription,
     offsets: &BTreeMap<TopicPartition, (i64, StrBytes)>,
 ) -> Result<(), ClusterError> {
-    let (kind, group) = (group.kind, &*group.group);
+    let kind = group.kind;
+    let group = &*group.group;
     if kind == Some(GroupKind::Share) {
         let starts = offsets.iter().map(|(id, (offset, _))| (id.clone(), *offset));
         return share::alter_offsets(cluster, group, &starts.collect()).await;
@@ -152,7 +153,8 @@ pub async fn delete_offsets(
     topic: &str,
 ) -> Result<(), ClusterError> {
     let offsets = committed(cluster, group).await?;
-    let (kind, group) = (group.kind, &*group.group);
+    let kind = group.kind;
+    let group = &*group.group;
     let partitions: Vec<_> = (offsets.keys().filter(|entry| *entry.topic == *topic))
         .map(|entry| OffsetDeleteRequestPartition { partition_index: entry.partition })
         .collect();

@@ -141,7 +141,8 @@ pub fn lag<'a>(cluster: &'a Cluster, groups: &'a [String]) -> ClusterFuture<'a, 
             if tasks.len() == CONCURRENT_GROUPS {
                 states.extend(tasks.join_next().await.map(joined).transpose()?);
             }
-            let (cluster, group) = (cluster.clone(), group.clone());
+            let cluster = cluster.clone();
+            let group = group.clone();
             tasks.spawn(async move {
                 describe_with_offsets(&cluster, &group).await.map(|state| (index, state))
             });

@@ -28,7 +28,8 @@ impl LeaderLags {
         for (topic, partitions) in &self.topics {
             for (&partition, lags) in partitions {
                 let Some(leader) = leader_of(topic, partition) else { continue };
-                let (topic, offsets) = (topic.as_str().into(), lags.keys().copied().collect());
+                let topic = topic.as_str().into();
+                let offsets = lags.keys().copied().collect();
                 queries.entry(leader).or_default().push(LagQuery {
                     topic,
                     partition,

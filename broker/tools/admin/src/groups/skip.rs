@@ -48,10 +48,12 @@ impl Skip {
     ) -> Result<Self, ClusterError> {
         check_kind(group)?;
         let committed_offset = committed(cluster, group).await?.get(partition).copied();
-        let (one, none) = (std::slice::from_ref(partition), Offsets::new());
+        let one = std::slice::from_ref(partition);
+        let none = Offsets::new();
         let start = Position::Start.find(cluster, one, &none).await?.into_values().next();
         let end = Position::End.find(cluster, one, &none).await?.into_values().next();
-        let (from, end) = (committed_offset.max(start).unwrap_or(0), end.unwrap_or(0));
+        let from = committed_offset.max(start).unwrap_or(0);
+        let end = end.unwrap_or(0);
         let mut visible = ExactReader::new(cluster, Isolation::ReadCommitted, user);
         let offset = match offset {
             Some(offset) => offset,

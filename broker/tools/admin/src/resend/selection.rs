@@ -30,7 +30,8 @@ impl Selection {
             let offsets = first.parse::<i64>().ok()?..=last.parse().ok()?;
             (!offsets.is_empty()).then_some((partition.parse::<i32>().ok()?, offsets))
         };
-        let (mut records, mut count) = (BTreeSet::new(), 0);
+        let mut records = BTreeSet::new();
+        let mut count = 0;
         for item in text.split(',') {
             let invalid = || SelectionError::Invalid(item.to_owned());
             let (partition, offsets) = range(item).ok_or_else(invalid)?;
@@ -48,7 +49,8 @@ impl Selection {
 
 impl fmt::Display for Selection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut records, mut separator) = (self.0.iter().copied().peekable(), "");
+        let mut records = self.0.iter().copied().peekable();
+        let mut separator = "";
         while let Some((partition, first)) = records.next() {
             write!(f, "{separator}{partition}:{first}")?;
             let mut last = first;

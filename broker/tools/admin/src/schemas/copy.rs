@@ -156,7 +156,8 @@ impl Export {
             self.ids().map(|(subject, id)| (Some(subject), Some(i64::from(id)))).collect();
         let mut writer = Writer { to: scratch, modes: Vec::new(), problems: Vec::new() };
         for version in stored_versions(scratch)? {
-            let (subject, id) = (&version["subject"], &version["id"]);
+            let subject = &version["subject"];
+            let id = &version["id"];
             if !ids.contains(&(subject.as_str(), id.as_i64())) {
                 writer.problems.push(format!("ID {id} of the subject {subject} is missing"));
             }

@@ -96,7 +96,8 @@ async fn partitions(cluster: &Cluster) -> Result<Vec<PartitionView>, ClusterErro
 
 /// Computes the lag of out-of-sync replicas. Leaders are queried first, so that concurrent writes do not inflate it.
 async fn measure_lag(cluster: &Cluster, partitions: &mut [PartitionView]) {
-    let (mut led, mut missing) = (Vec::new(), Vec::new());
+    let mut led = Vec::new();
+    let mut missing = Vec::new();
     for entry in partitions.iter().filter(|entry| entry.is_under_replicated()) {
         led.extend(entry.leader.map(|leader| (leader, topic_partition(entry))));
         missing.extend(entry.missing().map(|id| (id, topic_partition(entry))));

@@ -48,7 +48,8 @@ pub(super) async fn add_rates(
         entry.rate = is_known.then(|| rates.remove(&entry.partition).unwrap_or_default());
     }
     let known = || partitions.iter().filter_map(|entry| entry.rate);
-    let (total, count) = (known().map(|rate| rate.bytes_in).sum(), known().count());
+    let total = known().map(|rate| rate.bytes_in).sum();
+    let count = known().count();
     for entry in partitions {
         entry.is_hot = entry.rate.is_some_and(|rate| is_hot(rate.bytes_in, total, count));
     }

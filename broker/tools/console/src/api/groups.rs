@@ -166,7 +166,8 @@ pub(super) async fn list(
         add_details(&user.cluster, &mut rows, deadline).await?;
         let mut errors = rows.iter().filter_map(|row| row.details.error.as_ref());
         if let Some(first) = errors.next() {
-            let (count, total) = (1 + errors.count(), rows.len());
+            let count = 1 + errors.count();
+            let total = rows.len();
             warnings.push(format!(
                 "The position of {count} of {total} groups in this order is unknown: {first}."
             ));

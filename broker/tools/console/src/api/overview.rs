@@ -218,7 +218,8 @@ mod tests {
                     isr_nodes: isr.to_vec(),
                     ..Default::default()
                 });
-            let (name, partitions) = (Some("letters".into()), partitions.collect());
+            let name = Some("letters".into());
+            let partitions = partitions.collect();
             let topic = MetadataResponseTopic { name, partitions, ..Default::default() };
             metadata::Response { topics: vec![topic], ..Default::default() }
         };

@@ -39,14 +39,17 @@ impl Problems {
     /// Finds the partitions below their minimum ISR. The limits come from this node's metadata, because a producer
     /// rarely has the DescribeConfigs permission.
     pub(super) fn of(broker: &Broker, metadata: &metadata::Response) -> Self {
-        let (image, config, mut found) = (broker.image(), broker.config(), Self::default());
+        let image = broker.image();
+        let config = broker.config();
+        let mut found = Self::default();
         let mut topics: Vec<_> = metadata.topics.iter().collect();
         topics.order_by_key(|topic| (topic.is_internal, &topic.name));
         for topic in topics {
             let name = topic.name.as_deref().unwrap_or_default();
             let mut configured = None;
             for entry in &topic.partitions {
-                let (index, in_sync) = (entry.partition_index, entry.isr_nodes.len());
+                let index = entry.partition_index;
+                let in_sync = entry.isr_nodes.len();
                 if entry.leader_id < 0 || in_sync >= entry.replica_nodes.len() {
                     continue;
                 }

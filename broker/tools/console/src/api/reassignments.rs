@@ -300,12 +300,14 @@ fn assign(
 
 impl Totals {
     fn of(plan: &Plan) -> Self {
-        let (mut targets, mut sources) = (BTreeSet::new(), BTreeSet::new());
+        let mut targets = BTreeSet::new();
+        let mut sources = BTreeSet::new();
         for PlannedMove { replicas, new_replicas, .. } in &plan.moves {
             targets.extend(new_replicas.iter().copied().filter(|id| !replicas.contains(id)));
             sources.extend(replicas.iter().copied().filter(|id| !new_replicas.contains(id)));
         }
-        let (partitions, copied_bytes) = (plan.moves.len(), plan.copied_bytes);
+        let partitions = plan.moves.len();
+        let copied_bytes = plan.copied_bytes;
         Self { partitions, copied_bytes, shrinking: plan.shrinking(), targets, sources }
     }
 

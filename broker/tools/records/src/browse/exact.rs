@@ -92,7 +92,8 @@ impl ExactReader {
     }
 
     async fn load(&self, partition: &TopicPartition, from: i64) -> Result<Window, ClusterError> {
-        let (cluster, isolation) = (&self.cluster, self.isolation);
+        let cluster = &self.cluster;
+        let isolation = self.isolation;
         let attempt = || async {
             let leader =
                 Topic::find(cluster, &partition.topic).await?.leader(partition.partition)?;
@@ -109,7 +110,8 @@ impl Window {
     fn fill(mut self, data: PartitionData, isolation: Isolation) -> Result<Self, ClusterError> {
         let fetched = Fetched::read(data, (self.from, None), isolation)
             .map_err(|error| self.unreadable(&error.to_string()))?;
-        let (mut records, mut bytes) = (fetched.records_within(DECOMPRESSED_BYTES_MAX), 0);
+        let mut records = fetched.records_within(DECOMPRESSED_BYTES_MAX);
+        let mut bytes = 0;
         while bytes < WINDOW_BYTES {
             let record = match records.next_record() {
                 Ok(Some(record)) if record.headers.len() <= HEADERS_MAX => record,
@@ -131,7 +133,8 @@ impl Window {
                 Err(error) => return Err(self.unreadable(&error.to_string())),
             };
             let record = ExactRecord::from(record);
-            (self.to, bytes) = (record.offset + 1, bytes + record.memory());
+            self.to = record.offset + 1;
+            bytes += record.memory();
             self.records.push(record);
         }
         Ok(self)

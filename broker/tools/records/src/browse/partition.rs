@@ -74,7 +74,8 @@ pub(super) struct PartitionScan {
 impl PartitionScan {
     /// Returns a scan that has not advanced from `offset`.
     pub(super) fn empty(partition: i32, offset: i64) -> Self {
-        let (span, records) = (OffsetRange { from: offset, to: offset }, Vec::new());
+        let span = OffsetRange { from: offset, to: offset };
+        let records = Vec::new();
         Self { partition, span, records, scanned: 0, bytes: 0, kept_bytes: 0, is_last: false }
     }
 }
@@ -282,7 +283,8 @@ fn read(
     is_done: impl Fn(&PartitionScan) -> bool,
     scan: &mut PartitionScan,
 ) -> Result<(), ClusterError> {
-    let (partition, from) = (scan.partition, scan.span.to);
+    let partition = scan.partition;
+    let from = scan.span.to;
     let unreadable = |error: UnreadableRecords| ClusterError::Rejected {
         code: ErrorCode::InvalidRecord,
         message: Some(format!("partition {partition}, starting at offset {from}: {error}")),
@@ -325,7 +327,8 @@ fn read(
 
 /// Returns a record that stands for the part of a batch, from `offset` on, that is too large to decompress.
 fn placeholder(partition: i32, offset: i64, batch: &BatchHeader) -> Record {
-    let (last, limit) = (batch.last_offset(), DECOMPRESSED_BYTES_MAX >> 20);
+    let last = batch.last_offset();
+    let limit = DECOMPRESSED_BYTES_MAX >> 20;
     let note = format!(
         "Offsets {offset} to {last} are not shown because their batch decompresses to more than {limit} MiB. Use barnabas consume to read them."
     );
@@ -383,7 +386,8 @@ fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
         let is_whole = has_schema && formatted.is_none() && part.len() <= query.schema_bytes;
         field(part, formatted, if is_whole { part.len() } else { query.field_bytes })
     };
-    let (mut headers, mut header_bytes) = (Vec::new(), 0);
+    let mut headers = Vec::new();
+    let mut header_bytes = 0;
     for header in record.headers.take(HEADERS_MAX) {
         if header_bytes >= HEADER_BYTES_MAX || header.key.len() > HEADER_PART_BYTES {
             break;
@@ -394,7 +398,8 @@ fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
         header_bytes += header.key.len() + length(value.as_ref());
         headers.push((String::from_utf8_lossy(header.key).into_owned(), value));
     }
-    let (shown, all) = (headers.len(), record.headers.len());
+    let shown = headers.len();
+    let all = record.headers.len();
     Record {
         partition: record.partition,
         offset: record.offset,

@@ -155,7 +155,8 @@ impl Fetched {
     /// Creates a result without records, which reports that the offsets from `from` to `start` were deleted.
     pub(super) fn deleted(partition: i32, from: i64, start: i64) -> Self {
         let deleted = start.abs_diff(from);
-        let (batches, until) = (Vec::new(), None);
+        let batches = Vec::new();
+        let until = None;
         Self { partition, next_offset: start, deleted, batches, from: start, until }
     }
 
@@ -163,7 +164,8 @@ impl Fetched {
     pub(super) fn slice(&self, from: i64, until: i64) -> Self {
         let batches = self.batches.iter().filter(|batch| batch.header().last_offset() >= from);
         let batches = batches.cloned().collect();
-        let (partition, next_offset) = (self.partition, until);
+        let partition = self.partition;
+        let next_offset = until;
         Self { partition, next_offset, deleted: 0, batches, from, until: Some(until) }
     }
 

@@ -200,7 +200,8 @@ impl Member {
         let lacks_id = topics.iter().any(|topic| topic.id.is_zero());
         let newest = if lacks_id { OFFSET_COMMIT_NAMES_VERSION } else { i16::MAX };
         let entry = |topic: &Topic| {
-            let (name, partitions) = (topic.name.clone(), by_topic.remove(&*topic.name)?);
+            let name = topic.name.clone();
+            let partitions = by_topic.remove(&*topic.name)?;
             Some(OffsetCommitRequestTopic { name, topic_id: topic.id, partitions })
         };
         let topics = topics.iter().filter_map(entry).collect();

@@ -274,7 +274,8 @@ impl ShareConsumer {
         &self,
         response: share_fetch::Response,
     ) -> Result<(Vec<AcquiredRange>, Option<ClusterError>), ConsumeError> {
-        let (mut ranges, mut retriable) = (Vec::new(), None);
+        let mut ranges = Vec::new();
+        let mut retriable = None;
         for entry in response.responses {
             let Some((topic, _)) = self.topics.identify("", entry.topic_id) else { continue };
             for data in entry.partitions {
@@ -326,7 +327,8 @@ fn acknowledgements(
 ) -> Vec<AcknowledgeTopic> {
     let mut topics: BTreeMap<Uuid, BTreeMap<i32, Vec<AcknowledgementBatch>>> = BTreeMap::new();
     for AcquiredRange { topic, topic_id, first_offset, records } in ranges {
-        let (first, end) = (*first_offset, records.next_offset);
+        let first = *first_offset;
+        let end = records.next_offset;
         let position = processed.get(&TopicPartition::new(topic.clone(), records.partition));
         let split = position.map_or(first, |position| (*position).min(end).max(first));
         let batches = topics.entry(*topic_id).or_default().entry(records.partition).or_default();

@@ -373,7 +373,8 @@ async fn following_consumer_fails_when_topic_is_deleted() {
         assert_eq!(consumer.next().await.unwrap().unwrap().len(), 1);
         consumer
     };
-    let (replaced, gone) = (follow("replaced").await, follow("gone").await);
+    let replaced = follow("replaced").await;
+    let gone = follow("gone").await;
     delete(&cluster, "replaced").await;
     create(&cluster, "replaced", 1, &[]).await;
     produce(&cluster, "replaced", 0..20, config(Compression::None)).await;

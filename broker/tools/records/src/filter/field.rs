@@ -176,7 +176,8 @@ impl FieldCondition {
                 let evidence =
                     if literal.is_equality { Evidence::Mismatch } else { Evidence::Unordered };
                 self.note(evidence, &|| {
-                    let (field, location) = (excerpt(field), record.location());
+                    let field = excerpt(field);
+                    let location = record.location();
                     Some(format!(
                         "the field is {field} in {location}, which cannot be compared with {}; {fix}",
                         literal.text
@@ -244,7 +245,8 @@ mod tests {
         "created": "2026-12-02T00:30:00.500+01:00", "at": "10:00:00", "timeout": "9.5s"}"#;
 
     fn apply(condition: &FieldCondition, value: &[u8]) -> bool {
-        let (value, headers) = (Some(value), Headers::default());
+        let value = Some(value);
+        let headers = Headers::default();
         let record =
             ConsumerRecord { partition: 1, offset: 7, timestamp_ms: 5, key: None, value, headers };
         FieldCondition::all_match(

@@ -121,7 +121,8 @@ impl Sender {
                 continue;
             }
             if self.written.records > progress.0 {
-                (progress, backoff) = ((self.written.records, Instant::now()), RETRY_BACKOFF);
+                progress = (self.written.records, Instant::now());
+                backoff = RETRY_BACKOFF;
             }
             let deadline = progress.1 + self.config.delivery_timeout;
             // With `acks=0`, sent batches are not retained and cannot be resent.
@@ -280,7 +281,8 @@ impl Sender {
         };
         for (bytes, records) in halves.batches.into_iter().rev() {
             // The second half carries the whole charge, because it is acknowledged last.
-            let (charged, since) = (std::mem::take(&mut charged), std::mem::take(&mut since));
+            let charged = std::mem::take(&mut charged);
+            let since = std::mem::take(&mut since);
             self.window.push_front(ProducerBatch {
                 bytes,
                 records,

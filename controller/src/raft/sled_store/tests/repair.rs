@@ -101,7 +101,8 @@ fn any_damage_to_one_file_is_repaired() {
 #[test]
 fn damage_to_both_copies_is_an_error_and_sets_nothing_aside() {
     let history = History::new();
-    let (db, copy) = (path("raft/db"), path("copy"));
+    let db = path("raft/db");
+    let copy = path("copy");
     for of_db in [None, history.old.get(&db).cloned()] {
         for of_copy in history.damages(&copy) {
             let dir = history.unpack(&[(&db, &of_db), (&copy, &of_copy)]);

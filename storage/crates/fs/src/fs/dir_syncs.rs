@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn an_overlapping_fsync_of_the_same_directory_fails_too() {
-        let (syncs, dir) = (DirSyncs::default(), Path::new("/t-0"));
+        let syncs = DirSyncs::default();
+        let dir = Path::new("/t-0");
         thread::scope(|scope| {
             let failed = syncs.run(dir, || {
                 scope.spawn(|| syncs.run(dir, || Ok(())).unwrap_err());
@@ -73,7 +74,8 @@ mod tests {
 
     #[test]
     fn an_fsync_that_lacked_a_descriptor_can_be_repeated() {
-        let (syncs, dir) = (DirSyncs::default(), Path::new("/t-0"));
+        let syncs = DirSyncs::default();
+        let dir = Path::new("/t-0");
         syncs.run(dir, || Err(Errno::MFILE.into())).unwrap_err();
         syncs.run(dir, || Ok(())).unwrap();
     }

@@ -60,7 +60,8 @@ impl UnwrittenRange {
         step: &StepSize,
         write: impl FnOnce(u64, u64) -> io::Result<Option<Duration>>,
     ) -> io::Result<bool> {
-        let (start, bytes) = (self.start.load(Relaxed), step.bytes());
+        let start = self.start.load(Relaxed);
+        let bytes = step.bytes();
         if self.end.load(Relaxed).saturating_sub(start) <= bytes {
             return Ok(false);
         }
@@ -78,7 +79,8 @@ mod tests {
 
     /// Returns the sizes of the steps for 200 MB on a disk with this rate.
     fn steps(step: &StepSize, megabytes_per_second: u64) -> Vec<u64> {
-        let (range, mut sizes) = (UnwrittenRange::default(), Vec::new());
+        let range = UnwrittenRange::default();
+        let mut sizes = Vec::new();
         range.record_write(500, 100_000_000);
         range.record_write(100_000_500, 100_000_000);
         let mut write = |position: u64, bytes: u64| {
@@ -101,7 +103,8 @@ mod tests {
 
     #[test]
     fn only_a_large_flush_has_steps_and_their_errors_are_returned() {
-        let (range, step) = (UnwrittenRange::default(), StepSize::default());
+        let range = UnwrittenRange::default();
+        let step = StepSize::default();
         let fail = |_, _| Err(io::Error::other("lost pages"));
         range.record_write(0, STEP_BYTES_MIN);
         assert!(range.write_back(&step, fail).is_ok());

@@ -58,7 +58,8 @@ pub fn set_blocking_hook(hook: Option<BlockingHook>) -> Option<BlockingHook> {
 /// Runs `work` through the current thread's hook.
 pub fn run_blocking<T>(latency: Latency, work: impl FnOnce() -> T) -> T {
     let Some(hook) = HOOK.get() else { return work() };
-    let (mut work, mut result) = (Some(work), None);
+    let mut work = Some(work);
+    let mut result = None;
     hook(latency, &mut || result = work.take().map(|work| work()));
     result.unwrap_or_else(|| unreachable!("a blocking hook runs its call exactly once"))
 }

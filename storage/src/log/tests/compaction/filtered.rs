@@ -38,7 +38,8 @@ impl CompactionFilter for RankFilter {
 
     fn read_state(&self, value: &[u8]) -> Result<IsObsolete, String> {
         let (end, rank) = value.split_at_checked(8).ok_or("the state is truncated")?;
-        let (end, rank) = (number(end).unwrap(), number(rank).unwrap());
+        let end = number(end).unwrap();
+        let rank = number(rank).unwrap();
         Ok(Box::new(move |header, record| {
             header.offset_of(record.offset_delta) < end
                 && record.value.and_then(number).unwrap_or(0) < rank
@@ -50,7 +51,8 @@ fn filtered_log() -> Arc<Log> {
     let mut disk = disk();
     disk.config.compaction = Compaction::Filtered(Arc::new(RankFilter));
     disk.config.rolls_when_idle = true;
-    (disk.config.segment_bytes, disk.config.segment_ms) = (1 << 20, SEGMENT_MS);
+    disk.config.segment_bytes = 1 << 20;
+    disk.config.segment_ms = SEGMENT_MS;
     disk.create()
 }
 

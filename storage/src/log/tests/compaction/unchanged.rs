@@ -49,7 +49,8 @@ fn fully_retained_segment_is_not_reread_or_rewritten() {
     // Further cleanings change nothing, whether or not the keys are mapped again.
     for first_dirty_offset in [0, 6] {
         log.set_first_dirty_offset(Offset(first_dirty_offset));
-        let (segments, files) = (log.segment_list(), disk.names());
+        let segments = log.segment_list();
+        let files = disk.names();
         disk.faulty.add(failing(".cleaned"));
         assert_eq!(clean(&log, 10_000).bytes_written, 0);
         disk.faulty.heal();
@@ -199,7 +200,8 @@ fn retained_markers_and_aborted_transactions_stay_indexed() {
     put(&log, transactional(6, 1), &[("z", Some("value"))]);
     end_transaction(&log, 6, true);
     log.flush().unwrap();
-    let (before, segments) = (committed(&log), log.segment_list());
+    let before = committed(&log);
+    let segments = log.segment_list();
     let aborted = log.aborted_transactions(Offset(0), Offset(10)).unwrap();
     assert_eq!(aborted.len(), 1);
 

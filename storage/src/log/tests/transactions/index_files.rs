@@ -33,7 +33,8 @@ fn no_damage_to_a_sealed_transaction_index_changes_the_aborted_transactions() {
     append(&log, &batch(1, 0));
     let expected = all_aborted(&log);
     log.close().unwrap();
-    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    disk.recovery_point = log.recovery_point();
+    disk.clean = true;
     let mut checksums = SealedChecksums::default();
     for (name, checksum) in checksum_segment(&disk.mem, TestDisk::path(), Offset::ZERO).unwrap() {
         checksums.set(name, checksum);
@@ -60,7 +61,8 @@ fn no_damage_to_the_last_transaction_index_changes_the_aborted_transactions() {
     abort(&log, 3);
     let expected = all_aborted(&log);
     log.close().unwrap();
-    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    disk.recovery_point = log.recovery_point();
+    disk.clean = true;
     let path = names::path(TestDisk::path(), Offset::ZERO, TXN_INDEX_SUFFIX);
     for_each_damage(&disk, &path, |damage| {
         damage();

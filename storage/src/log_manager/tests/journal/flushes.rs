@@ -64,7 +64,8 @@ fn logs_that_fsync_their_own_files_do_not_starve_the_flushes() {
     let (manager, _) = machine.start();
     let logs = journaled_logs(&manager, 2);
     // The second batch is too large for a group commit.
-    let (busy, batches) = (logs.clone(), [batch(2500), batch(20_000)]);
+    let busy = logs.clone();
+    let batches = [batch(2500), batch(20_000)];
     let (sender, recovery_points) = mpsc::channel();
     machine.faulty.on_each_sync(move || {
         if busy[0].log_end_offset() < Offset(150_000) {

@@ -44,8 +44,10 @@ impl History {
     }
 
     fn step(&mut self) {
-        let (log, manager) = (Arc::clone(&self.log), Arc::clone(&self.manager));
-        let (start, end) = (log.log_start_offset().0, log.log_end_offset().0);
+        let log = Arc::clone(&self.log);
+        let manager = Arc::clone(&self.manager);
+        let start = log.log_start_offset().0;
+        let end = log.log_end_offset().0;
         match self.random.below(24) {
             0..=5 => self.append(),
             6 | 7 => {
@@ -80,7 +82,8 @@ impl History {
         if self.log.segment_offsets()[0].0 >= self.expected.start_offset {
             self.expected.start_offset = 0;
         }
-        let (live, durable_end) = (records(&self.log), self.log.durable_end().0);
+        let live = records(&self.log);
+        let durable_end = self.log.durable_end().0;
         assert!(live.iter().all(|(offset, serial)| self.expected.allowed[offset] == *serial));
         self.expected.required = live.into_iter().filter(|(at, _)| *at < durable_end).collect();
     }
@@ -98,7 +101,8 @@ impl History {
     }
 
     fn advance_moves(&mut self) {
-        let (before, from) = (records(&self.log), self.current_dir());
+        let before = records(&self.log);
+        let from = self.current_dir();
         if self.manager.move_status().moves == 0 {
             let to = A + (from + self.random.index(2)) % 3;
             self.manager.move_log(&partition(0), Path::new(DIRS[to])).unwrap();
@@ -168,7 +172,8 @@ fn check_image(image: MemFs, expected: &Expected, random: &mut SeededRng) -> Res
 fn run(seed: u64) -> (usize, usize) {
     let (machine, manager, log) = started_with_records();
     let images: Arc<Mutex<Vec<MemFs>>> = Arc::default();
-    let (mem, taken) = (machine.mem.clone(), Arc::clone(&images));
+    let mem = machine.mem.clone();
+    let taken = Arc::clone(&images);
     let failure_random = Mutex::new(SeededRng::new(!seed));
     let take_image = move || {
         let mut random = failure_random.lock();

@@ -102,7 +102,8 @@ pub(crate) fn description(results: &Results) -> String {
 /// Returns the chart.
 pub(crate) fn svg(results: &Results) -> String {
     let panels = panels(results);
-    let (mut body, mut y) = (legend(), MARGIN + 10 + LEGEND_HEIGHT);
+    let mut body = legend();
+    let mut y = MARGIN + 10 + LEGEND_HEIGHT;
     for row in panels.chunks(COLUMNS) {
         for (column, panel) in row.iter().enumerate() {
             let similar = panels.iter().filter(|other| other.unit == panel.unit);

@@ -68,7 +68,8 @@ impl Deployment {
         let properties = [PROMPT_DELETION, properties].concat();
         let Some(binary) = binary else {
             let kafka = Kafka::start_like_production(&properties, runner);
-            let (addresses, pids) = (vec![kafka.bootstrap()], vec![child_of(kafka.pid())]);
+            let addresses = vec![kafka.bootstrap()];
+            let pids = vec![child_of(kafka.pid())];
             let log_dirs = vec![log_dir.unwrap_or_else(|| kafka.data())];
             return Self::new(None, addresses, pids, log_dirs, Box::new(kafka));
         };
@@ -173,7 +174,8 @@ impl Deployment {
         log_dirs: Vec<PathBuf>,
         handles: Box<dyn Any>,
     ) -> Self {
-        let (relays, secured_address) = (Vec::new(), None);
+        let relays = Vec::new();
+        let secured_address = None;
         Self { binary, addresses, relays, secured_address, pids, log_dirs, _handles: handles }
     }
 
@@ -207,7 +209,10 @@ impl Deployment {
         self.create_empty(topic, partitions);
         let connections = self.addresses.len().min(partitions);
         let requests = partitions.div_ceil(connections);
-        let (in_flight, record_size, records, acks) = (requests, 1, 1, -1);
+        let in_flight = requests;
+        let record_size = 1;
+        let records = 1;
+        let acks = -1;
         let load =
             Load { connections, in_flight, partitions, record_size, records, acks, requests };
         self.produce(topic, load, Duration::MAX);
@@ -239,7 +244,8 @@ impl Deployment {
 
     pub(crate) fn timed<T>(&self, work: impl FnOnce() -> T) -> (T, Usage) {
         let cpu = || self.pids.iter().copied().map(cpu_seconds).sum::<f64>();
-        let (before, started) = (cpu(), Instant::now());
+        let before = cpu();
+        let started = Instant::now();
         let result = work();
         (result, Usage { wall: started.elapsed().as_secs_f64(), cpu: cpu() - before })
     }
@@ -250,7 +256,9 @@ impl Deployment {
             [compiler_cpu_seconds, cpu_seconds]
                 .map(|measure| self.pids.iter().copied().map(measure).sum::<f64>())
         };
-        let (before, result, after) = (totals(), work(), totals());
+        let before = totals();
+        let result = work();
+        let after = totals();
         (result, (after[0] - before[0]) / (after[1] - before[1]))
     }
 

@@ -119,11 +119,13 @@ fn produce_and_consume(node: &Deployment, idle: &[(String, usize)], duration: Du
     let started = Instant::now();
     let rate = std::thread::scope(|scope| {
         let consumer = scope.spawn(|| {
-            let (mut consumed, mut last_record) = (0, started);
+            let mut consumed = 0;
+            let mut last_record = started;
             while consumed < produced.load(Ordering::Relaxed) {
                 let records = session.poll();
                 if records > 0 {
-                    (consumed, last_record) = (consumed + records, Instant::now());
+                    consumed += records;
+                    last_record = Instant::now();
                 }
                 assert!(last_record.elapsed() < duration * 20, "the consumer receives no records");
             }
@@ -182,7 +184,8 @@ impl<'a, 'options> IdlePartitions<'a, 'options> {
             return;
         }
         let pair = |duration| (measure(&[], duration), measure(&self.topics, duration));
-        let (duration, unit_without) = (self.run.options.duration, format!("{unit} with none"));
+        let duration = self.run.options.duration;
+        let unit_without = format!("{unit} with none");
         // The first requests may wait until the followers have added the new partitions to their sessions.
         pair(duration / 5);
         for _ in 0..self.run.options.rounds {

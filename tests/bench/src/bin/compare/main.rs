@@ -60,11 +60,13 @@ fn main() -> ExitCode {
         report::render(&Results::load());
         return ExitCode::SUCCESS;
     }
-    let (mut exit_code, mut session) = (ExitCode::SUCCESS, Session::default());
+    let mut exit_code = ExitCode::SUCCESS;
+    let mut session = Session::default();
     for (name, library, suite) in clients::GROUPS {
         if !run_group(&options, name, |run| session.measure(run, *library, suite)) {
             // The failure may have left a JVM dead or the disk slow.
-            (exit_code, session) = (ExitCode::FAILURE, Session::default());
+            exit_code = ExitCode::FAILURE;
+            session = Session::default();
         }
     }
     drop(session);
@@ -81,7 +83,8 @@ fn run_group(options: &Options, name: &'static str, measure: impl FnOnce(&mut Ru
     if !options.selects_group(name) {
         return true;
     }
-    let (mut run, started) = (Run::new(options, name), Instant::now());
+    let mut run = Run::new(options, name);
+    let started = Instant::now();
     run.attempt(name, measure);
     let seconds = started.elapsed().as_secs();
     println!("\n## {name} ({seconds} s)\n\n{}", report::table(&run.table));

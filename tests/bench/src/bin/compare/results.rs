@@ -92,7 +92,8 @@ impl Table {
     pub(crate) fn add(&mut self, contestant: Contestant, name: &str, unit: &str, value: f64) {
         let index = self.rows.iter().position(|row| row.name == name && row.unit == unit);
         let index = index.unwrap_or_else(|| {
-            let (name, unit) = (name.to_owned(), unit.to_owned());
+            let name = name.to_owned();
+            let unit = unit.to_owned();
             self.rows.push(Row { name, unit, samples: Default::default() });
             self.rows.len() - 1
         });

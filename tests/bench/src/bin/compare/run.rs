@@ -119,7 +119,8 @@ impl<'a> Run<'a> {
             pending.pop_front();
             let label = format!("warm-up of `{}` on Kafka", keys[index]);
             let Some((cost, compiling)) = self.attempt(&label, |_| cost(index)) else { continue };
-            let (key, percent) = (keys[index], 100.0 * compiling);
+            let key = keys[index];
+            let percent = 100.0 * compiling;
             self.progress(&format!("{key} kafka: warm-up, CPU cost {cost:.2}, {percent:.0} % JIT"));
             costs[index].push(cost);
             if !is_stable(&costs[index]) || compiling > COMPILER_SHARE_MAX {

@@ -204,7 +204,8 @@ impl Trial<'_> {
     fn produce_compressed(self, compression: Compression) -> Samples {
         let (batch, uncompressed) = batches::json_events(compression, 64 << 10);
         let requests = WRITTEN_BYTES_MAX / batch.len() / BATCHES_64K.connections;
-        let (leaders, load) = (&self.nodes.addresses, Load { requests, ..BATCHES_64K });
+        let leaders = &self.nodes.addresses;
+        let load = Load { requests, ..BATCHES_64K };
         self.with_topic(load.partitions, |topic| {
             if !self.is_warm_up {
                 touch_page_cache(WRITTEN_BYTES_MAX);

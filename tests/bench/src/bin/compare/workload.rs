@@ -26,7 +26,8 @@ const WARM_UP: Duration = Duration::from_secs(10);
 const STEADY_DURATIONS: u32 = 12;
 
 pub(crate) fn compare(run: &mut Run<'_>) {
-    let (rate, steady) = (run.options.rate, run.options.duration * STEADY_DURATIONS);
+    let rate = run.options.rate;
+    let steady = run.options.duration * STEADY_DURATIONS;
     let note = format!(
         "The rate is {} records/s, and the steady phase lasts {} s.",
         number(rate.into()),

@@ -71,7 +71,8 @@ fn start(codec: &str) -> (Kafka, [(Copier, Site); 2]) {
 /// Starts a standalone worker, which has no group to be removed from while it is suspended. It is tuned for throughput,
 /// with large batches and socket buffers, a task per core, and no offset syncs.
 fn start_mirror_maker(source: &str, destination: &Site, codec: &str) -> Process {
-    let (directory, target) = (destination.node.scratch(), &destination.address);
+    let directory = destination.node.scratch();
+    let target = &destination.address;
     let tasks = std::thread::available_parallelism().expect("the number of cores is known");
     let converter = "org.apache.kafka.connect.converters.ByteArrayConverter";
     let worker = format!(
@@ -110,7 +111,8 @@ pub(crate) fn catch_up_compressed() -> [Figures; 2] {
 /// Copies a backlog of `bytes` in each round. The mirror's time includes the command that resumes it.
 fn catch_up(codec: &str, batch: &[u8], bytes: usize) -> [Figures; 2] {
     let (kafka, copiers) = start(codec);
-    let (source, mut results) = (kafka.bootstrap(), <[Figures; 2]>::default());
+    let source = kafka.bootstrap();
+    let mut results = <[Figures; 2]>::default();
     for round in 0..WARM_UP_ROUNDS + ROUNDS {
         wait_for_last_fetch();
         let megabytes = fill(&source, PARTITIONS, batch, bytes / batch.len());
@@ -137,7 +139,9 @@ fn copy_backlog((copier, destination): &(Copier, Site), records: i64, megabytes:
         disk_writes(destination.node.scratch())
     };
     let pids = [copier.pid(destination), destination.pid];
-    let (written_before, cpu_before, started) = (written(), pids.map(cpu_seconds), Instant::now());
+    let written_before = written();
+    let cpu_before = pids.map(cpu_seconds);
+    let started = Instant::now();
     copier.set_running(true);
     let copied = wait_for_records(&destination.address, PARTITIONS, records);
     let seconds = started.elapsed().as_secs_f64();
@@ -145,7 +149,8 @@ fn copy_backlog((copier, destination): &(Copier, Site), records: i64, megabytes:
     copier.set_running(false);
     assert_eq!(copied, records, "records were duplicated");
 
-    let (mut figures, gigabytes) = (Figures::default(), megabytes / 1e3);
+    let mut figures = Figures::default();
+    let gigabytes = megabytes / 1e3;
     let total = if pids[0] == pids[1] { broker } else { own + broker };
     figures.add("throughput", "MB/s", megabytes / seconds);
     figures.add("CPU of the copying process", "s/GB", own / gigabytes);
@@ -164,7 +169,8 @@ fn copy_backlog((copier, destination): &(Copier, Site), records: i64, megabytes:
 /// Measures from the send time on the source to the receipt on the destination, which is more than the lag.
 pub(crate) fn lag() -> [Figures; 2] {
     let (kafka, copiers) = start("none");
-    let (source, mut results) = (kafka.bootstrap(), <[Figures; 2]>::default());
+    let source = kafka.bootstrap();
+    let mut results = <[Figures; 2]>::default();
     let load = FixedRate { records_per_second: 10_000, acks: -1, duration: Duration::from_secs(3) };
     for round in 0..WARM_UP_ROUNDS + ROUNDS {
         for ((copier, destination), figures) in copiers.iter().zip(&mut results) {

@@ -57,7 +57,8 @@ fn main() {
 }
 
 fn idle() -> Figures {
-    let (node, mut figures) = (Node::new(), Figures::default());
+    let node = Node::new();
+    let mut figures = Figures::default();
     let mut broker = node.start();
     let pid = broker.process().pid();
     for _ in 0..3 {

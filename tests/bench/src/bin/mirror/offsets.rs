@@ -22,16 +22,19 @@ const ROUNDS: i64 = 5;
 
 /// Each round begins just after a sync, so its first commits wait for the longest possible time.
 pub(crate) fn age() -> Figures {
-    let (kafka, destination, mut figures) = (start_kafka(), Site::start(), Figures::default());
+    let kafka = start_kafka();
+    let destination = Site::start();
+    let mut figures = Figures::default();
     let source = kafka.bootstrap();
     topic::create(&source, TOPIC, 1);
     fill(&source, 1, &batches::plain(100, 100), 1);
-    let (mut writer, mut reader) =
-        (Client::connect(&source), Client::connect(&destination.address));
+    let mut writer = Client::connect(&source);
+    let mut reader = Client::connect(&destination.address);
     wait_for_coordinator(&mut writer, GROUP_KEY_TYPE, "group-0");
     destination.mirror(&source);
     for offset in 0..WARM_UP_ROUNDS + ROUNDS {
-        let (started, cpu_before) = (Instant::now(), cpu_seconds(destination.pid));
+        let started = Instant::now();
+        let cpu_before = cpu_seconds(destination.pid);
         let ages = run_round(&mut writer, &mut reader, offset);
         let cores = (cpu_seconds(destination.pid) - cpu_before) / started.elapsed().as_secs_f64();
         if offset >= WARM_UP_ROUNDS {

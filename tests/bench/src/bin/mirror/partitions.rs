@@ -29,18 +29,21 @@ fn start_source(partitions: usize) -> Site {
 
 /// Measures `barnabas mirror promote` on three nodes. Every partition has a new record to make durable.
 pub(crate) fn promote() -> Figures {
-    let (source, sources) = (start_source(PROMOTED), Sources::default());
+    let source = start_source(PROMOTED);
+    let sources = Sources::default();
     sources.set(MIRROR, &source.address, &[]);
     let cluster = Cluster::start(&[(CONFIG_DIR_KEY, sources.dir())]);
     cluster.wait_until_healthy();
-    let (mirror, mut figures) = (Mirror::new(MIRROR, &cluster.bootstrap_of(1)), Figures::default());
+    let mirror = Mirror::new(MIRROR, &cluster.bootstrap_of(1));
+    let mut figures = Figures::default();
     for round in 0..ROUNDS {
         mirror.run(if round == 0 { "create --replicas 3" } else { "resync --yes" });
         mirror.wait_for_state(TOPIC, "mirroring");
         mirror.run("wait --for 3m");
         fill(&source.address, PROMOTED, &batches::plain(1, 100), PROMOTED);
         std::thread::sleep(QUIET_TIME);
-        let (written, started) = (disk_writes(cluster.directory_of(1)), Instant::now());
+        let written = disk_writes(cluster.directory_of(1));
+        let started = Instant::now();
         mirror.run("promote --no-fence --idle 0s --yes");
         figures.add(
             "promoting 1,000 partitions with 3 replicas",
@@ -56,9 +59,11 @@ pub(crate) fn promote() -> Figures {
 
 /// Compares the destination with the source, which has the same records in ordinary partitions.
 pub(crate) fn memory() -> Figures {
-    let (source, destination, mut figures) =
-        (start_source(MANY), Site::start(), Figures::default());
-    let (ordinary, empty) = (resident_mb(source.pid), resident_mb(destination.pid));
+    let source = start_source(MANY);
+    let destination = Site::start();
+    let mut figures = Figures::default();
+    let ordinary = resident_mb(source.pid);
+    let empty = resident_mb(destination.pid);
     destination.mirror(&source.address);
     for _ in 0..ROUNDS {
         let cpu_before = cpu_seconds(destination.pid);
@@ -77,8 +82,9 @@ pub(crate) fn memory() -> Figures {
 
 /// Resumes 5,000 partitions with a backlog of 160 MB, beside a local producer that sends one record at a time.
 pub(crate) fn resume() -> Figures {
-    let (source, destination, mut figures) =
-        (start_source(MANY), Site::start(), Figures::default());
+    let source = start_source(MANY);
+    let destination = Site::start();
+    let mut figures = Figures::default();
     let mirror = destination.mirror(&source.address);
     topic::create(&destination.address, "local", 1);
     let write_for = |ms| of_writes(&destination.address, "local", -1, Duration::from_millis(ms));
@@ -95,7 +101,8 @@ pub(crate) fn resume() -> Figures {
             rustix::fs::sync();
             let before = quantile(&write_for(1_000), 0.99);
             mirror.run("alter --paused=false");
-            let (started, mut latencies) = (Instant::now(), write_for(100));
+            let started = Instant::now();
+            let mut latencies = write_for(100);
             while wait_for_records(&destination.address, MANY, 0) < records {
                 assert!(started.elapsed() < TEST_TIMEOUT, "the mirror did not catch up");
                 latencies.extend(write_for(100));

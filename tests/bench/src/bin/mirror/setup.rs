@@ -49,7 +49,8 @@ impl Site {
         let sources = Sources::default();
         let node = node.with(CONFIG_DIR_KEY, sources.dir());
         let mut broker = node.start();
-        let (pid, address) = (broker.process().pid(), node.bootstrap());
+        let pid = broker.process().pid();
+        let address = node.bootstrap();
         Self { _broker: broker, node, address, pid, sources }
     }
 

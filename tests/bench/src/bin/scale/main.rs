@@ -50,7 +50,8 @@ struct Options {
 
 impl Options {
     fn parse(args: &[String]) -> Option<Self> {
-        let (shutdown, floor) = (false, false);
+        let shutdown = false;
+        let floor = false;
         let mut options =
             Self { brokers: 3, partitions: 10_000, connections: 0, idle: 10, shutdown, floor };
         let mut args = args.iter();
@@ -140,7 +141,8 @@ fn timed<T>(name: &str, step: impl FnOnce() -> T) -> T {
 fn report_memory(state: &str, nodes: &mut Nodes) {
     let pids = nodes.pids();
     let most = |read: fn(u32) -> f64| pids.iter().map(|pid| read(*pid)).fold(0.0, f64::max);
-    let (now, peak) = (most(resident_mb), most(peak_resident_mb));
+    let now = most(resident_mb);
+    let peak = most(peak_resident_mb);
     println!("{state}: the highest RSS is {now:.0} MB, and the highest peak {peak:.0} MB");
 }
 

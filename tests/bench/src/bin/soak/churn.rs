@@ -62,7 +62,8 @@ fn replace_topic(session: &mut Session, number: u64) -> Outcome {
             count: 3,
             assignments: None,
         };
-        let (topics, timeout_ms) = (vec![topic], 30_000);
+        let topics = vec![topic];
+        let timeout_ms = 30_000;
         let request = create_partitions::Request { topics, timeout_ms, validate_only: false };
         session.call(Route::Any, 3, &request)?;
     }

@@ -86,7 +86,8 @@ pub(crate) struct Endpoints {
 
 impl Deployment {
     pub(crate) fn start() -> (Self, Endpoints) {
-        let (bucket, sources) = (TestBucket::directory(), Sources::default());
+        let bucket = TestBucket::directory();
+        let sources = Sources::default();
         let secured = [EXPIRATIONS, CONFIGS, &bucket.properties()].concat().into_iter().fold(
             Secured::new("SASL_SSL").with_authorizer().with(CONFIG_DIR_KEY, sources.dir()),
             |secured, (key, value)| secured.with(key, value),
@@ -139,7 +140,8 @@ impl Deployment {
             return;
         }
         let process = self.cluster.broker(id).process();
-        let (path, output) = (directory.join(format!("node-{id}.log")), process.output());
+        let path = directory.join(format!("node-{id}.log"));
+        let output = process.output();
         let mut file = File::options().create(true).append(true).open(&path).expect("a log file");
         file.write_all(output.as_bytes()).expect("the log file is writable");
         let is_intact = process.is_running() && !output.contains("panicked");

@@ -37,7 +37,8 @@ const FAULTS: [Fault; 7] = [
 
 pub(crate) fn inject(run: &Run<'_>, deployment: &mut Deployment, recorder: &Recorder) {
     let interval = run.options.fault_interval;
-    let (outage, survivor) = (OUTAGE.min(interval / 4), deployment.survivor);
+    let outage = OUTAGE.min(interval / 4);
+    let survivor = deployment.survivor;
     let others: Vec<i32> = NODES.into_iter().filter(|id| *id != survivor).collect();
     for (number, fault) in (1_u32..).zip(FAULTS.into_iter().cycle()) {
         if !run.sleep_until(interval * number) {

@@ -114,7 +114,8 @@ fn streams(session: &mut Session, group: &str, number: u64, leaves: bool) -> Out
     };
     poll("the member of a streams group has a task", || {
         let response = session.call(Route::Group(group), 1, &request)?;
-        (request.member_epoch, request.topology) = (response.member_epoch, None);
+        request.member_epoch = response.member_epoch;
+        request.topology = None;
         Ok(response.active_tasks.filter(|tasks| !tasks.is_empty()))
     })?;
     commit(session, group, (request.member_id.clone(), request.member_epoch), TOPIC, number)?;

@@ -120,7 +120,8 @@ impl<'a> Http<'a> {
 }
 
 fn exchange(address: &str, request: &str) -> io::Result<String> {
-    let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+    let mut stream = TcpStream::connect(address)?;
+    let mut response = String::new();
     stream.set_read_timeout(Some(TEST_TIMEOUT))?;
     stream.write_all(request.as_bytes())?;
     stream.read_to_string(&mut response)?;

@@ -64,7 +64,8 @@ pub(crate) fn workloads<'a>(endpoints: &'a Endpoints, recorder: &'a Recorder) ->
             next: 0,
         };
         let recorder = topic.starts_with("plain").then_some(recorder);
-        let (tail, late) = (Tail(reader(recorder), Instant::now()), Late(reader(None)));
+        let tail = Tail(reader(recorder), Instant::now());
+        let late = Late(reader(None));
         writer.recorder = recorder;
         workloads.push(Workload::new(&format!("{topic} writer"), interval_ms, writer));
         workloads.push(Workload::new(&format!("{topic} reader"), 0, tail));
@@ -176,7 +177,8 @@ impl Reader<'_> {
     }
 
     fn check(&mut self, number: u64, offset: i64) {
-        let (topic, next) = (self.topic, self.next);
+        let topic = self.topic;
+        let next = self.next;
         // Compaction may remove a record once the next one with its key has been sent.
         let may_skip = topic == "compacted" && number + KEYS <= self.acknowledged() + 1;
         assert!(number >= next, "{topic} repeats record {number} at offset {offset}");
@@ -186,7 +188,8 @@ impl Reader<'_> {
 
     /// Reads all records that have been acknowledged so far.
     fn catch_up(&mut self) {
-        let (end, deadline) = (self.acknowledged(), Instant::now() + TEST_TIMEOUT);
+        let end = self.acknowledged();
+        let deadline = Instant::now() + TEST_TIMEOUT;
         while self.next < end {
             assert!(Instant::now() < deadline, "{} lacks record {}", self.topic, self.next);
             self.read();
@@ -229,7 +232,8 @@ impl Steps for Late<'_> {
                 vec![list_offsets::ListOffsetsTopic { name: reader.topic.into(), partitions }];
             let request = list_offsets::Request { replica_id: -1, topics, ..Default::default() };
             let response = reader.session.call(Route::Leader(reader.topic), 7, &request)?;
-            (reader.offset, reader.next) = (response.topics[0].partitions[0].offset, 0);
+            reader.offset = response.topics[0].partitions[0].offset;
+            reader.next = 0;
         }
         reader.catch_up();
         Ok(())
@@ -244,7 +248,8 @@ impl Steps for Late<'_> {
 pub(crate) fn fetch_request(topic: &str, fetch_offset: i64, max_wait_ms: i32) -> fetch::Request {
     let partition =
         fetch::FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
-    let (topic, partitions) = (topic.into(), vec![partition]);
+    let topic = topic.into();
+    let partitions = vec![partition];
     let topics = vec![fetch::FetchTopic { topic, partitions, ..Default::default() }];
     fetch::Request { max_wait_ms, min_bytes: 1, isolation_level: 1, topics, ..Default::default() }
 }

@@ -41,7 +41,8 @@ impl Producer {
             ..Default::default()
         };
         let response = session.call(route, 4, &request)?;
-        let (id, epoch) = (response.producer_id, response.producer_epoch);
+        let id = response.producer_id;
+        let epoch = response.producer_epoch;
         Ok(Self { topic: topic.to_owned(), transactional_id, id, epoch, sequence: 0 })
     }
 
@@ -87,7 +88,9 @@ impl Producer {
             committed,
         };
         let response = session.call(Route::Transaction(&request.transactional_id), 5, &request)?;
-        (self.id, self.epoch, self.sequence) = (response.producer_id, response.producer_epoch, 0);
+        self.id = response.producer_id;
+        self.epoch = response.producer_epoch;
+        self.sequence = 0;
         Ok(())
     }
 }

@@ -96,11 +96,12 @@ impl Recorder {
         let mut next = Duration::ZERO;
         while run.sleep_until(next) {
             next += interval;
-            let (seconds, nodes) =
-                (run.elapsed().as_secs_f64(), [0, 1, 2].map(|it| self.measure(it)));
+            let seconds = run.elapsed().as_secs_f64();
+            let nodes = [0, 1, 2].map(|it| self.measure(it));
             let values = (0..QUANTITIES.len()).flat_map(|index| nodes.map(|node| node[index]));
             let mut values = values.chain([disk_mb(&self.bucket)]);
-            let (mut timeline, mut rows) = (lock(&self.timeline), String::new());
+            let mut timeline = lock(&self.timeline);
+            let mut rows = String::new();
             for Panel { title, unit, lines } in &mut timeline.panels {
                 for line in lines {
                     let Some(value) = values.next().flatten() else { continue };
@@ -156,7 +157,8 @@ fn fit(points: &[(f64, f64)]) -> (f64, f64) {
     let mean = |term: &dyn Fn(f64, f64) -> f64| {
         points.iter().map(|(x, y)| term(*x, *y)).sum::<f64>() / points.len() as f64
     };
-    let (mean_x, mean_y) = (mean(&|x, _| x), mean(&|_, y| y));
+    let mean_x = mean(&|x, _| x);
+    let mean_y = mean(&|_, y| y);
     let covariance = mean(&|x, y| (x - mean_x) * (y - mean_y));
     (mean_y, covariance / mean(&|x, _| (x - mean_x).powi(2)))
 }

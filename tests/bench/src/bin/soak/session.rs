@@ -48,7 +48,8 @@ impl Session {
         let addresses: Vec<_> =
             bootstrap.split(',').map(|node| node.parse().expect("an address")).collect();
         let any = client_id.bytes().map(usize::from).sum::<usize>() % addresses.len();
-        let (client_id, connections) = (client_id.to_owned(), HashMap::new());
+        let client_id = client_id.to_owned();
+        let connections = HashMap::new();
         Self { addresses, access, client_id, connections, resolved: None, any }
     }
 
@@ -157,7 +158,8 @@ impl Session {
         match self.connections.entry(node) {
             Entry::Occupied(entry) => Some(entry.into_mut()),
             Entry::Vacant(entry) => {
-                let (address, access) = (&self.addresses[node], self.access.as_ref());
+                let address = &self.addresses[node];
+                let access = self.access.as_ref();
                 let client = Client::try_connect(address, access, REQUEST_TIMEOUT).ok()?;
                 Some(entry.insert(client.named(&self.client_id)))
             }

@@ -34,7 +34,8 @@ pub(crate) fn workloads(endpoints: &Endpoints) -> Vec<Workload<'_>> {
         acknowledged: Arc::clone(&writer.acknowledged),
         unfinished: std::array::from_fn(|key| key as u64..=key as u64),
     };
-    let (mut session, mut groups) = (endpoints.session("share"), Vec::new());
+    let mut session = endpoints.session("share");
+    let mut groups = Vec::new();
     let short_lived = move |number: u64| {
         let group = format!("share-{number}");
         let outcome = consume(&mut session, &group, number, |_| {});
@@ -66,7 +67,8 @@ struct KeyOrder {
 impl Steps for KeyOrder {
     fn step(&mut self, member: u64) -> Outcome {
         let acknowledged = self.acknowledged.load(Ordering::SeqCst);
-        let (mut held, mut has_received) = (Vec::new(), false);
+        let mut held = Vec::new();
+        let mut has_received = false;
         consume(&mut self.session, QUEUE, member, |numbers| {
             // Each response confirms that the records of the previous one are accepted.
             for number in std::mem::replace(&mut held, numbers.to_vec()) {
@@ -76,7 +78,8 @@ impl Steps for KeyOrder {
             for number in numbers {
                 let expected = &mut self.unfinished[*number as usize % KEYS];
                 assert!(expected.contains(number), "received record {number}, not {expected:?}");
-                (*expected, has_received) = (*number..=number + KEYS as u64, true);
+                *expected = *number..=number + KEYS as u64;
+                has_received = true;
             }
             let keys: Vec<u64> = numbers.iter().map(|number| number % KEYS as u64).collect();
             let is_distinct = (1..keys.len()).all(|index| !keys[..index].contains(&keys[index]));
@@ -89,7 +92,8 @@ impl Steps for KeyOrder {
     }
 
     fn finish(&mut self) {
-        let (acknowledged, mut member) = (self.acknowledged.load(Ordering::SeqCst), u64::MAX);
+        let acknowledged = self.acknowledged.load(Ordering::SeqCst);
+        let mut member = u64::MAX;
         let drained = poll("the share group has received all records", || {
             member -= 1;
             // The session of an earlier member may still hold records.

@@ -27,7 +27,8 @@ pub(crate) struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub(crate) fn start(options: &'a Options) -> Self {
-        let (has_failed, failure) = (Mutex::new(false), Condvar::new());
+        let has_failed = Mutex::new(false);
+        let failure = Condvar::new();
         Self { options, started: Instant::now(), has_failed, failure }
     }
 
@@ -95,17 +96,22 @@ pub(crate) struct Workload<'a> {
 
 impl<'a> Workload<'a> {
     pub(crate) fn new(name: &str, interval_ms: u64, steps: impl Steps + 'a) -> Self {
-        let (name, interval) = (name.to_owned(), Duration::from_millis(interval_ms));
+        let name = name.to_owned();
+        let interval = Duration::from_millis(interval_ms);
         Self { name, interval, steps: Box::new(steps), succeeded: 0, failed: 0 }
     }
 
     /// Runs steps until the run ends and at least one has succeeded.
     pub(crate) fn repeat(&mut self, run: &Run<'_>) {
-        let (mut next, mut last_success) = (Duration::ZERO, Instant::now());
+        let mut next = Duration::ZERO;
+        let mut last_success = Instant::now();
         while run.sleep_until(next) || self.succeeded == 0 {
             next = run.elapsed() + self.interval.div_f64(run.options.speed);
             match self.steps.step(self.succeeded + self.failed) {
-                Ok(()) => (self.succeeded, last_success) = (self.succeeded + 1, Instant::now()),
+                Ok(()) => {
+                    self.succeeded += 1;
+                    last_success = Instant::now();
+                }
                 Err(error) => {
                     self.failed += 1;
                     println!("{:>5} s  {}: {error}", run.elapsed().as_secs(), self.name);

@@ -29,7 +29,8 @@ pub(in crate::run) struct Writers {
 
 impl Writers {
     pub(in crate::run) async fn start(world: &'static World, group: &Rc<Group>) -> Self {
-        let (mut tasks, is_running) = (JoinSet::new(), Rc::new(Cell::new(true)));
+        let mut tasks = JoinSet::new();
+        let is_running = Rc::new(Cell::new(true));
         let mut all = Vec::new();
         for topic in Topic::of(&world.plan) {
             all.extend(partitions(world, topic).await);

@@ -54,8 +54,8 @@ pub(super) async fn run(scenario: &Scenario, number: usize) -> (String, Points) 
     };
     let name = format!("cutover {number} ({kind:?})");
     scenario.announce(&name);
-    let (is_forced, faults_before) =
-        (matches!(kind, Failover | FailoverWithoutSource), injector.injected.get());
+    let is_forced = matches!(kind, Failover | FailoverWithoutSource);
+    let faults_before = injector.injected.get();
     let stragglers =
         if is_forced { None } else { Some(Stragglers::start(source, destination).await) };
     injector.arm();
@@ -148,7 +148,8 @@ async fn promote(
 }
 
 async fn fail_over(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) {
-    let (source, mut mirror) = (scenario.source, Mirror::new(scenario.destination));
+    let source = scenario.source;
+    let mut mirror = Mirror::new(scenario.destination);
     // The last audit has found all these records in the destination.
     let mut required = Required { end_offsets: end_offsets(source), commit: None };
     scenario.group.lead.set(pick(&[0, 1_000]));

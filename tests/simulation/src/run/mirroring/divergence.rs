@@ -33,7 +33,8 @@ pub(super) async fn run(source: &'static World, destination: &'static World) {
     }
     source.ledger.borrow_mut().partition(id).entries.clear();
     health::wait_for_nodes(source, true).await;
-    let (mut producer, end) = (None, original.end + pick(&[0, 5]));
+    let mut producer = None;
+    let end = original.end + pick(&[0, 5]);
     while source.ledger.borrow().end_offset(id) < end {
         write(source, id, &mut producer).await;
     }
@@ -59,7 +60,8 @@ pub(super) async fn run(source: &'static World, destination: &'static World) {
 }
 
 async fn read_all(world: &World, id: PartitionId) -> Result<Vec<Log>, String> {
-    let (mut client, mut logs) = (Client::new(5_000), Vec::new());
+    let mut client = Client::new(5_000);
+    let mut logs = Vec::new();
     let partition = replicas::describe(&mut client, world).await?.remove(&id);
     for broker in partition.ok_or_else(|| format!("{id} has disappeared"))?.replica_nodes {
         logs.push(Log::read(&mut client, id, broker).await?);

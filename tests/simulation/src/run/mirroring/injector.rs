@@ -129,7 +129,8 @@ impl Injector {
         }
         count("faults within a cluster");
         for id in victims {
-            let (node, down_until) = (world.node(id), world.node(id).down_until.get());
+            let node = world.node(id);
+            let down_until = world.node(id).down_until.get();
             faults::inject(world, node, fault, duration);
             // The source stays down throughout some failovers.
             node.down_until.update(|until| until.max(down_until));

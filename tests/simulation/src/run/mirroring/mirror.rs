@@ -217,7 +217,8 @@ impl Mirror {
     }
 
     fn settings(&self) -> Settings {
-        let (plan, mut configs) = (&self.destination.plan, BTreeMap::new());
+        let plan = &self.destination.plan;
+        let mut configs = BTreeMap::new();
         // The faults that this cluster must tolerate depend on its own value.
         configs.insert("min.insync.replicas".to_owned(), plan.min_insync_replicas.to_string());
         if plan.has(Feature::Tiering) {

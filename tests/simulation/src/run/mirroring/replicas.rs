@@ -35,12 +35,14 @@ impl Log {
         broker: MachineId,
     ) -> Result<Self, String> {
         let start = list_offset(client, broker, id, EARLIEST).await?;
-        let (mut end, mut batches) = (start, BTreeMap::new());
+        let mut end = start;
+        let mut batches = BTreeMap::new();
         loop {
             let request = fetch::Request { isolation_level: 0, ..consumer::request([(id, end)]) };
             let response = client.call(broker, consumer::VERSION, &request).await?;
             succeeded("Fetch", response.error_code)?;
-            let (data, before) = (&response.responses[0].partitions[0], end);
+            let data = &response.responses[0].partitions[0];
+            let before = end;
             let name = format!("a fetch of {id} at offset {end} from broker {broker}");
             succeeded(&name, data.error_code)?;
             let bytes = data.records.as_ref().and_then(|records| records.in_memory()).cloned();
@@ -67,7 +69,8 @@ impl Log {
         let offsets = self.batches.keys().chain(original.batches.keys());
         let common = start.max(original.start)..end.min(original.end);
         for offset in offsets.filter(|offset| common.contains(*offset)) {
-            let (found, expected) = (self.batches.get(offset), original.batches.get(offset));
+            let found = self.batches.get(offset);
+            let expected = original.batches.get(offset);
             // Each replica compacts on its own.
             let is_same = if id.topic.is_compacted() {
                 found.zip(expected).is_none_or(|(one, other)| identity(one) == identity(other))
@@ -119,7 +122,8 @@ pub(super) async fn wait_until_committed(world: &World, id: PartitionId) {
 
 /// Waits until every replica has the batches and the offsets of the source's leader.
 pub(super) async fn wait_until_identical(source: &World, destination: &'static World) {
-    let (mut mirror, mut done) = (Mirror::new(destination), BTreeSet::new());
+    let mut mirror = Mirror::new(destination);
+    let mut done = BTreeSet::new();
     eventually(async || match compare(source, destination, &mut done).await {
         Ok(()) => mirror.describe().await.map(drop),
         Err(difference) => Err(mirror.explain(difference).await),

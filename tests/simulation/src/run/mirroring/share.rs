@@ -55,7 +55,8 @@ pub(super) async fn create(source: &'static World, destination: &World) {
     let configs = [limit, ("barnabas.share.adaptive.acquisition.enable", "false")];
     let mut operator = Operator::new(source);
     eventually(async || operator.alter_configs(GROUP_RESOURCE, SHARE_GROUP, &configs).await).await;
-    let (group, offsets) = (description(), Offsets::from([(partition(), 0)]));
+    let group = description();
+    let offsets = Offsets::from([(partition(), 0)]);
     eventually(async || {
         let result = groups::commit(&connect(source).await?, &group, &offsets).await;
         result.map_err(|error| format!("cannot create the share group: {error}"))
@@ -109,7 +110,8 @@ impl ShareConsumer {
 
     /// Joins the group as a new member, processes one fetch and leaves.
     async fn poll(&mut self, max_records: i32) -> Result<(), String> {
-        let (mut client, member) = (Client::new(4_000), format!("member-{}", fastrand::u64(..)));
+        let mut client = Client::new(4_000);
+        let member = format!("member-{}", fastrand::u64(..));
         let coordinator = client.find_coordinator(self.world, GROUP, SHARE_GROUP).await?;
         let mut heartbeat = share_group_heartbeat::Request {
             group_id: SHARE_GROUP.into(),
@@ -121,13 +123,15 @@ impl ShareConsumer {
         let response = client.call(coordinator, 1, &heartbeat).await?;
         succeeded("ShareGroupHeartbeat", response.error_code)?;
         let result = self.process(&member, max_records).await;
-        (heartbeat.member_epoch, heartbeat.subscribed_topic_names) = (FINAL_EPOCH, None);
+        heartbeat.member_epoch = FINAL_EPOCH;
+        heartbeat.subscribed_topic_names = None;
         _ = client.call(coordinator, 1, &heartbeat).await;
         result
     }
 
     async fn process(&mut self, member: &str, max_records: i32) -> Result<(), String> {
-        let (id, mut client) = (self.id, Client::new(4_000));
+        let id = self.id;
+        let mut client = Client::new(4_000);
         let leader = self.world.leader(id).ok_or_else(|| format!("{id} has no leader"))?;
         let fetch = |share_session_epoch, max_records| share_fetch::Request {
             group_id: Some(SHARE_GROUP.into()),
@@ -148,7 +152,8 @@ impl ShareConsumer {
         succeeded("ShareFetch", client.call(leader, VERSION, &fetch(0, 0)).await?.error_code)?;
         let response = client.call(leader, VERSION, &fetch(1, max_records)).await?;
         succeeded("ShareFetch", response.error_code)?;
-        let (mut batches, topics) = (Vec::new(), response.responses.iter());
+        let mut batches = Vec::new();
+        let topics = response.responses.iter();
         for range in topics.flat_map(|it| &it.partitions).flat_map(|it| &it.acquired_records) {
             tracing::debug!(broker = leader, "The share group has {range:?}");
             // The other records are released, so the start offset stays behind some completed ones.

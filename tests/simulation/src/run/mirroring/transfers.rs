@@ -41,7 +41,8 @@ struct Transfers<'a> {
 }
 
 pub(super) async fn run(scenario: &Scenario) {
-    let (source, destination) = (scenario.source, scenario.destination);
+    let source = scenario.source;
+    let destination = scenario.destination;
     let id = partitions(source, Topic::Plain).await[0];
     let group = Group::default();
     let commit = eventually(async || group.commit(source, 0).await).await;
@@ -65,7 +66,8 @@ pub(super) async fn run(scenario: &Scenario) {
 
 /// Ends the faults and the source's clients. Unless the source is fenced, stray producers write to it.
 async fn write_late_records(scenario: &Scenario, points: &Points) {
-    let (source, mut mirror) = (scenario.source, Mirror::new(scenario.destination));
+    let source = scenario.source;
+    let mut mirror = Mirror::new(scenario.destination);
     scenario.injector.repair().await;
     if source.plan.has(Feature::Transactions) {
         let mut producer = TransactionalProducer::new(source, "transactional".to_owned());
@@ -96,7 +98,8 @@ async fn write_late_records(scenario: &Scenario, points: &Points) {
 impl Transfers<'_> {
     /// Repairs under faults, while new clients write to the destination.
     async fn repair(&self) {
-        let (destination, injector) = (self.scenario.destination, &self.scenario.injector);
+        let destination = self.scenario.destination;
+        let injector = &self.scenario.injector;
         injector.arm();
         injector.move_partitions();
         let mut writers = Writers::start(destination, &Rc::default()).await;
@@ -136,8 +139,10 @@ impl Transfers<'_> {
         }
         eventually(async || {
             let [remote, local] = self.read_both(id).await?;
-            let (to, from) = (commit.fetch(source).await?, commit.fetch(destination).await?);
-            let (found, unread) = (records_from(&remote, to), records_from(&local, from));
+            let to = commit.fetch(source).await?;
+            let from = commit.fetch(destination).await?;
+            let found = records_from(&remote, to);
+            let unread = records_from(&local, from);
             // Before the cutover point, the group also has the records that the repair has skipped ahead of it.
             // It returns to the start of any transaction that the failover has aborted.
             let may_rewind = !self.points[&id].aborted_producer_ids.is_empty();
@@ -167,7 +172,8 @@ impl Transfers<'_> {
         interruptions: &mut Vec<Duration>,
     ) -> Result<(), String> {
         let Scenario { source, destination, .. } = self.scenario;
-        let (local, source) = (&connect(destination).await?, &connect(source).await?);
+        let local = &connect(destination).await?;
+        let source = &connect(source).await?;
         let transfer = Transfer::new(MIRROR, local, source, REQUEST_TIMEOUT);
         let include = vec![TOPICS.map(Topic::name).join("|")];
         let selection = Selection { include, exclude: Vec::new() };
@@ -253,7 +259,8 @@ impl Transfers<'_> {
 
     /// Returns the records before the cutover point that a failover has aborted, and the source has committed.
     fn cut_records(&self, id: PartitionId, remote: &Replica, local: &Replica) -> Vec<RecordId> {
-        let (ledger, point) = (self.scenario.source.ledger.borrow(), &self.points[&id]);
+        let ledger = self.scenario.source.ledger.borrow();
+        let point = &self.points[&id];
         let common = || remote.records.range(..point.offset);
         let current = self.last_values(&common().map(|(_, record)| *record).collect::<Vec<_>>());
         let is_cut = |offset: &i64, record: &RecordId| {

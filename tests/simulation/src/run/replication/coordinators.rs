@@ -13,7 +13,8 @@ use crate::run::workloads::groups::{CONSUMERS, FIRST_OFFSET};
 use crate::run::world::Phase;
 
 pub(super) async fn run(observer: &Observer) {
-    let (world, mut client) = (observer.world, Client::new(1_000));
+    let world = observer.world;
+    let mut client = Client::new(1_000);
     let request =
         offset_fetch::Request { group_id: CONSUMERS.into(), topics: None, ..Default::default() };
     while world.is_before(Phase::Recovery) {
@@ -48,7 +49,8 @@ fn check_committed(observer: &Observer, broker: MachineId, offset: i64) -> Resul
 
 /// Returns whether a batch commits `offset` for the group. Keys and values start with a version of two bytes.
 fn commits(batch: &Batch, offset: i64) -> bool {
-    let (view, header) = (batch.view(), batch.header());
+    let view = batch.view();
+    let header = batch.header();
     // A fault may have flipped a bit.
     if view.verify_checksum().is_err() {
         return false;

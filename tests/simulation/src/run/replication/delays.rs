@@ -19,7 +19,8 @@ use crate::run::world::{Phase, World};
 const BURST_INTERVAL: Duration = Duration::from_millis(1_200);
 
 pub(super) async fn run(observer: &Observer) {
-    let (world, mut entries) = (observer.world, NEWEST_ENTRY.subscribe());
+    let world = observer.world;
+    let mut entries = NEWEST_ENTRY.subscribe();
     let mut before = observer.image();
     while entries.changed().await.is_ok() && world.is_before(Phase::Recovery) {
         let records = decode_entry(&entries.borrow().data).unwrap_or_default();

@@ -36,7 +36,8 @@ pub(super) struct Leader<'a> {
 }
 
 pub(super) async fn run(observer: &Observer, id: PartitionId) {
-    let (mut client, mut entries) = (Client::new(1_500), STORED_ENTRY.subscribe());
+    let mut client = Client::new(1_500);
+    let mut entries = STORED_ENTRY.subscribe();
     let leadership = || {
         let image = observer.image();
         let state = registration(&image, id).expect("the topic is never deleted");
@@ -129,7 +130,8 @@ impl Leader<'_> {
     /// Returns a `read_uncommitted` request that does not wait.
     pub(super) fn fetch_request(&self, offset: i64) -> fetch::Request {
         let mut request = consumer::request([(self.id, offset)]);
-        (request.max_wait_ms, request.isolation_level) = (0, 0);
+        request.max_wait_ms = 0;
+        request.isolation_level = 0;
         request.topics[0].partitions[0].current_leader_epoch = self.epoch;
         request
     }
@@ -189,7 +191,8 @@ impl Leader<'_> {
         request.topics[0].partitions[0].last_fetched_epoch = leader_epoch;
         let diverging = self.fetch(&request).await?.diverging_epoch;
 
-        let (partition, current_leader_epoch) = (self.id.index, self.epoch);
+        let partition = self.id.index;
+        let current_leader_epoch = self.epoch;
         let partitions =
             vec![OffsetForLeaderPartition { partition, current_leader_epoch, leader_epoch }];
         let topics = vec![OffsetForLeaderTopic { topic: self.id.topic.name().into(), partitions }];

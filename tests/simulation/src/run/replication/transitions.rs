@@ -30,7 +30,8 @@ fn check_fencing(
     old: &PartitionRegistration,
     new: &PartitionRegistration,
 ) -> Result<(), String> {
-    let (before, after) = (&change.old.brokers, &change.new.brokers);
+    let before = &change.old.brokers;
+    let after = &change.new.brokers;
     for &id in new.isr.iter().filter(|id| !after.is_active(**id)) {
         if !old.isr.contains(&id) || new.leader == Some(id) && old.leader != Some(id) {
             return Err(format!("promotes the inactive broker {id}"));

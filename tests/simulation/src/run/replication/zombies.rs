@@ -26,7 +26,8 @@ use crate::run::world::Phase;
 const STALE_BROKER_EPOCH: i64 = 0;
 
 pub(super) async fn alter_partitions(observer: &Observer) {
-    let (world, mut client) = (observer.world, Client::for_controllers(1_500));
+    let world = observer.world;
+    let mut client = Client::for_controllers(1_500);
     while world.is_before(Phase::Recovery) {
         let image = observer.image();
         if let Some(command) = stale_isr_change(&image) {

@@ -172,7 +172,8 @@ impl Archive {
         key: PartitionKey,
         pointer: &ManifestPointer,
     ) -> Result<(), String> {
-        let (mut end, mut last_epoch) = (pointer.start_offset, None);
+        let mut end = pointer.start_offset;
+        let mut last_epoch = None;
         for segment in self.segments(key, pointer) {
             if segment.base_offset.max(pointer.start_offset) != end {
                 return Err(format!("has a gap or an overlap before {segment:?}"));

@@ -104,8 +104,9 @@ impl Consumer {
 
     /// Acts as if the network had duplicated the last request, which would undo later changes of the session.
     async fn repeat_session_epoch(&mut self) {
-        let (broker, session_id, session_epoch) =
-            (self.broker, self.session.id, self.session.epoch - 1);
+        let broker = self.broker;
+        let session_id = self.session.id;
+        let session_epoch = self.session.epoch - 1;
         let repeated = fetch::Request { session_id, session_epoch, max_wait_ms: 0, ..request([]) };
         if session_epoch > 0
             && let Ok(response) = self.client.call(broker, VERSION, &repeated).await
@@ -143,7 +144,8 @@ impl Consumer {
         id: PartitionId,
         data: &fetch::PartitionData,
     ) -> Result<(), String> {
-        let (broker, position) = (self.broker, self.positions.entry(id).or_default());
+        let broker = self.broker;
+        let position = self.positions.entry(id).or_default();
         match error_code(data.error_code) {
             ErrorCode::None => {
                 let ledger = &mut *self.world.ledger.borrow_mut();

@@ -38,7 +38,8 @@ struct Workload {
 }
 
 pub(super) async fn run(world: &'static World) {
-    let (schedule, history) = (find(world, Topic::Schedule).await, RefCell::default());
+    let schedule = find(world, Topic::Schedule).await;
+    let history = RefCell::default();
     let workload = Workload { world, schedule, has_quota: one_in(4), history };
     let mut target = Reader::new(world, find(world, Topic::Target).await);
     let mut producer = Producer::new(world, schedule).await;
@@ -105,7 +106,8 @@ impl Workload {
 
     async fn transact(&self, producer: &mut TransactionalProducer) -> Result<(), String> {
         producer.begin().await?;
-        let (changes, sent_ms) = (self.next_changes().await, kernel::true_time_ms());
+        let changes = self.next_changes().await;
+        let sent_ms = kernel::true_time_ms();
         let ids = producer.produce(self.schedule, &drafts(&changes, sent_ms)).await?;
         self.note_acknowledged(&ids, &changes, sent_ms);
         self.world.think(3_000).await;
@@ -204,7 +206,8 @@ impl Workload {
         // This comes last, because no record fits in the new limit.
         if !world.plan.has(Feature::ClockJump) && one_in(3) {
             let id = self.send(producer, &[(None, Some(1_000))]).await;
-            let (mut operator, limit) = (Operator::new(world), [("max.message.bytes", "100")]);
+            let mut operator = Operator::new(world);
+            let limit = [("max.message.bytes", "100")];
             eventually(async || operator.alter_topic(Topic::Target, &limit).await).await;
             eventually(async || self.receive(target, id).await).await;
             count("deliveries above max.message.bytes");
@@ -225,7 +228,8 @@ impl Workload {
         let leader = self.world.leader(self.schedule).ok_or("the schedule topic has no leader")?;
         if !self.world.plan.has(Feature::DataLoss) {
             let log = Reader::new(self.world, self.schedule).read_all(leader).await?;
-            let (history, ledger) = (self.history.borrow(), self.world.ledger.borrow());
+            let history = self.history.borrow();
+            let ledger = self.world.ledger.borrow();
             history.check_delivered(&ledger).unwrap_or_else(|reason| ledger.violation(reason));
             history
                 .check_pending(&ledger, &log)

@@ -148,7 +148,8 @@ impl Producer {
 
     /// Sends the pending batches until all are acknowledged. Returns `false` if this producer cannot continue.
     pub(in crate::run) async fn flush(&mut self) -> bool {
-        let (world, partition) = (self.world, self.partition);
+        let world = self.world;
+        let partition = self.partition;
         while !self.is_topic_deleted() {
             match self.send_pending().await {
                 ErrorCode::None => {

@@ -70,7 +70,8 @@ impl Write {
             .producer(producer.id, producer.epoch, *sequence)
             .transactional(transaction.is_some());
         *sequence += drafts.len() as i32;
-        let (ledger, mut records) = (&mut world.ledger.borrow_mut().records, Vec::new());
+        let ledger = &mut world.ledger.borrow_mut().records;
+        let mut records = Vec::new();
         let timestamp_ms = kernel::true_time_ms();
         for &Draft { key, is_tombstone, ref header } in drafts {
             let id = ledger.len();
@@ -83,7 +84,8 @@ impl Write {
                 transaction,
             });
             let key = key.or_else(|| share_key(world, partition.topic, id));
-            let (id_text, key) = (id.to_string(), key.map(|key| key_text(key).into_bytes()));
+            let id_text = id.to_string();
+            let key = key.map(|key| key_text(key).into_bytes());
             let mut headers = vec![Header { key: ID_HEADER, value: Some(id_text.as_bytes()) }];
             headers.extend(
                 header.iter().map(|(key, value)| Header {
@@ -187,11 +189,13 @@ pub(in crate::run) fn consume(
 ) -> Vec<(i64, RecordId)> {
     let bytes = data.records.as_ref().and_then(|records| records.in_memory()).cloned();
     let mut aborted = data.aborted_transactions.clone().unwrap_or_default();
-    let (mut aborting, mut visible) = (BTreeSet::new(), Vec::new());
+    let mut aborting = BTreeSet::new();
+    let mut visible = Vec::new();
     // The last batch can be incomplete.
     for batch in split_batches(bytes.unwrap_or_default()).map_while(Result::ok) {
-        let (view, header, producer_id) =
-            (batch.view(), batch.header(), batch.header().producer_id);
+        let view = batch.view();
+        let header = batch.header();
+        let producer_id = batch.header().producer_id;
         view.verify_checksum().expect("a broker returns valid batches");
         if header.base_offset > *position && !ledger.may_have_gap(id, header.base_offset) {
             ledger.violation(format!(

@@ -53,7 +53,8 @@ impl Schemas {
         self.attempts.update(|attempts| attempts + 1);
         let name = format!("schema_{}_", self.attempts.get());
         let schema = json!({"type": "fixed", "name": name, "size": 1}).to_string();
-        let (target, body) = (format!("/subjects/{name}/versions"), json!({"schema": schema}));
+        let target = format!("/subjects/{name}/versions");
+        let body = json!({"schema": schema});
         let response = send(world.any_broker(), "POST", &target, body.to_string()).await?;
         let id = response["id"].as_i64().expect("a registration returns an ID");
         let earlier = self.acknowledged.borrow_mut().insert(id, name.clone());

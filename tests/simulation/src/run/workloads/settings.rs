@@ -68,7 +68,8 @@ impl Workload {
     }
 
     async fn check(&mut self, setting: Setting) -> Result<(), String> {
-        let (expected, mut found) = (self.acknowledged[&setting], Vec::new());
+        let expected = self.acknowledged[&setting];
+        let mut found = Vec::new();
         for broker in setting.only_broker().map_or(self.world.plan.brokers.clone(), |id| id..=id) {
             found.push(setting.read(&mut self.client, broker).await?);
         }

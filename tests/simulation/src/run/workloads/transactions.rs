@@ -183,7 +183,8 @@ impl Application {
     /// Aborts while a batch is in flight. If the coordinator cannot reach the leader for a while, the marker races with
     /// the verification of this batch or of the next transaction (KIP-890).
     async fn abort_during_last_batch(&mut self) -> Result<(), String> {
-        let (world, partition) = (self.world, self.any_partition()?);
+        let world = self.world;
+        let partition = self.any_partition()?;
         if let Ok(write) = self.producer.prepare(partition, &Draft::batch(partition.topic)).await
             && let Some(leader) = world.leader(partition)
         {
@@ -246,8 +247,8 @@ impl Application {
             groups: Vec::new(),
             require_stable: true,
         };
-        let (to, is_healthy) =
-            (Destination::Coordinator(GROUP), !self.world.is_before(Phase::LastWrites));
+        let to = Destination::Coordinator(GROUP);
+        let is_healthy = !self.world.is_before(Phase::LastWrites);
         let (broker, response) = self.producer.call(to, 7, &request, |_, it| it.error_code).await?;
         let found = &response.topics[0].partitions[0];
         succeeded(&format!("OffsetFetch for {}", self.producer.id), found.error_code)?;
@@ -273,7 +274,8 @@ impl Application {
 
     /// Returns the state of the transaction, if the coordinator both describes and lists it.
     async fn describe(&mut self) -> Result<String, String> {
-        let (id, expected) = (self.producer.id.clone(), self.producer.session.producer.id);
+        let id = self.producer.id.clone();
+        let expected = self.producer.session.producer.id;
         let request =
             describe_transactions::Request { transactional_ids: vec![id.as_str().into()] };
         let code = |it: &describe_transactions::Response| it.transaction_states[0].error_code;
@@ -309,7 +311,8 @@ impl Application {
 
     /// Leaves a transaction that only its timeout can end.
     async fn abandon_last(&mut self) {
-        (self.producer.timeout_ms, self.producer.session.needs_init) = (1_000, true);
+        self.producer.timeout_ms = 1_000;
+        self.producer.session.needs_init = true;
         eventually(async || {
             self.producer.begin().await?;
             self.produce(self.any_partition()?).await

@@ -117,7 +117,8 @@ fn brokers_authenticate_as_a_formatted_user() {
 fn brokers_authenticate_as_a_user_from_kafkas_tool() {
     let mut formatted = Vec::new();
     assert_replicates(|cluster, id| {
-        let (node, voters) = (id.to_string(), format!("{id}@{{quorum}}"));
+        let node = id.to_string();
+        let voters = format!("{id}@{{quorum}}");
         let properties = [("node.id", &*node), ("controller.quorum.voters", &voters)];
         let kafka = StoppedKafka::formatted(&ADD_USERS, &properties);
         cluster.move_to(id, kafka.directory());

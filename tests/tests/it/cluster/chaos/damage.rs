@@ -24,7 +24,8 @@ impl Damage {
     /// receive it before the broker has found it (`docs/operate/durability.md`).
     pub(super) fn flip_bit(data: &Path, numbers: &mut SeededRng) -> Self {
         let (path, mut bytes) = choose_segment(data, numbers);
-        let (mut covered, mut start) = (Vec::new(), 0);
+        let mut covered = Vec::new();
+        let mut start = 0;
         while let Some(length) = bytes.get(start + LENGTH..start + AFTER_LENGTH) {
             let end =
                 start + AFTER_LENGTH + u32::from_be_bytes(length.try_into().unwrap()) as usize;

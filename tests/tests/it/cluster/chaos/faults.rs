@@ -131,8 +131,10 @@ pub(super) struct Machines<'a> {
 
 impl Machines<'_> {
     pub(super) fn inject(&mut self, fault: Fault, id: i32, mut numbers: SeededRng) -> Injected {
-        let (start, next) = (Instant::now(), self.next(id));
-        let (cluster, disk) = (&mut *self.cluster, &self.disks[usize::try_from(id).unwrap() - 1]);
+        let start = Instant::now();
+        let next = self.next(id);
+        let cluster = &mut *self.cluster;
+        let disk = &self.disks[usize::try_from(id).unwrap() - 1];
         let jump =
             CLOCK_JUMPS[if cluster.is_kafka() { 0 } else { numbers.index(CLOCK_JUMPS.len()) }];
         let mut injected = Injected { fault, id, frozen: None, damage: None, original: None };
@@ -213,7 +215,9 @@ impl Machines<'_> {
 
     /// Ends a fault. A node that it starts may have to wait for the others before it serves.
     pub(super) fn heal(&mut self, injected: &mut Injected) {
-        let (fault, id, start) = (injected.fault, injected.id, Instant::now());
+        let fault = injected.fault;
+        let id = injected.id;
+        let start = Instant::now();
         match fault {
             Fault::Kill
             | Fault::Stop

@@ -80,7 +80,9 @@ pub(super) fn add_voter(cluster: &Cluster, id: i32) {
     let meta = std::fs::read_to_string(cluster.data_of(id).join("meta.properties")).unwrap();
     let directory = meta.lines().find_map(|line| line.strip_prefix("directory.id=")).unwrap();
     let (host, port) = cluster.controller_of(id).split_once(':').unwrap();
-    let (name, host, port) = ("CONTROLLER".into(), host.into(), port.parse().unwrap());
+    let name = "CONTROLLER".into();
+    let host = host.into();
+    let port = port.parse().unwrap();
     let request = add_raft_voter::Request {
         cluster_id: None,
         timeout_ms: 1_500,

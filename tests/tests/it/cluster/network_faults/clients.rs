@@ -70,9 +70,11 @@ impl DefaultClients {
 
     fn spawn(&mut self, name: &'static str, mut operation: impl FnMut() -> bool + Send + 'static) {
         let completed = Arc::new(AtomicU64::new(0));
-        let (is_over, counter) = (self.is_over.clone(), completed.clone());
+        let is_over = self.is_over.clone();
+        let counter = completed.clone();
         let thread = thread::spawn(move || {
-            let (mut last, mut longest) = (None::<Instant>, Duration::ZERO);
+            let mut last = None::<Instant>;
+            let mut longest = Duration::ZERO;
             while !is_over.load(Ordering::Relaxed) {
                 if operation() {
                     let stall = last.replace(Instant::now()).map(|last| last.elapsed());

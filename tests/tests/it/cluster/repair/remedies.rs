@@ -119,7 +119,8 @@ fn a_file_backup_is_recognized_without_a_copied_metadata_store() {
 fn serves_a_live_backup(restore: fn(&Path, &Path, &Path)) {
     let node = Node::new().with("log.flush.offset.checkpoint.interval.ms", "10");
     let broker = start_with(&node, &["orders"], &[]);
-    let (early, backup) = (node.scratch().join("early"), node.scratch().join("backup"));
+    let early = node.scratch().join("early");
+    let backup = node.scratch().join("backup");
     copy(&node.data().join("orders-0"), &early);
     append(&broker, "orders", 5);
     let checkpoint = node.data().join("recovery-point-offset-checkpoint");
@@ -154,8 +155,8 @@ fn the_leftovers_of_an_earlier_copy_revive_no_key() {
         [("copied", &[1][..]), ("elected", &[1]), ("repaired", &[1]), ("replicated", &LEADER)]
             .map(|(topic, replicas)| (topic.to_owned(), replicas));
     create(&cluster, &topics, &[("min.cleanable.dirty.ratio", "0")]);
-    let (mixed, exact) =
-        (cluster.directory_of(1).join("mixed"), cluster.directory_of(1).join("exact"));
+    let mixed = cluster.directory_of(1).join("mixed");
+    let exact = cluster.directory_of(1).join("exact");
     fs::create_dir(&mixed).unwrap();
     for (topic, _) in &topics {
         write(&cluster, topic, 0..9);
@@ -178,7 +179,8 @@ fn the_leftovers_of_an_earlier_copy_revive_no_key() {
     cluster.stop(1);
     copy(&dir_of(&cluster, 1, "copied"), &exact);
     for (topic, _) in &topics {
-        let (dir, mixed) = (dir_of(&cluster, 1, topic), mixed.join(format!("{topic}-0")));
+        let dir = dir_of(&cluster, 1, topic);
+        let mixed = mixed.join(format!("{topic}-0"));
         copy_over(&dir, &mixed);
         copy_over(&mixed, &dir);
     }

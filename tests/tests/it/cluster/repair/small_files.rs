@@ -151,7 +151,8 @@ fn damage_to_the_files_of_a_log_directory_revives_no_record() {
     ["trimmed-1", "trimmed-2", "sole"].into_iter().for_each(|topic| write(&cluster, topic, 0..3));
     delete_records(&cluster, &trimmed, &compacted, 1);
     cluster.stop(1);
-    let (data, old) = (cluster.data_of(1), cluster.directory_of(1).join("old"));
+    let data = cluster.data_of(1);
+    let old = cluster.directory_of(1).join("old");
     copy(&data, &old);
     cluster.start_all();
     cluster.wait_until_healthy();
@@ -199,7 +200,8 @@ fn damage_to_the_index_checkpoint_of_a_killed_node_heals() {
         }
         fs::create_dir_all(&old).unwrap();
         for (topic, _) in &cases {
-            let (dir, old) = (dir_of(&cluster, 1, topic), old.join(topic));
+            let dir = dir_of(&cluster, 1, topic);
+            let old = old.join(topic);
             let read = |dir: &std::path::Path| fs::read(dir.join("barnabas-active")).ok();
             wait_until("a new checkpoint", || {
                 read(&dir).filter(|it| Some(it) != read(&old).as_ref())

@@ -88,7 +88,8 @@ fn a_secured_cluster_passes_only_while_everything_is_verified() {
     let secured = Secured::new("SASL_SSL").with_authorizer().with("barnabas.durability", "fsync");
     let mut cluster = secured.cluster();
     cluster.start_all();
-    let (bootstrap, file) = (cluster.bootstrap_of(1), cluster.properties_of(1));
+    let bootstrap = cluster.bootstrap_of(1);
+    let file = cluster.properties_of(1);
     let login = |user| format!("--command-config {}", secured.access(user).file().display());
     let admin = |args: &str| drop(run_cli(&bootstrap, &format!("{args} {}", login("admin"))).ok());
     // Brokers apply changes asynchronously.

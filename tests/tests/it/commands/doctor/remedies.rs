@@ -58,7 +58,8 @@ fn a_restart_with_the_named_config_ends_a_finding() {
         .with(LIMIT, "10")
         .with("authorizer.class.name", AUTHORIZER)
         .with("super.users", "User:ANONYMOUS");
-    let (broker, at) = (node.start(), &node.bootstrap());
+    let broker = node.start();
+    let at = &node.bootstrap();
     run(at, "topic create orders --partitions 8");
     run(at, "acl add --principal Group:interns --deny --operation Read --topic orders");
     let doctor = Doctor::at(at);
@@ -79,7 +80,8 @@ fn a_reachable_advertised_address_ends_each_address_finding() {
         Node::new().with("node.id", "2").with("barnabas.http.listeners", &format!("http://{http}"));
     let _other = other.start();
     let mut node = Node::new();
-    let (mut broker, doctor) = (node.start(), Doctor::at(&node.bootstrap()));
+    let mut broker = node.start();
+    let doctor = Doctor::at(&node.bootstrap());
     let mut findings = Vec::new();
     for (address, text) in [
         // No name below `invalid` ever exists (RFC 6761).
@@ -109,7 +111,8 @@ fn the_remedies_for_a_schedule_topic_restore_its_delivery() {
     let runner = clock.runner();
     let node = Node::new().run_by(&runner.iter().map(String::as_str).collect::<Vec<_>>());
     let node = node.with("barnabas.clock.confirm.ms", "0");
-    let (_broker, at) = (node.start(), &node.bootstrap());
+    let _broker = node.start();
+    let at = &node.bootstrap();
     let doctor = Doctor::at(at);
     run(at, "topic create orders");
     run(at, "topic create later --set barnabas.deliver.to=orders");

@@ -115,7 +115,8 @@ impl Pipeline {
 }
 
 fn batch(number: usize) -> Bytes {
-    let (mut builder, value) = (BatchBuilder::new(), format!("{number:16}").repeat(1024));
+    let mut builder = BatchBuilder::new();
+    let value = format!("{number:16}").repeat(1024);
     builder.append(now_ms(), None, Some(value.as_bytes()), &[]).expect("a small batch");
     builder.build().expect("a small batch")
 }

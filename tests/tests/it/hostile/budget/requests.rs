@@ -59,7 +59,8 @@ fn includes(range: &str, version: i16) -> bool {
 /// Splits indented lines into blocks, each of which is a line and the lines below it.
 fn blocks<'a>(lines: &'a [&'a str]) -> Vec<(Vec<&'a str>, &'a [&'a str])> {
     let indent = |line: &str| line.len() - line.trim_start().len();
-    let (mut blocks, mut rest) = (Vec::new(), lines);
+    let mut blocks = Vec::new();
+    let mut rest = lines;
     while let Some((head, tail)) = rest.split_first() {
         let length = tail.iter().take_while(|line| indent(line) > indent(head)).count();
         blocks.push((head.split_whitespace().collect(), &tail[..length]));

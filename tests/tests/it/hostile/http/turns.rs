@@ -65,7 +65,8 @@ fn nested_json(elements: usize) -> (String, String) {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn a_complex_filter_costs_about_as_much_as_a_simple_one() {
     let mut console = Console::start("text");
-    let (admin, pid) = (console.log_in("admin"), console.broker.process().pid());
+    let admin = console.log_in("admin");
+    let pid = console.broker.process().pid();
     let (json, condition) = nested_json(2_000_000);
     // The Kelvin sign is an upper-case k of three bytes, so this text visits the most states of the search.
     let text = format!("{} ", "\u{212a}".repeat(930)).repeat(1_000);

@@ -75,7 +75,8 @@ fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
     let properties = server_properties(kafka.directory());
     let before = contents(&kafka);
     let data = kafka.directory().join("data");
-    let (ours, unfinished) = (data.join("__cluster_metadata-1"), data.join("__cluster_metadata-2"));
+    let ours = data.join("__cluster_metadata-1");
+    let unfinished = data.join("__cluster_metadata-2");
     let changes = changes(&properties, &kafka.directory().join("trace"));
     assert!(remove(&ours), "the import completed");
 
@@ -89,7 +90,9 @@ fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
         assert!(after == before, "{call} {nth}");
         is_killed
     };
-    let (mut kills, mut interrupted, mut finished) = (0, 0, 0);
+    let mut kills = 0;
+    let mut interrupted = 0;
+    let mut finished = 0;
     for (call, times) in &changes {
         for nth in 1..=*times {
             kills += usize::from(killed(call, nth));

@@ -89,7 +89,9 @@ impl Application {
 
     pub(super) fn start(&mut self, endpoints: &Endpoints) {
         assert!(!self.shared.is_running.swap(true, Ordering::Relaxed));
-        let (kind, shared, endpoints) = (self.kind, self.shared.clone(), endpoints.clone());
+        let kind = self.kind;
+        let shared = self.shared.clone();
+        let endpoints = endpoints.clone();
         let run = move || clients::run(kind, &shared, &endpoints);
         let thread = std::thread::Builder::new().name(self.shared.name.to_owned()).spawn(run);
         self.thread = Some(thread.unwrap());

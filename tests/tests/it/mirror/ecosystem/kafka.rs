@@ -70,7 +70,8 @@ fn twenty_running_applications_move_from_kafka_in_groups() {
 #[ignore = "run ./test ecosystem"]
 fn a_consumer_that_commits_the_same_offset_on_kafka_is_left_behind() {
     let kafka = Kafka::start(&[("offsets.topic.num.partitions", "3")]);
-    let (source, sources) = (kafka.bootstrap(), Sources::default());
+    let source = kafka.bootstrap();
+    let sources = Sources::default();
     let (destination, mirror) = start_destination(&sources, &source);
     let _ = run_cli(&source, "topic create orders").ok();
     let _ = kcat(&source, "-P -t orders", &lines(0..10));
@@ -86,7 +87,8 @@ fn the_check_requires_cluster_action_for_the_share_groups_of_kafka() {
         .with_authorizer()
         .with("offsets.topic.num.partitions", "1")
         .with("share.coordinator.state.topic.num.partitions", "1");
-    let (kafka, sources) = (secured.kafka(), Sources::default());
+    let kafka = secured.kafka();
+    let sources = Sources::default();
     let source = kafka.bootstrap();
     let (destination, mirror) = start_destination(&sources, &source);
     sources.set(MIRROR, &source, &secured.access("bob").java());

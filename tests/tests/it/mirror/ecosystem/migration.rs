@@ -152,7 +152,8 @@ fn a_kafka_cluster_moves_under_load_without_losing_repeating_or_reordering_a_rec
     let _ = streams.wait_for_line("state RUNNING");
     let delivery_timeout = format!("delivery.timeout.ms={}", TEST_TIMEOUT.as_millis());
     let mut producers = old.start_java("RollingProducers.java", &[delivery_timeout.as_str()]);
-    let (member, mut received) = (old.join_group(), Vec::new());
+    let member = old.join_group();
+    let mut received = Vec::new();
     consume(&member, &mut received, 30);
     old.wait_for_counts(30);
 
@@ -200,7 +201,8 @@ fn a_kafka_cluster_moves_under_load_without_losing_repeating_or_reordering_a_rec
 
 /// Compares both topics and the group's records with the number of records that each producer has sent.
 fn assert_exactly_once(new: &Clients<'_>, received: &str, totals: [(&str, usize); 2]) {
-    let (mut lines, mut counts) = (String::new(), String::new());
+    let mut lines = String::new();
+    let mut counts = String::new();
     for (name, total) in totals {
         for number in 0..total {
             lines += &format!("{} {name} {name}-{number}\n", number % 3);

@@ -106,8 +106,8 @@ impl Script {
         let principal = one_of(&["User:alice", "User:bob", "User:ANONYMOUS"]);
         let host = one_of(&["10.0.0.1", "10.0.0.2", "10.0.0.9", "2001:db8::1"]);
         let name = one_of(&["a", "ab", "abcd", "abcdef", "abe", "äöü", "äü", "c", "*"]);
-        let (operation, kind) =
-            (CHECKED_OPERATIONS[numbers.index(CHECKED_OPERATIONS.len())], KINDS[numbers.index(2)]);
+        let operation = CHECKED_OPERATIONS[numbers.index(CHECKED_OPERATIONS.len())];
+        let kind = KINDS[numbers.index(2)];
         let action = format!(
             "{principal} {host} {} {}",
             code_name(OPERATIONS, operation.code()),

@@ -6,7 +6,8 @@ use super::*;
 
 #[test]
 fn a_mirror_renews_its_tokens_after_an_outage_of_the_provider() {
-    let (secured, sources) = (Secured::new("SASL_PLAINTEXT"), Sources::default());
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let sources = Sources::default();
     let provider = Provider::start(&secured);
     let nodes = [node(&secured, &provider), Node::new().with(CONFIG_DIR_KEY, sources.dir())];
     let [source, mut destination] = nodes.each_ref().map(Node::start);

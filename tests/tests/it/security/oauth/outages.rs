@@ -102,7 +102,8 @@ fn nodes_use_tokens_and_recover_after_they_expire() {
     provider.seconds.store(8, SeqCst);
     let mut cluster = secured.cluster();
     cluster.start_all();
-    let (bootstrap, access) = (cluster.bootstrap(), secured.admin().kcat());
+    let bootstrap = cluster.bootstrap();
+    let access = secured.admin().kcat();
     let run = |args: &str, input: &str| {
         kcat(&bootstrap, &format!("{access} -m 50 -t letters {args}"), input)
     };

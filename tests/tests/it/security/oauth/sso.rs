@@ -22,7 +22,8 @@ fn serve(secured: &Secured, respond: Arc<dyn Fn(&str) -> String + Send + Sync>) 
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
             let tls = rustls::ServerConnection::new(config.clone()).unwrap();
-            let (mut stream, respond) = (rustls::StreamOwned::new(tls, socket), respond.clone());
+            let mut stream = rustls::StreamOwned::new(tls, socket);
+            let respond = respond.clone();
             std::thread::spawn(move || {
                 let Some(request) = read_request(&mut stream) else { return };
                 let _sent = stream.write_all(respond(&request).as_bytes());

@@ -97,7 +97,8 @@ fn expired_keys_verify_no_token() {
     let options = r#"oauth.jwks.refresh.seconds="1" oauth.jwks.expiry.seconds="2""#;
     let node = strimzi_node(&secured, &provider, options);
     let broker = node.start();
-    let (bootstrap, token) = (broker.bootstrap(), provider.sign(&claims(&json!({}))));
+    let bootstrap = broker.bootstrap();
+    let token = provider.sign(&claims(&json!({})));
     assert!(authenticates(&bootstrap, &token));
     provider.is_down.store(true, SeqCst);
     wait_until("the keys expire", || {

@@ -83,8 +83,8 @@ fn azurite_stores_the_history_of_topics() {
 fn the_probe_explains_each_mistake() {
     let bucket = TestBucket::minio();
     let endpoint = bucket.property("barnabas.tier.endpoint");
-    let (plaintext, closed) =
-        (endpoint.replace("https", "http"), format!("https://127.0.0.1:{}", free_port()));
+    let plaintext = endpoint.replace("https", "http");
+    let closed = format!("https://127.0.0.1:{}", free_port());
     let region = format!("set barnabas.tier.region={REGION} instead of eu-west-3");
     for (key, value, kind, expected) in [
         (SECRET_ACCESS_KEY, "wrong-secret", ErrorKind::Credentials, "SignatureDoesNotMatch"),
@@ -130,7 +130,8 @@ fn a_broker_refreshes_the_credentials_of_its_web_identity() {
     let token_service = Process::start("sts", &mut bucket.script(&["sts", &port]));
     let _ = token_service.wait_for_line("the token service is ready");
     let directory = tempfile::tempdir().unwrap();
-    let (token_file, new_file) = (directory.path().join("token"), directory.path().join("new"));
+    let token_file = directory.path().join("token");
+    let new_file = directory.path().join("new");
     fs::write(&token_file, "s3:ListBucket").unwrap();
     let node = tiered_node(&bucket).with(ACCESS_KEY_ID, "").with(SECRET_ACCESS_KEY, "").run_by(&[
         "env",

@@ -13,7 +13,8 @@ fn switch(cluster: &mut Cluster, id: i32, bucket: &TestBucket) {
 
 #[test]
 fn an_outdated_copy_is_rejected_until_it_is_complete() {
-    let (old, new) = (TestBucket::directory(), TestBucket::directory());
+    let old = TestBucket::directory();
+    let new = TestBucket::directory();
     let mut cluster = tiered_cluster(&old, &[("barnabas.tier.gc.grace.ms", "3600000")]);
     create_orders(&cluster);
     tests::runbook::assign(&cluster.bootstrap(), "orders", &[vec![1, 2, 3]]);

@@ -44,7 +44,8 @@ fn segments_without_a_manifest_fail_the_restore_until_they_are_given_up() {
     copy(&bucket.path().join("topics"), &lagging.path().join("topics"));
     fs::remove_file(lagging.path().join(objects(&lagging, ".manifest").remove(0))).unwrap();
 
-    let (node, keys) = (tiered_node(&lagging), lagging.keys(""));
+    let node = tiered_node(&lagging);
+    let keys = lagging.keys("");
     let _broker = node.start();
     for options in ["--dry-run", "--yes", "--yes --force", "--yes --read-only"] {
         let error = restore(&node.bootstrap(), &lagging, options).failed();

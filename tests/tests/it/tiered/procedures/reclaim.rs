@@ -13,7 +13,8 @@ const LATER: Partition<'_> = ("later", 0);
 
 #[test]
 fn a_cluster_on_old_disks_takes_its_tiered_topics_from_the_bucket() {
-    let (bucket, disks) = (TestBucket::directory(), tempfile::tempdir().unwrap());
+    let bucket = TestBucket::directory();
+    let disks = tempfile::tempdir().unwrap();
     let mut cluster = tiered_cluster(&bucket, &[]);
     let bootstrap = cluster.bootstrap();
     create_orders(&cluster);
@@ -140,7 +141,8 @@ fn a_transaction_that_was_uploaded_in_part_stays_committed_only_if_the_disks_hav
 #[test]
 fn a_stopped_cluster_that_a_rehearsal_has_fenced_takes_its_bucket_back() {
     let bucket = TestBucket::directory();
-    let (production, rehearsal) = (tiered_node(&bucket), tiered_node(&bucket));
+    let production = tiered_node(&bucket);
+    let rehearsal = tiered_node(&bucket);
     let broker = production.start();
     let client = &mut Client::connect(&production.bootstrap());
     create_tiered_topic(client, "orders", 1, &[]);
@@ -161,8 +163,8 @@ fn a_stopped_cluster_that_a_rehearsal_has_fenced_takes_its_bucket_back() {
     wait_until_collected(&bucket);
 
     let _broker = production.start();
-    let (bootstrap, client) =
-        (production.bootstrap(), &mut Client::connect(&production.bootstrap()));
+    let bootstrap = production.bootstrap();
+    let client = &mut Client::connect(&production.bootstrap());
     produce(client, ORDERS, 10..20);
     assert!(
         restore(&bootstrap, &bucket, "--reclaim --yes").failed().contains("--discard-segments")
@@ -216,7 +218,8 @@ fn the_retention_on_old_disks_deletes_no_record() {
 fn the_schemas_of_the_adopted_records_are_restored() {
     let bucket = TestBucket::directory();
     let mut node = tiered_node(&bucket);
-    let (registry, old) = (Registry::on(&mut node), node.scratch().join("old"));
+    let registry = Registry::on(&mut node);
+    let old = node.scratch().join("old");
     let broker = node.start();
     let client = &mut Client::connect(&node.bootstrap());
     create_tiered_topic(client, "orders", 1, &[]);

@@ -12,7 +12,8 @@ fn a_running_owner_is_detected_even_if_it_is_idle() {
     let node = tiered_node(&bucket).with("remote.log.manager.task.interval.ms", "5000");
     let _production = node.start();
     wait_until("the bucket has a backup", || bucket.keys("metadata/").pop());
-    let (markers, other) = (bucket.keys("owner/"), tiered_node(&bucket));
+    let markers = bucket.keys("owner/");
+    let other = tiered_node(&bucket);
     let _rehearsal = other.start();
     let error = restore(&other.bootstrap(), &bucket, "--yes").failed();
     assert!(error.contains("is still running") && error.contains("--read-only"), "{error}");
@@ -69,7 +70,8 @@ fn a_restore_that_is_interrupted_during_the_check_fences_no_cluster() {
     let production = node.start();
     wait_until("the bucket has a backup", || bucket.keys("metadata/").pop());
     production.stop();
-    let (markers, other) = (bucket.keys("owner/"), tiered_node(&bucket));
+    let markers = bucket.keys("owner/");
+    let other = tiered_node(&bucket);
     let _rehearsal = other.start();
     let mut command = Command::new(barnabas_binary());
     command.args(["restore", bucket.url(), "--yes", "-b", &other.bootstrap()]);

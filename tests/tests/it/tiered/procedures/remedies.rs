@@ -9,7 +9,8 @@ use super::*;
 
 #[test]
 fn a_cluster_on_old_disks_serves_its_local_topics_and_is_replaced_by_a_restore() {
-    let (bucket, disks) = (TestBucket::directory(), tempfile::tempdir().unwrap());
+    let bucket = TestBucket::directory();
+    let disks = tempfile::tempdir().unwrap();
     let mut cluster = tiered_cluster(&bucket, &[]);
     create_orders(&cluster);
     create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "local", 1, &[]);
@@ -102,7 +103,8 @@ fn a_missing_object_is_restored_or_its_records_are_deleted() {
 fn the_suggested_commands_find_a_missing_object_and_undo_a_restore() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket);
-    let (broker, doctor) = (node.start(), Doctor::at(&node.bootstrap()));
+    let broker = node.start();
+    let doctor = Doctor::at(&node.bootstrap());
     let client = &mut Client::connect(&node.bootstrap());
     create_tiered_topic(client, "orders", 1, &[]);
     for first in [0, 10] {

@@ -14,8 +14,8 @@ fn other_brokers_take_over_the_backups_and_garbage_collection() {
     let one_shard =
         [("offsets.topic.num.partitions", "1"), ("group.initial.rebalance.delay.ms", "0")];
     let mut cluster = Cluster::new(&properties(&bucket, &one_shard));
-    let (mount, http) =
-        (bucket.path().with_file_name("mount"), format!("127.0.0.1:{}", free_port()));
+    let mount = bucket.path().with_file_name("mount");
+    let http = format!("127.0.0.1:{}", free_port());
     symlink(bucket.path(), &mount).unwrap();
     cluster.configure(1, "barnabas.tier.url", &format!("file://{}", mount.display()));
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));

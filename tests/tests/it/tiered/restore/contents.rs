@@ -30,7 +30,8 @@ impl Site {
     }
 
     fn on(node: Node) -> Self {
-        let (broker, bootstrap) = (node.start(), node.bootstrap());
+        let broker = node.start();
+        let bootstrap = node.bootstrap();
         Self { broker, node, client: Client::connect(&bootstrap), cli: Cli::anonymous(bootstrap) }
     }
 
@@ -99,7 +100,8 @@ fn records_without_timestamps_keep_their_age() {
 
     let mut new = Site::start(&bucket, &[]);
     let _ = new.cli.restore(&bucket, "--yes").ok();
-    let (client, expiring) = (&mut new.client, ("expiring", 0));
+    let client = &mut new.client;
+    let expiring = ("expiring", 0);
     create_tiered_topic(client, expiring.0, 1, &[("retention.ms", "100")]);
     produce(client, expiring, 0..1);
     wait_until("retention has run", || {
@@ -232,7 +234,8 @@ fn upload_abort_marker(site: &mut Site) {
 
 #[test]
 fn a_transaction_that_was_uploaded_in_part_is_aborted() {
-    let (bucket, cleaner) = (TestBucket::directory(), [("log.cleaner.backoff.ms", "50")]);
+    let bucket = TestBucket::directory();
+    let cleaner = [("log.cleaner.backoff.ms", "50")];
     let mut old = Site::start(&bucket, &cleaner);
     upload_part_of_transaction(&mut old.client);
     // Compaction must keep the value that the transaction replaces.
@@ -269,7 +272,8 @@ fn a_transaction_stays_aborted_if_the_restored_cluster_has_no_backup() {
 
 #[test]
 fn pending_records_of_a_schedule_topic_survive_two_restores() {
-    let (bucket, start_ms) = (TestBucket::directory(), now_ms());
+    let bucket = TestBucket::directory();
+    let start_ms = now_ms();
     let mut old = Site::start(&bucket, &[]);
     schedule::create_topics(&mut old.client, &[("barnabas.deliver.delay.ms", "0")]);
     let mut topics = Topics::new(&old.cli.bootstrap);
@@ -299,7 +303,8 @@ fn pending_records_of_a_schedule_topic_survive_two_restores() {
     // A file in place of its directory fails only the backup of the schedule partition.
     let mut topics = Topics::new(&second.cli.bootstrap);
     wait_for_schedule_backup(&mut topics, &bucket);
-    let (directory, moved) = (bucket.path().join("topics"), bucket.path().join("moved"));
+    let directory = bucket.path().join("topics");
+    let moved = bucket.path().join("moved");
     fs::rename(&directory, &moved).unwrap();
     fs::write(&directory, "").unwrap();
     topics.schedule.write(&[Record::tombstone("unknown")]);

@@ -115,7 +115,8 @@ fn a_schedule_partition_that_is_added_again_and_stays_empty_revives_no_record() 
 
 #[test]
 fn uploads_that_a_start_from_old_disks_has_abandoned_are_not_restored() {
-    let (bucket, disks) = (TestBucket::directory(), tempfile::tempdir().unwrap());
+    let bucket = TestBucket::directory();
+    let disks = tempfile::tempdir().unwrap();
     let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.gc.grace.ms", "3600000")]);
     let upload = |cluster: &Cluster, offsets: Range<i64>| {
         let client = &mut connect_to_leader(cluster, ORDERS);

@@ -80,7 +80,8 @@ fn client_config(cluster: &Cluster) -> ClientConfig {
 fn a_lost_cluster_is_restored_while_its_clients_reconnect() {
     let bucket = TestBucket::directory();
     let mut cluster = tiered_cluster(&bucket, SMALL_COORDINATORS);
-    let (bootstrap, cli) = (cluster.bootstrap(), Cli::anonymous(cluster.bootstrap()));
+    let bootstrap = cluster.bootstrap();
+    let cli = Cli::anonymous(cluster.bootstrap());
     create_tiered_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "jobs", 1, &[]);
     let producer: BaseProducer =
         client_config(&cluster).set("enable.idempotence", "true").create().unwrap();

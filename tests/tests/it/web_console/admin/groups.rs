@@ -105,7 +105,8 @@ pub(super) fn check_outage(fixture: &mut Fixture) {
         let mut names = (0..100).map(|number| format!("group-{number:02}"));
         names.find(|name| (fixture.cluster.coordinator(name, -1) == 1) == is_local).unwrap()
     };
-    let (local, remote) = (find(true), find(false));
+    let local = find(true);
+    let remote = find(false);
     create_group(fixture, &local);
     create_group(fixture, &remote);
     // Otherwise node 3 could help to fence node 2, which would move its partitions to node 1.

@@ -29,7 +29,8 @@ impl GroupCoordinator {
             return error_response(&rejected);
         }
         drop(turn);
-        let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
+        let group_id = owned_str(&request.group_id);
+        let member_id = owned_str(&request.member_id);
         let beat = Box::new(ConsumerHeartbeat::new(request, client, viewer));
         let event = |token| Event::ConsumerHeartbeat(token, beat);
         match self.submit_heartbeat(group_id, member_id, event).await {

@@ -21,7 +21,8 @@ impl GroupCoordinator {
         if let Err(rejected) = check(&request) {
             return error_response(&rejected);
         }
-        let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
+        let group_id = owned_str(&request.group_id);
+        let member_id = owned_str(&request.member_id);
         let beat = Box::new(ShareHeartbeat { request, client });
         let event = |token| Event::ShareHeartbeat(token, beat);
         match self.submit_heartbeat(group_id, member_id, event).await {

@@ -168,7 +168,8 @@ proptest! {
 
         let held: Vec<_> = member_assignment::current_assignments(&group).iter().map(member_assignment::MemberAssignment::count).collect();
         let total: usize = loads.iter().sum();
-        let (least, extra) = (total / loads.len(), total % loads.len());
+        let least = total / loads.len();
+        let extra = total % loads.len();
         let over = held.iter().filter(|count| **count > least).count();
         let could_stay = held.iter().map(|count| *count.min(&least)).sum::<usize>() + over.min(extra);
         let stayed = group.members.iter().map(|(member_id, member)| {

@@ -86,7 +86,8 @@ fn try_join(
     write_subscription(ctx, group, &member_id, &kind, metadata, new_epoch)
         .map_err(|error| (member_id.clone(), error.code))?;
     ctx.set_session(&group.id, &member_id, request.session_timeout_ms);
-    let (epoch, owned) = (group.epochs.group, Some(owned));
+    let epoch = group.epochs.group;
+    let owned = Some(owned);
     let pending = PendingRequest { token, epoch, owned, kind: RequestKind::Join };
     respond_when_ready(ctx, group, &member_id, pending);
     Ok(())
@@ -196,7 +197,8 @@ pub(crate) fn sync(
     group: &ConsumerGroup,
     request: &sync_group::Request,
 ) -> Result<sync_group::Response, ErrorCode> {
-    let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
+    let id = &owned_str(&request.member_id);
+    let instance_id = &request.group_instance_id;
     let (member, classic) = validate_member(group, id, instance_id, request.generation_id)?;
     let protocol = classic.protocols.first();
     let is_other_type =
@@ -247,7 +249,8 @@ pub(crate) fn heartbeat(
     request: &heartbeat::Request,
 ) -> Result<(), ErrorCode> {
     // Timers keep the ID, and a slice would keep the whole request in memory.
-    let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
+    let id = &owned_str(&request.member_id);
+    let instance_id = &request.group_instance_id;
     let (member, classic) = validate_member(group, id, instance_id, request.generation_id)?;
     ctx.set_session(&group.id, id, classic.session_timeout_ms);
     let current = &member.assignment;

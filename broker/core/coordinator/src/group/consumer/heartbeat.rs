@@ -95,7 +95,8 @@ pub(crate) fn leave(
     beat: &ConsumerHeartbeat,
 ) -> Result<Response, ApiError> {
     leaving::leave(ctx, group, &beat.sender())?;
-    let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
+    let member_id = beat.request.member_id.clone();
+    let member_epoch = beat.request.member_epoch;
     Ok(Response { member_id: Some(member_id), member_epoch, ..Response::default() })
 }
 

@@ -113,7 +113,8 @@ impl GroupMachine {
         };
         let response = self.write_offsets(now, &mut out, admitted, request);
         out.reply(token, GroupResponse::OffsetCommit(response));
-        let (producer_id, producer_epoch) = (*producer_id, *producer_epoch);
+        let producer_id = *producer_id;
+        let producer_epoch = *producer_epoch;
         out.entry = EntryKind::InTransaction { producer_id, producer_epoch };
         if !out.records.is_empty() {
             self.verifications.end(batch.producer_id);

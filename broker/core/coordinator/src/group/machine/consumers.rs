@@ -43,7 +43,8 @@ impl GroupMachine {
         token: Token,
         beat: &ConsumerHeartbeat,
     ) -> Result<(), ApiError> {
-        let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
+        let group_id = &beat.request.group_id;
+        let member_epoch = beat.request.member_epoch;
         if member_epoch >= JOIN_EPOCH {
             let has_upgraded = member_epoch == JOIN_EPOCH && self.upgrade(now, out, beat)?;
             let handle = |ctx: &mut Context<'_>, group: &mut _| {

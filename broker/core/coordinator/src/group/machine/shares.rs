@@ -40,7 +40,8 @@ impl GroupMachine {
         token: Token,
         beat: &ShareHeartbeat,
     ) -> Result<(), ApiError> {
-        let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
+        let group_id = &beat.request.group_id;
+        let member_epoch = beat.request.member_epoch;
         // As in Kafka, a share group never replaces another group, even an empty one.
         if self.groups.get(group_id).is_some_and(|group| !matches!(group, Group::Share(_))) {
             let message = format!("Group {group_id} is not a share group.");

@@ -21,7 +21,8 @@ impl GroupMachine {
         token: Token,
         beat: &StreamsHeartbeat,
     ) {
-        let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
+        let group_id = &beat.request.group_id;
+        let member_epoch = beat.request.member_epoch;
         let result = self.with_heartbeat_group(now, out, (group_id, member_epoch), |ctx, group| {
             if member_epoch >= JOIN_EPOCH {
                 return heartbeat(ctx, group, token, beat);

@@ -90,7 +90,8 @@ fn commit(
         topics: vec![topic],
         ..Default::default()
     };
-    let (producer_id, version) = (7, 3);
+    let producer_id = 7;
+    let version = 3;
     let commit = TxnCommit { producer_id, producer_epoch, version, verification, request };
     let mut outcome = machine.handle(NOW, Event::TxnOffsetCommit(Token(1), commit));
     match outcome.replies.remove(0).1 {

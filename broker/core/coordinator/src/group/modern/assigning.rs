@@ -202,7 +202,8 @@ fn reconcile<P: Protocol>(
 ) -> Option<bool> {
     let member = group.members.get(member_id)?;
     let is_free = |resource: &P::Resource, part| P::is_free(group, member_id, resource, part);
-    let (epoch, mut target) = (group.epochs.assignment, group.target(member_id));
+    let epoch = group.epochs.assignment;
+    let mut target = group.target(member_id);
     if group.epochs.lacks_assignment() {
         // The next assignment may be delayed, but an unsubscription takes effect at once.
         Arc::make_mut(&mut target)

@@ -66,7 +66,8 @@ pub(crate) fn identify<P: Protocol>(
     group: &ModernGroup<P>,
     sender: &HeartbeatSender<'_, P>,
 ) -> Result<SenderKind, ApiError> {
-    let (member_id, joins) = (sender.member_id, sender.member_epoch == JOIN_EPOCH);
+    let member_id = sender.member_id;
+    let joins = sender.member_epoch == JOIN_EPOCH;
     if let Some(instance_id) = sender.instance_id {
         match group.static_members.get(instance_id) {
             Some(owner) if owner == member_id => {}

@@ -160,7 +160,8 @@ fn split<K: Ord + Clone>(
     held: &PartitionEpochs<K>,
     is_wanted: impl Fn(&K, i32) -> bool,
 ) -> (PartitionEpochs<K>, PartitionEpochs<K>) {
-    let (mut wanted, mut rest) = (PartitionEpochs::new(), PartitionEpochs::new());
+    let mut wanted = PartitionEpochs::new();
+    let mut rest = PartitionEpochs::new();
     for (key, parts) in held {
         for (part, epoch) in parts {
             let side = if is_wanted(key, *part) { &mut wanted } else { &mut rest };

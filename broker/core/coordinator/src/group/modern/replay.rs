@@ -83,7 +83,8 @@ impl<P: Protocol> ModernGroup<P> {
         if new.is_none() && !self.members.contains_key(member_id) {
             return;
         }
-        let (member_id, new) = (owned_str(member_id), new.unwrap_or_default());
+        let member_id = owned_str(member_id);
+        let new = new.unwrap_or_default();
         let before =
             self.members.get_mut(&member_id).map(|member| std::mem::take(&mut member.assignment));
         let before = before.unwrap_or_default();

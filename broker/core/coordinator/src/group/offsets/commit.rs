@@ -69,8 +69,8 @@ pub(crate) fn admit_transactional(
     version: i16,
     request: &Request,
 ) -> Result<(), ErrorCode> {
-    let (generation, instance_id) =
-        (request.generation_id_or_member_epoch, &request.group_instance_id);
+    let generation = request.generation_id_or_member_epoch;
+    let instance_id = &request.group_instance_id;
     let Some(group) = group else {
         return match generation {
             ..0 => Ok(()),

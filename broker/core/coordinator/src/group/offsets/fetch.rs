@@ -43,7 +43,8 @@ pub(crate) fn fetch(all: &Offsets, request: &OffsetFetch) -> OffsetFetchResponse
 }
 
 pub(crate) fn error_response(group_id: &StrBytes, error: ErrorCode) -> OffsetFetchResponseGroup {
-    let (group_id, error_code) = (group_id.clone(), error.into());
+    let group_id = group_id.clone();
+    let error_code = error.into();
     OffsetFetchResponseGroup { group_id, error_code, ..Default::default() }
 }
 

@@ -62,7 +62,8 @@ impl<'a> ConsumedTopics<'a> {
     /// does not consume the whole topic, because it would then have lag that it never consumes.
     pub(crate) fn first_new_partition(&self, name: &StrBytes) -> Option<i32> {
         let stored = self.offsets.partition_count(self.group_id, name)?;
-        let (group, topic_id) = (self.group?, self.current(name).topic_id);
+        let group = self.group?;
+        let topic_id = self.current(name).topic_id;
         let is_subscribed = self.subscribed.contains(name);
         if stored.topic_id != topic_id {
             // The topic was created after the subscription. A mirror topic nevertheless has older records.
@@ -112,7 +113,8 @@ impl<'a> ConsumedTopics<'a> {
     /// previous count remains valid.
     pub(crate) fn update(&self, ctx: &mut Context<'_>, name: &StrBytes, deleted: Option<i32>) {
         let stored = self.offsets.partition_count(self.group_id, name);
-        let (current, is_subscribed) = (self.current(name), self.subscribed.contains(name));
+        let current = self.current(name);
+        let is_subscribed = self.subscribed.contains(name);
         let is_enabled = ctx.config.commits_new_partitions;
         let is_joining = self.group.is_some_and(Group::is_joining);
         if is_enabled && !is_subscribed && stored.is_some() && is_joining {
@@ -135,7 +137,9 @@ impl<'a> ConsumedTopics<'a> {
         if kept.is_some_and(|kept| kept.count >= current.count) {
             return;
         }
-        let (mut records, mut growth, mut is_complete) = (Vec::new(), Size::ZERO, true);
+        let mut records = Vec::new();
+        let mut growth = Size::ZERO;
+        let mut is_complete = true;
         // With the old count, the deleted offset would return as an initial offset.
         let forgets = !is_subscribed && kept.is_some_and(|kept| deleted >= Some(kept.count));
         match self.first_new_partition(name) {

@@ -46,7 +46,8 @@ impl ProducerCache {
 
     /// Validates and records a transaction marker.
     pub(crate) fn admit_end(&mut self, end: &EndTransaction) -> Result<(), ErrorCode> {
-        let (producer, coordinator) = (end.producer_epoch, end.marker.coordinator_epoch);
+        let producer = end.producer_epoch;
+        let coordinator = end.marker.coordinator_epoch;
         let cached = self.get(end.producer_id);
         // With KIP-890 each transaction has its own epoch, so a late duplicate marker must not end the next
         // transaction.

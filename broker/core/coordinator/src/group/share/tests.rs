@@ -90,7 +90,8 @@ impl Coordinator {
                 }
                 spec => spec.run(|_, _| true),
             };
-            let (group_id, epoch) = (task.group_id, task.epoch);
+            let group_id = task.group_id;
+            let epoch = task.epoch;
             let event = Event::TaskDone { group_id, epoch, result: Some(result) };
             let out = self.machine.handle(self.now(), event);
             self.apply(out);
@@ -154,7 +155,8 @@ fn first_response_has_assignment() {
     let second = coordinator.heartbeat("b", 0);
     assert!(second.member_epoch > first.member_epoch);
     let after = coordinator.heartbeat("a", first.member_epoch);
-    let (of_a, of_b) = (partitions(&after).unwrap(), partitions(&second).unwrap());
+    let of_a = partitions(&after).unwrap();
+    let of_b = partitions(&second).unwrap();
     assert_eq!((of_a.len(), of_b.len()), (1, 1), "two members and two partitions");
     // A lost response is resent.
     assert_eq!(partitions(&coordinator.heartbeat("a", first.member_epoch)), Some(of_a));

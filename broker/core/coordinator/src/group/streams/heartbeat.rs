@@ -116,7 +116,8 @@ pub(crate) fn leave(
     beat: &StreamsHeartbeat,
 ) -> Result<StreamsResponse, ApiError> {
     leaving::leave(ctx, group, &beat.sender())?;
-    let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
+    let member_id = beat.request.member_id.clone();
+    let member_epoch = beat.request.member_epoch;
     if beat.request.shutdown_application {
         group.live.specific.shutdown = Some(owned_str(&member_id));
     }

@@ -81,7 +81,8 @@ impl Records for Streams {
         member_id: &StrBytes,
         assignment: &CurrentAssignment<TaskKey>,
     ) -> GroupRecord {
-        let (assigned, revoking) = (&assignment.assigned, &assignment.revoking);
+        let assigned = &assignment.assigned;
+        let revoking = &assignment.revoking;
         let value = StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: assignment.epochs.current,
             previous_member_epoch: assignment.epochs.previous,

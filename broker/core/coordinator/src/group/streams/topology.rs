@@ -166,7 +166,8 @@ fn copartition(
     let unknown =
         || TopologyError::Invalid("A copartition group refers to a nonexistent topic.".into());
     let position = |index: &i16| usize::try_from(*index).map_err(|_| unknown());
-    let (mut external, mut internal) = (BTreeMap::new(), BTreeMap::new());
+    let mut external = BTreeMap::new();
+    let mut internal = BTreeMap::new();
     for index in &group.source_topics {
         let topic = part.source_topics.get(position(index)?).ok_or_else(unknown)?;
         external.insert(topic, partitions_of(topic).unwrap_or(0));

@@ -15,7 +15,8 @@ const ACCEPTED: (RecordState, i16) = (RecordState::Acknowledged, 1);
 
 /// Encodes batches that are sorted and do not overlap. Returns `None` if an offset is too large for the encoding.
 pub(super) fn pack(batches: &[StateBatch]) -> Option<Vec<u8>> {
-    let (mut out, mut next) = (Vec::with_capacity(2 * batches.len()), 0);
+    let mut out = Vec::with_capacity(2 * batches.len());
+    let mut next = 0;
     for batch in batches {
         let has_state = (batch.state, batch.deliveries) != ACCEPTED;
         write_varlong(&mut out, batch.first.checked_sub(next)?);
@@ -32,7 +33,8 @@ pub(super) fn pack(batches: &[StateBatch]) -> Option<Vec<u8>> {
 
 /// Decodes the result of [`pack`]. Returns `None` if it is malformed.
 pub(super) fn unpack(mut input: &[u8]) -> Option<Vec<StateBatch>> {
-    let (mut batches, mut next) = (Vec::new(), 0_i64);
+    let mut batches = Vec::new();
+    let mut next = 0_i64;
     while !input.is_empty() {
         let first = next.checked_add(read_varlong(&mut input).ok()?)?;
         let doubled = read_varlong(&mut input).ok().filter(|doubled| *doubled >= 2)?;

@@ -111,7 +111,9 @@ impl ShareSnapshot {
 impl MachineRecord for ShareStateRecord {
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let ShareKey { group, topic_id, partition } = &self.key;
-        let (group_id, topic_id, partition) = (group.clone(), *topic_id, *partition);
+        let group_id = group.clone();
+        let topic_id = *topic_id;
+        let partition = *partition;
         let key = Key::ShareSnapshot(ShareSnapshotKey { group_id, topic_id, partition });
         let value = match &self.change {
             StateChange::Snapshot(snapshot) => Some(value_of(snapshot).encode(VALUE_VERSION)?),

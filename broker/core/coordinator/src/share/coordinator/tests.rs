@@ -298,7 +298,8 @@ fn the_packed_encoding_is_stable() {
 async fn only_summaries_are_served_under_min_isr() {
     let config =
         ShareCoordinatorConfig { topic_partitions: 50, ..(*Fixture::new().machine.config).clone() };
-    let (log, key) = (Arc::new(MemoryLog::default()), key());
+    let log = Arc::new(MemoryLog::default());
+    let key = key();
     let coordinator = ShareCoordinator::new(config, log.clone(), Arc::new(|| NOW));
     coordinator.update_metadata(&with_topic());
     coordinator.elected(crate::runtime::partition_for(&key.coordinator_id(), 50), 0);

@@ -49,7 +49,8 @@ impl Member {
     /// Fetches, and processes the responses in varying order. `work` returns the duration of that many records.
     /// Returns the records of the last round.
     fn run(&mut self, rounds: usize, mut work: impl FnMut(i64) -> i64) -> i64 {
-        let (mut rng, mut last) = (SeededRng::new(1), 0);
+        let mut rng = SeededRng::new(1);
+        let mut last = 0;
         for _ in 0..rounds {
             let mut responses: Vec<_> = self.fetch().into_iter().enumerate().collect();
             responses.rotate_left(rng.below(self.leaders.len() as u64) as usize);
@@ -86,7 +87,8 @@ fn slow_members_finish_their_records_before_the_locks_expire() {
 fn random_durations_expire_no_lock() {
     for leaders in [1, 3] {
         for work_ms_max in [100, 1_000, 10_000] {
-            let (mut member, mut rng) = (Member::new(DEFAULTS, leaders), SeededRng::new(2));
+            let mut member = Member::new(DEFAULTS, leaders);
+            let mut rng = SeededRng::new(2);
             member.run(2_000, |records| (0..records).map(|_| rng.below(work_ms_max) as i64).sum());
             assert_eq!(member.expired, 0, "{leaders} leaders, up to {work_ms_max} ms");
         }
@@ -144,7 +146,8 @@ fn a_lost_acknowledgement_does_not_end_the_measurements() {
 
 #[test]
 fn a_measurement_waits_for_every_partition() {
-    let (mut pace, other) = (Pace::default(), (Uuid::ONE, 1));
+    let mut pace = Pace::default();
+    let other = (Uuid::ONE, 1);
     let accept = |first, last| [Ack { first, last, kind: AckType::Accept }];
     pace.acquired(0, 30_000, 20, [(PARTITION, 9), (other, 19)].into_iter());
     pace.acknowledged(100, PARTITION, &accept(0, 19));

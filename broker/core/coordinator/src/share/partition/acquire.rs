@@ -268,8 +268,8 @@ impl SharePartition {
             self.throttle(now_ms, acquisition, &range);
             let Some(last) = self.last_to_acquire(acquisition, &range, batch) else { break };
             let deliveries = range.value.deliveries.saturating_add(1);
-            let (member, until_ms) =
-                (Arc::clone(&acquisition.request.member), acquisition.until_ms);
+            let member = Arc::clone(&acquisition.request.member);
+            let until_ms = acquisition.until_ms;
             let state = DeliveryState::Acquired(AcquisitionLock { member, until_ms });
             self.records.set(range.first, last, InFlightState { deliveries, state, ..range.value });
             if range.value.batch.is_none() {

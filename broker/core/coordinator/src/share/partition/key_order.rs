@@ -250,7 +250,8 @@ impl SharePartition {
     /// The member therefore gets only its share of the ready records, and fewer if one of them has a long queue.
     pub fn select(&self, now_ms: i64, request: &AcquireRequest) -> Vec<i64> {
         let Some(order) = self.order.as_deref() else { return Vec::new() };
-        let (queues, members) = (&order.queues, order.members.len().max(1));
+        let queues = &order.queues;
+        let members = order.members.len().max(1);
         // A client that prefetches would process a record of a hot key only after the records that it holds.
         let held = self.held_by(&request.member);
         if members > 1 && held.is_some_and(|(_, offset)| order.is_hot(offset)) {

@@ -235,7 +235,8 @@ fn offsets_without_records_are_skipped() {
 
 #[test]
 fn transactions_after_slow_record_form_one_range() {
-    let (mut partition, mut persisted) = (with_ten(CONFIG), PersistedState::default());
+    let mut partition = with_ten(CONFIG);
+    let mut persisted = PersistedState::default();
     for at in (10..100).step_by(2) {
         partition.acquire(0, &request_of("b", 10), at, &[records(at, at), markers(at + 1, at + 1)]);
         partition.acknowledge(0, "b", &ack(at, at, AckType::Accept)).unwrap();
@@ -333,7 +334,8 @@ fn a_write_merges_adjacent_records_with_the_same_state() {
 #[test]
 fn an_acknowledgement_adds_a_range_for_each_end_inside_a_range() {
     for (first, last, added) in [(0, 9, 0), (0, 8, 1), (1, 9, 1), (4, 4, 2)] {
-        let (mut partition, acks) = (with_ten(CONFIG), ack(first, last, AckType::Accept));
+        let mut partition = with_ten(CONFIG);
+        let acks = ack(first, last, AckType::Accept);
         assert_eq!(partition.ranges_added_by(&acks), added);
         partition.acknowledge(0, "a", &acks).unwrap();
         assert_eq!(partition.range_count(), 1 + added);

@@ -66,7 +66,8 @@ impl TransactionMachine {
         if action == EndAction::AbortEmpty {
             next.version = end.version;
             next.state = TransactionState::Complete(Decision::Abort);
-            (next.started_ms, next.updated_ms) = (now.wall_ms, now.wall_ms);
+            next.started_ms = now.wall_ms;
+            next.updated_ms = now.wall_ms;
         }
         out.reply(token, TxnResponse::Producer(Ok(next.producer)));
         if self.transactions.get(&id).as_deref() != Some(&next) {

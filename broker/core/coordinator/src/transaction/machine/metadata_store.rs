@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn id_is_stored_once_in_every_state() {
-        let (mut store, id) = (TransactionStore::default(), StrBytes::from("id-ä"));
+        let mut store = TransactionStore::default();
+        let id = StrBytes::from("id-ä");
         let mut transaction = Transaction::new(7, 60_000, 1_000);
         for state in [
             TransactionState::Empty,

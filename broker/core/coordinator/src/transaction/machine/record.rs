@@ -69,7 +69,8 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
     });
     // Kafka writes null partitions in the Empty state.
     let has_none = transaction.state == TransactionState::Empty;
-    let (producer, next) = (transaction.reported_producer(), transaction.producer);
+    let producer = transaction.reported_producer();
+    let next = transaction.producer;
     let mut value = TransactionLogValue {
         producer_id: producer.id,
         previous_producer_id: transaction.previous.id,

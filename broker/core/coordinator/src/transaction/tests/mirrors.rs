@@ -40,7 +40,8 @@ fn image(index: u64, state: MirrorState) -> Arc<MetadataImage> {
 /// The topic would reject the marker, so the transaction could never complete.
 #[tokio::test]
 async fn a_topic_that_is_read_only_in_the_newest_image_joins_no_transaction() {
-    let (log, clock) = (Arc::new(MemoryLog::default()), Arc::new(|| Now::exact(0, 0)));
+    let log = Arc::new(MemoryLog::default());
+    let clock = Arc::new(|| Now::exact(0, 0));
     let coordinator = TransactionCoordinator::new((*config()).clone(), log, clock);
     coordinator.elected(partition_for(ID, config().topic_partitions), 0);
     let init = InitProducer {

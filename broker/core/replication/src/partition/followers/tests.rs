@@ -57,7 +57,8 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
 #[tokio::test]
 async fn a_rejected_proposal_makes_the_sessions_read_the_partition_again() {
     let logs = open_logs();
-    let (partition, changes) = (lead(&logs), Arc::default());
+    let partition = lead(&logs);
+    let changes = Arc::default();
     partition.purgatory().watch(&changes, 7, crate::purgatory::OffsetKind::LogEnd);
     partition.on_proposal_result(0, ProposalResult::Rejected);
     assert_eq!(changes.take(), [7]);
@@ -243,7 +244,8 @@ async fn metadata_that_violates_an_invariant_fails_the_log() {
 async fn a_rejected_append_makes_the_idle_leader_of_a_failed_log_resign() {
     let logs = open_logs();
     let partition = lead(&logs);
-    let (log, session) = (partition.log().unwrap(), LastFetch::default());
+    let log = partition.log().unwrap();
+    let session = LastFetch::default();
     let run_checks = || {
         let is_scheduled = !partition.shared.isr_checks.take().is_empty();
         partition.check_isr();

@@ -93,7 +93,8 @@ async fn consumers_read_up_to_the_high_watermark_or_the_last_stable_offset() {
 #[tokio::test(start_paused = true)]
 async fn a_delayed_fetch_is_woken_by_a_commit_a_download_and_a_new_leader() {
     let logs = open_logs();
-    let (partition, waiter) = (lead(&logs), Arc::default());
+    let partition = lead(&logs);
+    let waiter = Arc::default();
     partition.register(&waiter);
     assert!(!take_notification(&waiter));
     commit_records(partition.log().unwrap(), 1);

@@ -76,7 +76,8 @@ async fn a_leader_sends_its_local_start_only_to_a_follower_that_fetches_below_it
 #[tokio::test(start_paused = true)]
 async fn a_fetch_that_raises_the_low_watermark_wakes_delayed_requests() {
     let logs = open_logs();
-    let (partition, waiter) = (lead_without_first_record(&logs), Arc::default());
+    let partition = lead_without_first_record(&logs);
+    let waiter = Arc::default();
     serve(&partition, fetch_of(1, 0..3));
     partition.register(&waiter);
     for (start, is_woken) in [(0, false), (1, true), (1, false)] {

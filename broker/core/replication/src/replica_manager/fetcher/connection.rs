@@ -61,7 +61,9 @@ impl LeaderConnection {
 
     /// Returns whether the leader still has the address of this connection.
     pub(super) fn is_current(&self, node: &NodeContext) -> bool {
-        let (config, image, address) = (node.config(), node.image(), self.client.address());
+        let config = node.config();
+        let image = node.image();
+        let address = self.client.address();
         let broker = image.brokers.get(self.leader);
         let endpoint = broker.and_then(|broker| broker.endpoint(&config.listeners.inter_broker));
         endpoint.is_some_and(|it| it.host == address.host && it.port == address.port)
@@ -83,8 +85,8 @@ impl LeaderConnection {
         let reauth_ms = self.client.time_to_reauth().as_micros().div_ceil(1_000);
         request.max_wait_ms = request.max_wait_ms.min(i32::try_from(reauth_ms).unwrap_or(i32::MAX));
         let response = Box::pin(self.client.try_send(FETCH_VERSION, &request)?.response());
-        let (broker_epoch, check_at) =
-            (self.broker_epoch(node), Instant::now() + LEADER_CHECK_INTERVAL);
+        let broker_epoch = self.broker_epoch(node);
+        let check_at = Instant::now() + LEADER_CHECK_INTERVAL;
         self.in_flight.push_back(PendingFetch { response, broker_epoch, check_at });
         Ok(())
     }
@@ -93,7 +95,8 @@ impl LeaderConnection {
     pub(super) async fn receive(&mut self, node: &NodeContext) -> Result<Response, FetchFailure> {
         loop {
             let Some(oldest) = self.in_flight.front() else { return std::future::pending().await };
-            let (broker_epoch, check_at) = (oldest.broker_epoch, oldest.check_at);
+            let broker_epoch = oldest.broker_epoch;
+            let check_at = oldest.check_at;
             match timeout_at(check_at, poll_fn(|cx| self.poll_receive(cx))).await {
                 Ok(result) => return result,
                 Err(_) if self.broker_epoch(node) != broker_epoch => {
@@ -137,13 +140,15 @@ impl fmt::Debug for PendingFetch {
 }
 
 fn address_of(node: &NodeContext, leader: BrokerId) -> Option<Address> {
-    let (config, image) = (node.config(), node.image());
+    let config = node.config();
+    let image = node.image();
     let endpoint = image.brokers.get(leader)?.endpoint(&config.listeners.inter_broker)?;
     Some(Address { host: endpoint.host.clone(), port: endpoint.port })
 }
 
 pub(super) fn client_config(broker: &BrokerConfig, security: Security) -> ClientConfig {
-    let (config, node_id) = (&broker.replication, broker.node_id);
+    let config = &broker.replication;
+    let node_id = broker.node_id;
     let wait_ms = u64::try_from(config.replica_fetch_wait_max_ms).unwrap_or(0);
     let request_timeout =
         Duration::from_millis(wait_ms.saturating_add(config.replica_socket_timeout_ms));

@@ -86,7 +86,8 @@ pub(crate) fn follow(
     };
     let leader =
         LeaderLog { epoch, start: response.log_start_offset, tags: LeaderTags::decode(data) };
-    let (start, end) = (log.local_log_start_offset(), log.log_end_offset());
+    let start = log.local_log_start_offset();
+    let end = log.log_end_offset();
     let verified_end =
         if partition.replication().is_electable_here { end } else { log.high_watermark() };
     let own = LocalOffsets { start, end, verified_end };
@@ -113,7 +114,8 @@ pub(crate) fn follow(
             restart(log, &leader, to, "compaction may have applied the removed records")
         }
         FollowerAction::Truncate { to } => {
-            let (end, committed) = (own.end.0, log.high_watermark().0);
+            let end = own.end.0;
+            let committed = log.high_watermark().0;
             tracing::info!(
                 partition = %partition.topic_partition(), epoch = epoch.0, end, committed,
                 "Truncating to offset {to}, where the log diverges from the leader's"
@@ -161,7 +163,8 @@ fn check_tombstones(
         // Until the metadata arrives, local compaction could remove the tombstone of an uploaded record.
         return Some(Followup::Backoff(RETRY_BACKOFF));
     }
-    let (removal_offset, epoch) = (leader.tags.removal_offset?, leader.epoch);
+    let removal_offset = leader.tags.removal_offset?;
+    let epoch = leader.epoch;
     if partition.progress().is_copy_of(epoch) && log.removal_offset() >= removal_offset {
         // All local records are from this leader, which has removed no tombstone since the first of them.
         return None;
@@ -216,7 +219,8 @@ fn append_from_leader(
 /// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
 /// committed records from `lost_from` on.
 fn restart(log: &Arc<Log>, leader: &LeaderLog, lost_from: Offset, cause: &str) -> Followup {
-    let (offset, epoch) = (leader.start.unwrap_or_default(), leader.epoch);
+    let offset = leader.start.unwrap_or_default();
+    let epoch = leader.epoch;
     tracing::warn!(
         partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
         "Truncating the log fully and starting at offset {offset}: {cause}"

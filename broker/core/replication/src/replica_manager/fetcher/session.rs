@@ -144,7 +144,8 @@ mod tests {
     /// Otherwise the leader would keep responding immediately with an error for the removed partition.
     #[test]
     fn unsent_removal_starts_a_new_session() {
-        let (old, new) = ((Uuid::from_bytes([1; 16]), 0), (Uuid::from_bytes([2; 16]), 0));
+        let old = (Uuid::from_bytes([1; 16]), 0);
+        let new = (Uuid::from_bytes([2; 16]), 0);
         let mut session = FetchSessionHandler::default();
         session.touch(old);
         assert!(session.next_request(|_| Some(POSITION.encode())).is_some());

@@ -83,7 +83,8 @@ impl FetchStream {
     /// Records that a response has moved the log to `end`. The leader continues at `next_offset`, if anywhere.
     pub(super) fn advance(&mut self, end: Offset, next_offset: Option<Offset>) {
         if let Some(stream) = &mut self.0 {
-            (stream.end.1, stream.has_ended) = (end, next_offset != Some(end));
+            stream.end.1 = end;
+            stream.has_ended = next_offset != Some(end);
         }
     }
 

@@ -67,7 +67,8 @@ impl ReplicaFetcher {
         source: FetcherId,
         inbox: Arc<Inbox>,
     ) -> Self {
-        let (session, followed) = (FetchSessionHandler::default(), HashMap::new());
+        let session = FetchSessionHandler::default();
+        let followed = HashMap::new();
         let mut fetcher = Self {
             node,
             replicas,
@@ -103,7 +104,8 @@ impl ReplicaFetcher {
                 continue;
             }
             if let Err(error) = self.exchange().await {
-                let (fetchers, source) = (self.replicas.fetchers(), self.source);
+                let fetchers = self.replicas.fetchers();
+                let source = self.source;
                 tracing::debug!(leader = source.leader.0, %error, "Fetch failed");
                 fetchers.suspected_leaders().suspect(source.leader, &self.node.image());
                 // The leader may have lost the session, and may no longer lead these partitions.
@@ -153,7 +155,8 @@ impl ReplicaFetcher {
             tracing::debug!(source = ?self.source, ?code, "Resetting the fetch session");
             return self.reset_session();
         }
-        (self.failures, self.is_sessionless) = (0, response.session_id == 0);
+        self.failures = 0;
+        self.is_sessionless = response.session_id == 0;
         self.session.on_response(response.session_id);
         self.window.on_response(response.responses.is_empty(), self.in_flight());
         self.process_response(response);
@@ -367,7 +370,8 @@ impl PartitionFetchState {
         replicas: &Arc<ReplicaManager>,
         ids: &mut StreamIds,
     ) -> Option<FetchPartition> {
-        let (mut position, log) = (position(&self.partition)?, self.partition.log()?);
+        let mut position = position(&self.partition)?;
+        let log = self.partition.log()?;
         let end = (position.leader_epoch, log.log_end_offset());
         let id = self.stream.id_for_fetch(position.offset, end, ids);
         if position.offset < end.1 && !self.await_fsync(replicas, Some(position.offset)) {
@@ -385,7 +389,8 @@ impl PartitionFetchState {
         if acknowledged >= log.log_end_offset() {
             return false;
         }
-        let (replicas, partition) = (Arc::downgrade(replicas), Arc::downgrade(&self.partition));
+        let replicas = Arc::downgrade(replicas);
+        let partition = Arc::downgrade(&self.partition);
         log.after_next_sync(move || {
             if let Some((replicas, partition)) = replicas.upgrade().zip(partition.upgrade()) {
                 replicas.fetchers().report_synced(&partition);

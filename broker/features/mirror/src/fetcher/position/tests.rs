@@ -67,7 +67,8 @@ fn only_compaction_may_change_the_last_batch() {
 
 #[test]
 fn the_epoch_is_checked_if_the_source_has_removed_the_last_batch() {
-    let (mut compacted, mut deleted) = (after_first_batch(), after_first_batch());
+    let mut compacted = after_first_batch();
+    let mut deleted = after_first_batch();
     assert_eq!(respond(&mut compacted, &[batch(20)], 30), Ok(None));
     deleted.out_of_range(Offset(10)..Offset(30), true).unwrap();
     assert_eq!([requested(&compacted), requested(&deleted)], [(10, 3); 2]);

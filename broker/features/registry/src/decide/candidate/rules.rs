@@ -16,7 +16,8 @@ impl Candidate<'_> {
     /// Returns the parsed schema if it may become a new version.
     pub(super) fn valid(&self) -> Result<&ParsedSchema> {
         let parsed = self.parsed.as_ref().map_err(Clone::clone)?;
-        let (store, subject) = (self.store, self.subject);
+        let store = self.store;
+        let subject = self.subject;
         for reference in &self.content.references {
             if store.referenced(subject::split(subject).0, reference)?.deleted {
                 fail!(

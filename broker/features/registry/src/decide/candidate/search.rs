@@ -121,7 +121,8 @@ impl<'a> Candidate<'a> {
 
     /// Serializers know only the schema, so absent metadata and rules match any.
     fn has_annotations_of(&self, version: &Version) -> bool {
-        let (ours, theirs) = (&self.annotations, version.annotations());
+        let ours = &self.annotations;
+        let theirs = version.annotations();
         let their_number = || theirs.number.unwrap_or_else(|| Annotations::number(version.version));
         let has_metadata = || {
             ours.metadata == theirs.metadata && ours.number.is_none_or(|it| it == their_number())

@@ -92,7 +92,8 @@ impl<'a> Comparison<'a> {
         if before == NUMBER && after == INTEGER {
             self.reject(None, "TYPE_NARROWED", "the reader allows only integers")?;
         }
-        let (olds, news) = (&writer.node().keywords, &reader.node().keywords);
+        let olds = &writer.node().keywords;
+        let news = &reader.node().keywords;
         self.report.work.spend(olds.len() + news.len())?;
         for new in news.iter().filter(|new| new.types & after != 0) {
             self.report.work.spend(new.weight + olds.len() / 8)?;
@@ -238,7 +239,8 @@ impl<'a> Comparison<'a> {
             }
         }
         for (name, id) in new.names.iter().zip(new.listed) {
-            let (after, known) = (self.child(reader, *id)?, old.property(name));
+            let after = self.child(reader, *id)?;
+            let known = old.property(name);
             let before = match known {
                 Some(id) => self.child(writer, id)?,
                 None => self.unlisted(&old, name)?,
@@ -288,7 +290,8 @@ impl<'a> Comparison<'a> {
     fn items(&mut self, writer: Shape<'a>, reader: Shape<'a>) -> Result<(), Undecided> {
         let [old, new] = [writer, reader].map(|it| Content::new(it, "items", "unevaluatedItems"));
         for index in 0..old.listed.len().max(new.listed.len()) {
-            let (before, after) = (old.listed.get(index), new.listed.get(index));
+            let before = old.listed.get(index);
+            let after = new.listed.get(index);
             let pair = (
                 self.child(writer, *before.unwrap_or(&old.rest))?,
                 self.child(reader, *after.unwrap_or(&new.rest))?,

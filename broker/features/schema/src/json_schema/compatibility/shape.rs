@@ -145,7 +145,8 @@ impl<'a> Shape<'a> {
 
 fn parts(node: &Node, work: &mut Work) -> Result<Vec<Form>, Undecided> {
     work.spend(1 + node.keywords.len())?;
-    let (mut declared, mut restricted) = (0, 0);
+    let mut declared = 0;
+    let mut restricted = 0;
     let mut parts = Vec::new();
     for (index, keyword) in node.keywords.iter().enumerate() {
         match keyword.rule {

@@ -92,7 +92,8 @@ impl Matcher<'_> {
                     self.looks.insert(key, ends);
                 }
                 self.work.spend(SEARCH_STEPS * positions.len())?;
-                let (ends, length) = (&self.looks[&key], self.text.len() as u32);
+                let ends = &self.looks[&key];
+                let length = self.text.len() as u32;
                 positions.retain(|it| {
                     let end = if self.is_backward == *is_ahead { *it } else { length - it };
                     ends.binary_search(&end).is_ok() != *is_negated
@@ -187,7 +188,8 @@ impl Class {
         if !self.ignores_case {
             return is_listed(character);
         }
-        let (lower, upper) = (character.to_lowercase(), character.to_uppercase());
+        let lower = character.to_lowercase();
+        let upper = character.to_uppercase();
         let others = lower.clone().filter(|_| lower.len() == 1);
         let mut cases = others.chain(upper.clone().filter(|_| upper.len() == 1)).chain([character]);
         if self.is_negated { cases.all(is_listed) } else { cases.any(is_listed) }

@@ -76,8 +76,10 @@ impl History {
     }
 
     async fn step(&mut self) {
-        let (node, now_ms) = (self.random.index(2), self.replicas.broker.tier.wall_ms());
-        let (replicas, random) = (&mut self.replicas, &mut self.random);
+        let node = self.random.index(2);
+        let now_ms = self.replicas.broker.tier.wall_ms();
+        let replicas = &mut self.replicas;
+        let random = &mut self.random;
         match random.index(100) {
             0..38 => self.write(),
             38..52 => {
@@ -143,7 +145,8 @@ impl History {
             replicas.advance(3_001).await;
         }
         replicas.assert_matches_model("at the end");
-        let (mut keys, mut producers) = (BTreeSet::new(), BTreeSet::new());
+        let mut keys = BTreeSet::new();
+        let mut producers = BTreeSet::new();
         for (offset, (key, value)) in replicas.consume(0) {
             assert!(value.is_some() && keys.insert(key), "the record at {offset} is obsolete");
         }

@@ -75,10 +75,12 @@ impl Replicas {
 
     /// Makes `node` the leader in a new epoch.
     pub(super) fn elect(&mut self, node: usize) {
-        (self.leader, self.epoch) = (node, LeaderEpoch(self.epoch.0 + 1));
+        self.leader = node;
+        self.epoch = LeaderEpoch(self.epoch.0 + 1);
         self.log(1 - node).become_follower(self.epoch);
         self.log(node).become_leader(self.epoch);
-        let (image, topic_id) = (self.broker.tier.image(), self.broker.key(0).0);
+        let image = self.broker.tier.image();
+        let topic_id = self.broker.key(0).0;
         let old = image.topics.by_id(&topic_id).unwrap().partition(0).unwrap();
         let replicas = vec![BrokerId(1), BrokerId(2)];
         let registration = PartitionRegistration {
@@ -97,8 +99,8 @@ impl Replicas {
 
     /// Elects the other replica after both have lost the records that are not in the bucket.
     pub(super) fn elect_uncleanly(&mut self) {
-        let (end_offset, epochs) =
-            (self.broker.pointer(0).end_offset, self.broker.manifest(0).epochs);
+        let end_offset = self.broker.pointer(0).end_offset;
+        let epochs = self.broker.manifest(0).epochs;
         for log in [self.log(0), self.log(1)] {
             log.become_follower(self.epoch);
             let epoch = self.epoch;
@@ -126,8 +128,10 @@ impl Replicas {
     }
 
     fn replicate(&self) {
-        let (leader, follower) = (self.log(self.leader), self.log(1 - self.leader));
-        let (from, end) = (follower.log_end_offset(), leader.log_end_offset());
+        let leader = self.log(self.leader);
+        let follower = self.log(1 - self.leader);
+        let from = follower.log_end_offset();
+        let end = leader.log_end_offset();
         if from < end {
             let bytes = leader.read(from, usize::MAX, end, true).unwrap().to_bytes().unwrap();
             follower.append_as_follower(&bytes, self.epoch, self.broker.tier.wall_ms()).unwrap();
@@ -143,7 +147,8 @@ impl Replicas {
         codec: Compression,
         records: Vec<Record>,
     ) {
-        let (log, now_ms) = (self.log(self.leader), self.broker.tier.wall_ms());
+        let log = self.log(self.leader);
+        let now_ms = self.broker.tier.wall_ms();
         let mut builder = BatchBuilder::new().compression(codec, None);
         if let Some(id) = producer {
             let sequence = self.sequences.entry(id).or_default();
@@ -171,7 +176,8 @@ impl Replicas {
 
     /// Appends the first record of an idempotent producer.
     pub(super) fn put_idempotent(&mut self, producer: i64, key: &str) {
-        let (log, now_ms) = (self.log(self.leader), self.broker.tier.wall_ms());
+        let log = self.log(self.leader);
+        let now_ms = self.broker.tier.wall_ms();
         let mut builder = BatchBuilder::new().producer(producer, 0, 0);
         builder.append(now_ms, Some(key.as_bytes()), Some(key.as_bytes()), &[]).unwrap();
         let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
@@ -191,7 +197,8 @@ impl Replicas {
             version: TransactionVersion(1),
             fence: None,
         };
-        let (log, now_ms) = (self.log(self.leader), self.broker.tier.wall_ms());
+        let log = self.log(self.leader);
+        let now_ms = self.broker.tier.wall_ms();
         log.append_end_transaction(&end, self.epoch, RequiredAcks::Leader, now_ms).unwrap();
         self.replicate();
     }
@@ -203,7 +210,8 @@ impl Replicas {
 
     /// Runs the local cleaner of one replica once.
     pub(super) fn compact_locally(&self, node: usize) {
-        let (tier, log) = (&self.tiers[node], self.log(node));
+        let tier = &self.tiers[node];
+        let log = self.log(node);
         log.set_view(storage::ReplicationView { are_replicas_in_sync: true, ..log.view() });
         log.flush().unwrap();
         let _no_dirty_range =
@@ -233,7 +241,8 @@ impl Replicas {
 
     /// Returns the verified batches and the aborted transactions of a remote segment.
     fn download(&self, segment: &RemoteSegment) -> (Bytes, Vec<AbortedTxn>) {
-        let (topic_id, store) = (self.broker.key(0).0, &self.broker.store);
+        let topic_id = self.broker.key(0).0;
+        let store = &self.broker.store;
         let part = |part| store.object(&segment.id.part_key(topic_id, 0, part)).unwrap();
         let bytes = Bytes::from((0..segment.part_count()).map(part).collect::<Vec<_>>().concat());
         let range =
@@ -256,7 +265,8 @@ impl Replicas {
     /// Returns the records that a `read_committed` consumer of `node` receives, with one fetch per segment.
     pub(super) fn consume(&self, node: usize) -> Vec<(Offset, Record)> {
         let log = self.log(node);
-        let (start, local) = (log.log_start_offset(), log.local_log_start_offset());
+        let start = log.log_start_offset();
+        let local = log.local_log_start_offset();
         let mut records = Vec::new();
         for segment in self.broker.manifest(0).segments.iter().filter(|_| start < local) {
             let (bytes, aborted) = self.download(segment);
@@ -277,7 +287,8 @@ impl Replicas {
     /// Asserts that a consumer of each replica receives only committed records, and ends with the model's state.
     pub(super) fn assert_matches_model(&self, context: &str) {
         for node in 0..2 {
-            let (log, consumed) = (self.log(node), self.consume(node));
+            let log = self.log(node);
+            let consumed = self.consume(node);
             assert!(consumed.is_sorted_by(|a, b| a.0 < b.0), "{context}: {consumed:?}");
             for (offset, record) in &consumed {
                 assert_eq!(self.committed.get(offset), Some(record), "{context}: offset {offset}");
@@ -304,9 +315,12 @@ fn filter_aborted(
     bytes: Bytes,
     mut ahead: Vec<AbortedTxn>,
 ) -> (Vec<(Offset, Record)>, Option<Offset>) {
-    let (mut records, mut aborted, mut end) = (Vec::new(), BTreeSet::new(), None);
+    let mut records = Vec::new();
+    let mut aborted = BTreeSet::new();
+    let mut end = None;
     for batch in split_batches(bytes).map(Result::unwrap) {
-        let (header, view) = (batch.header(), batch.view());
+        let header = batch.header();
+        let view = batch.view();
         view.verify_checksum().unwrap();
         end = Some(Offset(header.next_offset()));
         let started = ahead.extract_if(.., |txn| txn.first_offset.0 <= header.last_offset());

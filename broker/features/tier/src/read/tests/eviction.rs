@@ -43,7 +43,8 @@ async fn a_fast_reader_does_not_evict_the_read_ahead_of_a_slow_one() {
     let end =
         world.upload(0, &[300 * BATCHES], BATCH).max(world.upload(1, &[300 * BATCHES], BATCH));
     world.delay(LATENCY);
-    let (mut slow, mut fast) = (world.consumer([0]), world.consumer([1]));
+    let mut slow = world.consumer([0]);
+    let mut fast = world.consumer([1]);
     slow.read_to(end / 4).await;
     let mut polled = Instant::now();
     while fast.offsets[&1] < end {
@@ -77,7 +78,8 @@ async fn an_abandoned_consumer_blocks_others_for_a_bounded_time() {
 async fn unsent_responses_count_against_the_budget_until_they_are_revoked() {
     let mut world = World::new(64 * BLOCK);
     world.upload(0, &[100 * BATCHES], BATCH);
-    let (mut responses, started) = (Vec::new(), Instant::now());
+    let mut responses = Vec::new();
+    let started = Instant::now();
     while started.elapsed() < HELD_TIMEOUT {
         assert!(responses.len() <= 56, "the held blocks exceed the budget");
         responses.push(world.records(&fetch(0, (responses.len() * BATCHES) as i64)).await);
@@ -117,7 +119,8 @@ async fn batches_larger_than_the_cache_are_served_next_to_small_ones() {
     world.upload(0, &[3], 20 * BLOCK as usize);
     let end = world.upload(1, &[100 * BATCHES], BATCH);
     world.delay(LATENCY);
-    let (mut large, mut small) = (world.consumer([0]), world.consumer([1]));
+    let mut large = world.consumer([0]);
+    let mut small = world.consumer([1]);
     let both = async { tokio::join!(large.read_to(3), small.read_to(end)) };
     timeout(2 * UNREAD_TIMEOUT, both).await.unwrap();
     assert_eq!(world.reader.stats().downloaded_bytes, large.bytes + small.bytes);

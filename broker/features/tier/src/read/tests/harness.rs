@@ -192,7 +192,8 @@ impl Consumer<'_> {
     /// Sends one fetch, which waits until any partition has records.
     pub(super) async fn poll(&mut self) -> Result<Vec<RemoteRecords>, RemoteReadError> {
         poll_fn(|cx| {
-            let (mut response, mut held_bytes) = (Vec::new(), 0);
+            let mut response = Vec::new();
+            let mut held_bytes = 0;
             for (partition, offset) in &mut self.offsets {
                 let pointer = &self.world.pointers[partition];
                 if Offset(*offset) >= pointer.end_offset {

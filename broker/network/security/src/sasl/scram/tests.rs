@@ -100,7 +100,8 @@ fn unknown_user_fails_like_wrong_password() {
         assert_eq!(server.claimed_user(), Some(name));
         (server.step(&last, 0).unwrap_err().client_message, challenge.len())
     };
-    let (wrong, unknown) = (rejection("frieda", "Secret"), rejection("sixteen-letters!", "secret"));
+    let wrong = rejection("frieda", "Secret");
+    let unknown = rejection("sixteen-letters!", "secret");
     assert_eq!((wrong.clone(), wrong.0), (unknown, None));
 }
 

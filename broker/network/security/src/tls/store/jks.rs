@@ -32,8 +32,9 @@ pub(super) fn read(
         verify_slices_are_equal(&computed, checksum).map_err(|_| StoreError::WrongPassword)?;
     }
     let mut reader = content;
-    let (_magic, version, entries) =
-        (reader.try_get_u32()?, reader.try_get_u32()?, reader.try_get_u32()?);
+    let _magic = reader.try_get_u32()?;
+    let version = reader.try_get_u32()?;
+    let entries = reader.try_get_u32()?;
     let mut store = Store::default();
     for _ in 0..entries {
         let tag = reader.try_get_u32()?;

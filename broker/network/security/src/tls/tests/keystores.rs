@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn ber_keystore_is_read_and_its_mac_is_verified() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let der = ca.issue("broker").pkcs12("secret", EncryptionAlgorithm::PbeWithHmacSha256AndAes256);
     let open = |content: &[u8]| {
         let path = files.write("ber.p12", [&[0x30, 0x80][..], content, &[0, 0]].concat());
@@ -23,7 +24,9 @@ fn ber_keystore_is_read_and_its_mac_is_verified() {
 fn selects_keys_by_issuer_usage_validity_and_host() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
-    let (files, ca, other) = (Files::new(), TestCa::new("ca"), TestCa::new("other"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
+    let other = TestCa::new("other");
     let issue = |ca: &TestCa, name: &str, usage: ExtendedKeyUsagePurpose, year: i32| {
         let mut params = params(name);
         params.subject_alt_names = vec![SanType::DnsName(name.try_into().unwrap())];

@@ -23,14 +23,16 @@ fn crl(ca: &TestCa, serials: &[u64], year: i32) -> String {
 
 #[test]
 fn every_link_of_a_chain_needs_a_current_revocation_list() {
-    let (files, root) = (Files::new(), TestCa::new("root"));
+    let files = Files::new();
+    let root = TestCa::new("root");
     let numbered = |name: &str, serial: u64, is_ca: bool| {
         let mut params = params(name);
         params.serial_number = Some(serial.into());
         params.is_ca = if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::NoCa };
         params
     };
-    let (key, issuing) = (KeyPair::generate().unwrap(), numbered("issuing", 1, true));
+    let key = KeyPair::generate().unwrap();
+    let issuing = numbered("issuing", 1, true);
     let pem = issuing.signed_by(&key, &root.issuer).unwrap().pem();
     let ca = TestCa { issuer: Issuer::new(issuing, key), pem };
     let broker = files.stores("broker", &root.issue("broker"), &[&root.pem]);
@@ -63,7 +65,8 @@ fn every_link_of_a_chain_needs_a_current_revocation_list() {
 
 #[test]
 fn jvm_options_set_the_truststore_and_restrict_algorithms() {
-    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let files = Files::new();
+    let ca = TestCa::new("ca");
     let stores = files.stores("node", &ca.issue("node"), &[&ca.pem]);
     let truststore = files.write("jvm.pem", &ca.pem);
     let tls = |options: &str| {

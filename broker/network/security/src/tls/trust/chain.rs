@@ -82,7 +82,8 @@ pub(super) fn validate_legacy(
 ) -> Result<LegacyFeature, Option<Error>> {
     let candidates = intermediates.iter().take(INTERMEDIATES_MAX);
     let candidates: Vec<_> = candidates.filter_map(|der| rules::parse(der).ok()).collect();
-    let (mut link, mut feature) = (leaf, None);
+    let mut link = leaf;
+    let mut feature = None;
     for below in 0..=INTERMEDIATES_MAX {
         check_validity(link, now)?;
         feature = feature.or(LegacyFeature::of(link, peer, below == 0));
@@ -115,7 +116,8 @@ fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<()
     let seconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
     let unix_time = |time| UnixTime::since_unix_epoch(std::time::Duration::from_secs(time));
     let validity = certificate.validity();
-    let (from, to) = (seconds(validity.not_before), seconds(validity.not_after));
+    let from = seconds(validity.not_before);
+    let to = seconds(validity.not_after);
     let error = match now.as_secs() {
         time if time < from => {
             CertificateError::NotValidYetContext { time: now, not_before: unix_time(from) }
@@ -160,7 +162,8 @@ fn is_signed_with_webpki_algorithm(
     else {
         return false;
     };
-    let (message, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value);
+    let message = certificate.tbs_certificate.as_ref();
+    let signature = &certificate.signature_value;
     SIGNATURE_ALGORITHMS.all.iter().any(|algorithm| {
         algorithm.public_key_alg_id().as_ref() == key_id
             && algorithm.signature_alg_id().as_ref() == signature_id

@@ -54,7 +54,8 @@ impl RevocationLists {
 
     /// Returns whether any list names the certificate.
     pub(super) fn contains(&self, certificate: &X509Certificate<'_>) -> bool {
-        let (issuer, serial) = (certificate.issuer().as_raw(), certificate.serial.to_bytes_be());
+        let issuer = certificate.issuer().as_raw();
+        let serial = certificate.serial.to_bytes_be();
         self.0.iter().any(|list| list.issuer == issuer && list.serials.contains(&serial))
     }
 

@@ -63,7 +63,8 @@ pub(super) fn usable_intermediates<'a>(
     leaf: &X509Certificate<'_>,
     intermediates: &'a [CertificateDer<'_>],
 ) -> (Vec<CertificateDer<'a>>, Option<Error>) {
-    let (mut usable, mut reason) = (Vec::new(), None);
+    let mut usable = Vec::new();
+    let mut reason = None;
     // TLS sends each CA after the certificates that it issued.
     let mut issued: Vec<X509Certificate<'a>> = Vec::new();
     for der in intermediates {
@@ -262,7 +263,8 @@ fn permits_subject(constraints: &NameConstraints<'_>, certificate: &X509Certific
 /// Returns whether `subtree` is a DNS name that equals `host` or is one of its parent domains.
 fn contains_host(subtree: &GeneralSubtree<'_>, host: &str) -> bool {
     let GeneralName::DNSName(domain) = subtree.base else { return false };
-    let (host, domain) = (host.to_ascii_lowercase(), domain.to_ascii_lowercase());
+    let host = host.to_ascii_lowercase();
+    let domain = domain.to_ascii_lowercase();
     host.strip_suffix(&domain).is_some_and(|labels| {
         labels.is_empty() || labels.ends_with('.') || domain.is_empty() || domain.starts_with('.')
     })

@@ -26,7 +26,8 @@ pub(super) fn assign(
         let mut readers: Vec<&Subscriber> =
             subscribers.iter().filter(|member| member.topics.contains(topic)).collect();
         readers.order_by_key(|member| (member.instance.is_none(), &member.instance, &member.id));
-        let (quota, remainder) = (count / readers.len().max(1), count % readers.len().max(1));
+        let quota = count / readers.len().max(1);
+        let remainder = count % readers.len().max(1);
         let mut next = 0;
         for (index, reader) in readers.into_iter().enumerate() {
             let end = next + quota + usize::from(index < remainder);

@@ -178,7 +178,8 @@ impl File for MemFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let content = self.content.lock();
         let rest = content.live.get(position as usize..).unwrap_or_default();
-        let (start, mut len) = (position as usize, rest.len().min(buf.len()));
+        let start = position as usize;
+        let mut len = rest.len().min(buf.len());
         // Like Linux, return the bytes before a bad block, and fail only at the block itself.
         match &content.bad_block {
             Some(bad) if len > 0 && bad.contains(&start) => {
@@ -209,9 +210,11 @@ impl File for MemFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut content = self.content.lock();
-        let (len_before, len_after) = (content.live.len(), len as usize);
+        let len_before = content.live.len();
+        let len_after = len as usize;
         if len_before != len_after {
-            let (at, position) = (self.clock.next(), len_after);
+            let at = self.clock.next();
+            let position = len_after;
             let bytes = vec![0; len_before.saturating_sub(len_after)];
             content.change(FileChange { at, position, bytes, len_before, len_after });
         }

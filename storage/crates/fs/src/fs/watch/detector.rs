@@ -112,8 +112,10 @@ mod tests {
         calls: impl Fn(u32) -> Calls,
         probe_samples: impl Fn(u32) -> u32,
     ) -> Vec<(u32, MonitorAction)> {
-        let (mut detector, mut found) = (HangDetector::new(Duration::from_secs(6)), Vec::new());
-        let (mut probe_ends, mut is_hung) = (0, false);
+        let mut detector = HangDetector::new(Duration::from_secs(6));
+        let mut found = Vec::new();
+        let mut probe_ends = 0;
+        let mut is_hung = false;
         for now in 1..=300 {
             let sample = DiskSample { calls: calls(now), is_probing: now < probe_ends, is_hung };
             match detector.observe(sample) {

@@ -41,7 +41,8 @@ fn waiters_return_on_hang_and_jobs_run_before_resume() {
 
     let (thaw, frozen) = channel::<()>();
     let (done, order) = channel();
-    let (monitor, first) = (Arc::clone(&watch), done.clone());
+    let monitor = Arc::clone(&watch);
+    let first = done.clone();
     let stuck = move || {
         monitor.mark_hung();
         frozen.recv().unwrap();
@@ -61,7 +62,8 @@ fn waiters_return_on_hang_and_jobs_run_before_resume() {
 
 #[test]
 fn a_wait_for_the_mutex_ends_when_the_directory_hangs() {
-    let (watch, mutex) = (IoWatch::default(), IoMutex::new(()));
+    let watch = IoWatch::default();
+    let mutex = IoMutex::new(());
     let _held = mutex.lock_unless(|| watch.is_hung()).unwrap();
     thread::scope(|scope| {
         let waiter = scope.spawn(|| mutex.lock_unless(|| watch.is_hung()).is_none());

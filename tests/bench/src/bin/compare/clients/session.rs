@@ -89,7 +89,8 @@ impl Session {
         assert!(!entrants.is_empty(), "no scenario key matches the filter");
         let mut time_for_repeats = self.warm_up_limit(run) / 2;
         for load in suite.loads {
-            let (rounds, duration) = (run.options.rounds, run.options.client_duration);
+            let rounds = run.options.rounds;
+            let duration = run.options.client_duration;
             // The default of three rounds of 10 s becomes one of 65 s.
             let long = (1, duration * rounds as u32 * 65 / 30);
             let (rounds, duration) = if load.is_long { long } else { (rounds, duration) };
@@ -115,7 +116,8 @@ impl Session {
     }
 
     fn start_all(&mut self, run: &mut Run<'_>, library: Library, suite: &Suite) -> Vec<Entrant> {
-        let (mut entrants, mut time_for_clients) = (Vec::new(), run.options.warm_up / 2);
+        let mut entrants = Vec::new();
+        let mut time_for_clients = run.options.warm_up / 2;
         // Kafka comes first, because its startup and warm-up could starve the other nodes of CPU.
         for contestant in run.options.contestants().into_iter().rev() {
             let is_kafka = contestant == Contestant::Kafka;
@@ -181,10 +183,12 @@ impl Session {
         if let Some(kafka) = &self.kafka {
             return Rc::clone(kafka);
         }
-        let (contestant, variant) = (Contestant::Kafka, Untuned);
+        let contestant = Contestant::Kafka;
+        let variant = Untuned;
         let entrant =
             Entrant { contestant, variant, nodes: self.start(run, contestant, variant), library };
-        let (limit, duration) = (self.warm_up_limit(run), run.options.client_duration / 2);
+        let limit = self.warm_up_limit(run);
+        let duration = run.options.client_duration / 2;
         run.warm_up(&WARM_UP_LOADS.map(|load| load.key), limit, |index| {
             let pass = self.warm_up_pass(&entrant, &WARM_UP_LOADS[index], duration);
             (pass.cpu_micros, pass.compiler_share)
@@ -203,7 +207,8 @@ impl Session {
     ) {
         // Creating more partitions would take longer than the pass.
         let load = Load { partitions: load.partitions.min(100), records_per_second: None, ..*load };
-        let (started, duration) = (Instant::now(), run.options.client_duration / 5);
+        let started = Instant::now();
+        let duration = run.options.client_duration / 5;
         loop {
             let cores = self.warm_up_pass(entrant, &load, duration).client_compiler_cores;
             run.progress(&format!(
@@ -229,7 +234,8 @@ impl Session {
 
     /// Takes one measurement. Also returns the share of the JIT compilers in the brokers' CPU time.
     fn sample(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> (Samples, f64) {
-        let (directory, is_slow) = (self.directory(), matches!(entrant.variant, Slow | SlowFlush));
+        let directory = self.directory();
+        let is_slow = matches!(entrant.variant, Slow | SlowFlush);
         let (pass, writeback_seconds, writes) = self.with_topic(entrant, load, |session| {
             // The second file system holds the image of the cloud disk.
             write_back(&[directory.as_path(), std::env::temp_dir().as_path()]);
@@ -277,7 +283,8 @@ impl Session {
         work: impl FnOnce(&mut Self) -> T,
     ) -> T {
         self.topics += 1;
-        let (name, nodes) = (format!("load{}", self.topics), &entrant.nodes);
+        let name = format!("load{}", self.topics);
+        let nodes = &entrant.nodes;
         // One Kafka serves all variants, so the topic selects its fsyncs.
         let flushes = entrant.contestant == Contestant::Kafka
             && matches!(entrant.variant, Flush | SlowFlush | FsyncAll);
@@ -311,7 +318,8 @@ impl Session {
     }
 
     fn pass(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> Pass {
-        let (clients, nodes) = (self.clients(entrant.library), &entrant.nodes);
+        let clients = self.clients(entrant.library);
+        let nodes = &entrant.nodes;
         let before = compiler_cpu_seconds(clients.pid());
         for relay in &nodes.relays {
             relay.take_totals();
@@ -351,7 +359,8 @@ impl Session {
 impl Pass {
     fn rates_and_latencies(&self, load: &Load, variant: Variant) -> Samples {
         let Produced { records, seconds, p50_ms, p99_ms, end_to_end_ms } = self.produced;
-        let (rate, megabytes_per_record) = (records as f64 / seconds, VALUE_BYTES as f64 / 1e6);
+        let rate = records as f64 / seconds;
+        let megabytes_per_record = VALUE_BYTES as f64 / 1e6;
         let mut samples = vec![(MB_PER_SECOND, rate * megabytes_per_record), ("records/s", rate)];
         // Without a fixed rate, the latency is only the time in the producer's queue.
         if load.records_per_second.is_some() {
@@ -376,9 +385,13 @@ fn round_trip(nodes: &Deployment, records: u64) -> Option<f64> {
     if nodes.relays.is_empty() {
         return None;
     }
-    let (mut bytes, mut chunks, mut held) = (0, 0, Duration::ZERO);
+    let mut bytes = 0;
+    let mut chunks = 0;
+    let mut held = Duration::ZERO;
     for totals in nodes.relays.iter().map(Relay::take_totals) {
-        (bytes, chunks, held) = (bytes + totals.bytes, chunks + totals.chunks, held + totals.held);
+        bytes += totals.bytes;
+        chunks += totals.chunks;
+        held += totals.held;
     }
     assert!(bytes >= records * VALUE_BYTES as u64, "the replication bypassed the relays");
     Some(2.0 * held.as_secs_f64() / chunks as f64)

@@ -104,8 +104,8 @@ impl<'a> Merged<'a> {
     }
 
     fn cell(&self, load: &Load, ours: Side, theirs: Side, unit: &str) -> Option<String> {
-        let (dividend, divisor) =
-            (self.median(load, ours, unit)?, self.median(load, theirs, unit)?);
+        let dividend = self.median(load, ours, unit)?;
+        let divisor = self.median(load, theirs, unit)?;
         Some(if self.is_cold(load, theirs) {
             format!("{} / {NOT_WARM}", number(dividend))
         } else {

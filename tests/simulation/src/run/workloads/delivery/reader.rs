@@ -26,7 +26,8 @@ impl Reader {
 
     /// Returns the next committed records.
     pub(super) async fn poll(&mut self, broker: MachineId) -> Result<Vec<Fetched>, String> {
-        let (id, request) = (self.partition, consumer::request([(self.partition, self.position)]));
+        let id = self.partition;
+        let request = consumer::request([(self.partition, self.position)]);
         let response = self.client.call(broker, consumer::VERSION, &request).await?;
         succeeded("Fetch", response.error_code)?;
         let data = &response.responses[0].partitions[0];
@@ -40,7 +41,8 @@ impl Reader {
         let bytes = data.records.as_ref().and_then(|records| records.in_memory()).cloned();
         let mut fetched = Vec::new();
         for batch in split_batches(bytes.unwrap_or_default()).map_while(Result::ok) {
-            let (view, timestamp_ms) = (batch.view(), batch.header().max_timestamp);
+            let view = batch.view();
+            let timestamp_ms = batch.header().max_timestamp;
             for record in view.records().expect("the batch is not compressed") {
                 let record = record.expect("a broker returns valid records");
                 let id = identify(&record).filter(|id| visible.iter().any(|it| it.1 == *id));
@@ -54,7 +56,8 @@ impl Reader {
 
     /// Returns all committed records of a replica that has no open transaction.
     pub(super) async fn read_all(mut self, broker: MachineId) -> Result<Vec<Fetched>, String> {
-        let (id, mut records) = (self.partition, Vec::new());
+        let id = self.partition;
+        let mut records = Vec::new();
         self.position =
             consumer::list_offset(&mut self.client, broker, id, consumer::EARLIEST).await?;
         while self.position < self.high_watermark {

@@ -27,7 +27,8 @@ pub(super) async fn run(
     group: &Group,
     change: impl AsyncFn(&Group, &mut Coordinator) -> Result<(), ErrorCode>,
 ) {
-    let (world, mut coordinator) = (group.world, connect(group));
+    let world = group.world;
+    let mut coordinator = connect(group);
     let mut spare = Coordinator::new(world, &format!("spare-{}", group.id), "the administrator");
     while world.is_before(Phase::LastWrites) {
         _ = match fastrand::u8(..12) {
@@ -171,7 +172,8 @@ async fn delete_group(coordinator: &mut Coordinator) -> Result<(), ErrorCode> {
 
 /// Checks that a closing group becomes empty, and that its deletion removes it and its offsets.
 pub(super) async fn delete(group: &Group) {
-    let (id, mut coordinator) = (group.id, connect(group));
+    let id = group.id;
+    let mut coordinator = connect(group);
     let failed = |error: ErrorCode| format!("deleting the group {id} fails with {error}");
     eventually(async || {
         delete_group(&mut coordinator).await.map_err(failed)?;

@@ -150,7 +150,8 @@ impl Classic {
             return Err(ErrorCode::RebalanceInProgress);
         }
         self.assignment = decode_with_version(response.assignment).expect("it is valid").0;
-        (member.id, member.epoch) = (self.id.clone(), joined.generation_id);
+        member.id = self.id.clone();
+        member.epoch = joined.generation_id;
         count("classic assignments");
         Ok(())
     }

@@ -65,14 +65,16 @@ impl Protocol for Consumer {
         }
         let misbehaves = |rarity| group.world.is_before(Phase::Recovery) && one_in(rarity);
         if misbehaves(20) {
-            (self.subscription, self.is_reported) = (subscription(group), false);
+            self.subscription = subscription(group);
+            self.is_reported = false;
         }
         let details = if std::mem::take(&mut self.is_reported) {
             Request::default()
         } else {
             Request { topic_partitions: Some(self.owned.clone()), ..self.subscription.clone() }
         };
-        let (request, sent) = (heartbeat(member, details), kernel::now());
+        let request = heartbeat(member, details);
+        let sent = kernel::now();
         let response = member.coordinator.call(1, &request, |it| it.error_code).await?;
         member.epoch = response.member_epoch;
         match response.assignment.filter(|it| it.topic_partitions != self.owned) {

@@ -75,7 +75,8 @@ impl Member {
 
     /// Takes part in the group until the member leaves or crashes.
     pub(super) async fn run(mut self, mut protocol: impl Protocol) {
-        let (group, world) = (self.group, self.group.world);
+        let group = self.group;
+        let world = self.group.world;
         let misbehaves = |rarity| world.is_before(Phase::Recovery) && one_in(rarity);
         while !group.is_closing.get() && !misbehaves(15) {
             let epoch = self.epoch;
@@ -89,7 +90,8 @@ impl Member {
                         && self.coordinator.is_connected()
                         && let Some(stale) = protocol.send_stale(&mut self).await
                     {
-                        let (id, epoch) = (&self.id, self.epoch);
+                        let id = &self.id;
+                        let epoch = self.epoch;
                         group.verify(Err(format!("{id} can use epoch {stale} after {epoch}")));
                     }
                     let is_new = self.assign(partitions).await;
@@ -160,7 +162,9 @@ impl Member {
         if (self.epoch, &partitions) == (self.assignment.epoch, &self.assignment.partitions) {
             return false;
         }
-        let (member_id, epoch, received) = (self.id.clone(), self.epoch, kernel::now());
+        let member_id = self.id.clone();
+        let epoch = self.epoch;
+        let received = kernel::now();
         tracing::debug!("{member_id} is assigned {partitions:?} in epoch {epoch}");
         if self.assignment.partitions.iter().any(|index| !partitions.contains(index)) {
             self.commit(self.assignment.clone()).await;
@@ -178,7 +182,9 @@ impl Member {
         if self.assignment.partitions.is_empty() {
             return;
         }
-        let (group, partitions, sent) = (self.group, self.group.partitions(), kernel::now());
+        let group = self.group;
+        let partitions = self.group.partitions();
+        let sent = kernel::now();
         let topic = offset_fetch::OffsetFetchRequestTopics {
             name: topic_name(),
             partition_indexes: partitions.clone().collect(),

@@ -60,7 +60,8 @@ async fn pause() {
 impl Application {
     /// Runs one transaction, often with a plain commit before its offset or between its offset and its marker.
     async fn transact(&mut self) -> Result<(), String> {
-        let (group, commits) = (self.group, !one_in(4));
+        let group = self.group;
+        let commits = !one_in(4);
         self.producer.begin().await?;
         if one_in(2) {
             _ = self.commit().await;
@@ -102,7 +103,8 @@ impl Application {
 
     /// Checks the stable offset. Returns an error if it is unavailable, or if it may come from a former coordinator.
     async fn check(&mut self) -> Result<(), String> {
-        let (group, sent) = (self.group, kernel::now());
+        let group = self.group;
+        let sent = kernel::now();
         let failed = |error: ErrorCode| format!("checking {} fails with {error}", group.id);
         // A request for all offsets would omit a partition whose first offset is pending.
         let topic = OffsetFetchRequestTopics {

@@ -34,7 +34,8 @@ const LATEST: i64 = -1;
 const PROPAGATION_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn start(group: &'static Group) {
-    let (world, is_read_committed) = (group.world, one_in(2));
+    let world = group.world;
+    let is_read_committed = one_in(2);
     let isolation = if is_read_committed { "read_committed" } else { "read_uncommitted" };
     let is_key_ordered = one_in(2);
     let mut configs = vec![
@@ -67,7 +68,8 @@ pub(super) async fn start(group: &'static Group) {
 
 /// Takes part in the group until the member leaves or crashes.
 async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveries>) {
-    let (world, id) = (group.world, group.new_member_id());
+    let world = group.world;
+    let id = group.new_member_id();
     let misbehaves = |rarity| world.is_before(Phase::Recovery) && one_in(rarity);
     let heartbeat = |member_epoch: i32| Request {
         group_id: group.id.into(),
@@ -77,7 +79,8 @@ async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveri
         subscribed_topic_names: (member_epoch == JOIN).then(|| vec![topic_name()]),
     };
     let mut coordinator = Coordinator::new(world, group.id, &id);
-    let (mut epoch, mut assigned) = (JOIN, Vec::<i32>::new());
+    let mut epoch = JOIN;
+    let mut assigned = Vec::<i32>::new();
     let mut sessions = BTreeMap::<_, Session>::new();
     while !group.is_closing.get() && !misbehaves(15) {
         match coordinator.call(1, &heartbeat(epoch), |it| it.error_code).await {
@@ -92,7 +95,10 @@ async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveri
                 ErrorCode::UnknownMemberId
                 | ErrorCode::FencedMemberEpoch
                 | ErrorCode::GroupIdNotFound,
-            ) => (epoch, assigned) = (JOIN, Vec::new()),
+            ) => {
+                epoch = JOIN;
+                assigned = Vec::new();
+            }
             Err(error) if error.is_retriable() => backoff().await,
             Err(error) => group.verify(Err(format!("{id} receives the fatal error {error}"))),
         }
@@ -134,7 +140,8 @@ async fn is_blocked(
 }
 
 async fn supervise(group: &'static Group, deliveries: &RefCell<Deliveries>) {
-    let (world, mut coordinator) = (group.world, admin::connect(group));
+    let world = group.world;
+    let mut coordinator = admin::connect(group);
     admin::run(group, admin::change_share_offsets).await;
     world.wait_for(Phase::Audit).await;
     let mut client = Client::new(4_000);

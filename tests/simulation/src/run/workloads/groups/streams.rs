@@ -50,7 +50,8 @@ impl Protocol for Streams {
         self.endpoint_epoch = response.endpoint_information_epoch;
         if let Some(active) = response.active_tasks {
             count("streams assignments");
-            (self.active, self.standby) = (active, response.standby_tasks.unwrap_or_default());
+            self.active = active;
+            self.standby = response.standby_tasks.unwrap_or_default();
         }
         let sources = self.active.iter().filter(|tasks| &*tasks.subtopology_id == SOURCE);
         Ok(sources.flat_map(|tasks| tasks.partitions.clone()).collect())

@@ -135,7 +135,8 @@ impl Setting {
         if self == Self::Quota(0) {
             entity.push(quotas::EntityData { entity_type: "client-id".into(), entity_name: None });
         }
-        let (remove, value) = (value.is_none(), value.map_or(0.0, f64::from));
+        let remove = value.is_none();
+        let value = value.map_or(0.0, f64::from);
         let ops = vec![quotas::OpData { key: "consumer_byte_rate".into(), value, remove }];
         quotas::Request {
             entries: vec![quotas::RequestEntryData { entity, ops }],
@@ -144,7 +145,8 @@ impl Setting {
     }
 
     fn alter_credential(self, mechanism: i8, value: Value) -> scram::Request {
-        let (mut request, name) = (scram::Request::default(), self.name().into());
+        let mut request = scram::Request::default();
+        let name = self.name().into();
         match value {
             None => request.deletions.push(scram::ScramCredentialDeletion { name, mechanism }),
             Some(iterations) => request.upsertions.push(scram::ScramCredentialUpsertion {

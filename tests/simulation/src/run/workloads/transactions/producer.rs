@@ -126,8 +126,10 @@ impl TransactionalProducer {
         partition: PartitionId,
         drafts: &[Draft],
     ) -> Result<Vec<RecordId>, String> {
-        let (world, write) = (self.world, self.prepare(partition, drafts).await?);
-        let (to, version) = (Destination::Leader(partition), self.produce_version());
+        let world = self.world;
+        let write = self.prepare(partition, drafts).await?;
+        let to = Destination::Leader(partition);
+        let version = self.produce_version();
         self.call(to, version, &write.request, |broker, it| write.complete(world, broker, it))
             .await?;
         Ok(write.records)
@@ -151,7 +153,8 @@ impl TransactionalProducer {
         if self.session.added.insert(partition) && !self.is_version_2 {
             self.add_partition(partition).await?;
         }
-        let (world, session) = (self.world, &mut self.session);
+        let world = self.world;
+        let session = &mut self.session;
         let position = (session.producer, session.sequences.entry(partition).or_default());
         let mut write = Write::new(world, partition, position, Some(session.transaction), drafts);
         write.request.transactional_id = Some(self.id.as_str().into());
@@ -179,7 +182,8 @@ impl TransactionalProducer {
     pub(super) async fn send_offset(&mut self) -> Result<MachineId, String> {
         let ProducerEpoch { id: producer_id, epoch: producer_epoch } = self.session.producer;
         if !self.is_version_2 {
-            let (transactional_id, group_id) = (self.id.as_str().into(), self.id.as_str().into());
+            let transactional_id = self.id.as_str().into();
+            let group_id = self.id.as_str().into();
             let request = add_offsets_to_txn::Request {
                 transactional_id,
                 producer_id,
@@ -204,13 +208,14 @@ impl TransactionalProducer {
             }],
             ..Default::default()
         };
-        let (to, version) =
-            (Destination::Coordinator(GROUP), if self.is_version_2 { 5 } else { 4 });
+        let to = Destination::Coordinator(GROUP);
+        let version = if self.is_version_2 { 5 } else { 4 };
         Ok(self.call(to, version, &request, |_, it| it.topics[0].partitions[0].error_code).await?.0)
     }
 
     pub(in crate::run) async fn end(&mut self, commits: bool) -> Result<(), String> {
-        let (ledger, transaction) = (&self.world.ledger, self.session.transaction);
+        let ledger = &self.world.ledger;
+        let transaction = self.session.transaction;
         if commits && ledger.borrow().transactions[transaction] == Outcome::Open {
             ledger.borrow_mut().transactions[transaction] = Outcome::Unknown;
         }
@@ -258,7 +263,8 @@ impl TransactionalProducer {
     ) -> Result<(MachineId, R::Response), String> {
         let Session { producer, transaction, .. } = self.session;
         let name = format!("{:?} v{version} of {}", R::KEY, self.id);
-        let (mut failures, mut error) = (0, ErrorCode::None);
+        let mut failures = 0;
+        let mut error = ErrorCode::None;
         for _ in 0..ATTEMPTS_MAX {
             let response = self.attempt(to, version, request).await;
             let broker = response.as_ref().map(|it| it.0);

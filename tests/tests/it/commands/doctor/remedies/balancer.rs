@@ -20,8 +20,10 @@ impl Brokers {
     /// Starts the controller and one broker without a rack.
     fn new() -> Self {
         let quorum = format!("127.0.0.1:{}", free_port());
-        let (controller, first) = (member(9, &quorum), member(1, &quorum));
-        let (controller, at) = ((controller.start(), controller), first.bootstrap());
+        let controller = member(9, &quorum);
+        let first = member(1, &quorum);
+        let controller = (controller.start(), controller);
+        let at = first.bootstrap();
         let nodes = vec![(Some(first.start()), first)];
         Self { nodes, _controller: controller, quorum, doctor: Doctor::at(&at), at }
     }

@@ -34,10 +34,12 @@ fn without_delays(node: Node) -> Node {
 #[test]
 fn a_restart_with_the_repaired_disk_ends_an_offline_log_directory() {
     let node = Node::new().with("log.dirs", "first,second");
-    let (broker, at) = (node.start(), &node.bootstrap());
+    let broker = node.start();
+    let at = &node.bootstrap();
     run(at, "topic create orders --partitions 2");
     broker.stop();
-    let (second, saved) = (node.scratch().join("second"), node.scratch().join("saved"));
+    let second = node.scratch().join("second");
+    let saved = node.scratch().join("saved");
     fs::rename(&second, &saved).unwrap();
     fs::write(&second, "").unwrap();
     let broker = node.start();
@@ -57,7 +59,8 @@ fn a_move_and_a_lower_retention_relieve_a_full_log_directory() {
     let dirs = disks.each_ref().map(|disk| disk.path().join("data"));
     let log_dirs = format!("{},{}", dirs[0].display(), dirs[1].display());
     let node = without_delays(Node::new()).with("log.dirs", &log_dirs);
-    let (_broker, at) = (node.start(), &node.bootstrap());
+    let _broker = node.start();
+    let at = &node.bootstrap();
     let doctor = Doctor::at(at);
     run(at, "topic create orders --set retention.ms=-1");
     produce_bytes(at, "orders", TOPIC_BYTES);

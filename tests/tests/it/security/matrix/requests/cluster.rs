@@ -19,7 +19,8 @@ const BROKER: i8 = 4;
 const GROUP: i8 = 32;
 
 fn move_to_unknown_directory(own: &OwnResources) -> alter_replica_log_dirs::Request {
-    let (name, partitions) = (own.topic.clone(), vec![0]);
+    let name = own.topic.clone();
+    let partitions = vec![0];
     let topics = vec![alter_replica_log_dirs::AlterReplicaLogDirTopic { name, partitions }];
     let dir = alter_replica_log_dirs::AlterReplicaLogDir { path: "/missing".into(), topics };
     alter_replica_log_dirs::Request { dirs: vec![dir] }

@@ -23,7 +23,8 @@ pub(super) fn assigned(
     version: i16,
     own: &OwnResources,
 ) -> bool {
-    let (group_id, topic) = (own.group.clone(), own.topic.clone());
+    let group_id = own.group.clone();
+    let topic = own.topic.clone();
     let member_id = StrBytes::from("stranger");
     match api {
         // An unknown member with a positive epoch cannot join.

@@ -20,7 +20,8 @@ pub(super) fn members(
     version: i16,
     own: &OwnResources,
 ) -> bool {
-    let (group_id, topic_id) = (own.group.clone(), own.topic_id);
+    let group_id = own.group.clone();
+    let topic_id = own.topic_id;
     let fetch = share_fetch::Request {
         group_id: Some(group_id.clone()),
         member_id: Some(MEMBER.into()),
@@ -91,7 +92,8 @@ pub(super) fn offsets(
     version: i16,
     own: &OwnResources,
 ) -> bool {
-    let (group_id, topic_name) = (own.group.clone(), own.topic.clone());
+    let group_id = own.group.clone();
+    let topic_name = own.topic.clone();
     match api {
         "DescribeShareGroupOffsets" => {
             let partitions = vec![PARTITION];
@@ -115,12 +117,14 @@ pub(super) fn offsets(
 }
 
 pub(super) fn states(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) -> bool {
-    let (group_id, topic_id) = (own.group.clone(), own.topic_id);
+    let group_id = own.group.clone();
+    let topic_id = own.topic_id;
     macro_rules! call {
         ($api:ident, $topic:ident, $data:expr) => {{
             let topics = vec![$api::$topic { topic_id, partitions: vec![$data] }];
             let mut request = $api::Request::default();
-            (request.group_id, request.topics) = (group_id, topics);
+            request.group_id = group_id;
+            request.topics = topics;
             caller.call(version, &request);
         }};
     }

@@ -65,7 +65,8 @@ fn a_keycloak_session_with_200_groups_outlives_its_first_token() {
         .with_authorizer()
         .with("barnabas.http.metrics.public", "true");
     let consoles = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
-    let (upstreams, count) = (consoles.clone(), AtomicUsize::new(0));
+    let upstreams = consoles.clone();
+    let count = AtomicUsize::new(0);
     let forward = move |request: &str| {
         let (line, rest) = request.split_once(" HTTP/1.1\r\n").unwrap();
         if !line.contains(" /kafka/") {

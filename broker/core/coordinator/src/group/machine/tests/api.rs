@@ -45,7 +45,8 @@ async fn with_tasks<T>(coordinator: &GroupCoordinator, request: impl Future<Outp
                 (next.partition, next.epoch),
                 (coordinator.partition_for("g"), LEADER_EPOCH)
             );
-            let (group_id, epoch) = (next.task.group_id, next.task.epoch);
+            let group_id = next.task.group_id;
+            let epoch = next.task.epoch;
             let result = Some(next.task.spec.run(|_, _| true));
             coordinator.notify(
                 next.partition,
@@ -116,7 +117,8 @@ async fn only_a_full_heartbeat_receives_an_unchanged_assignment() {
 #[tokio::test]
 async fn a_leaving_consumer_receives_its_member_id_and_leave_epoch() {
     for (member_epoch, instance_id) in [(-1, None), (-2, Some("i".into()))] {
-        let (coordinator, request) = (coordinator(), Request { instance_id, ..join() });
+        let coordinator = coordinator();
+        let request = Request { instance_id, ..join() };
         heartbeat(&coordinator, request.clone()).await;
         let left = heartbeat(&coordinator, Request { member_epoch, ..request }).await;
         assert_eq!(
@@ -141,7 +143,8 @@ async fn an_offset_fetch_returns_the_topic_id() {
 
 /// Returns a coordinator on which an offset reset has created the share group `g`.
 async fn with_share_group() -> GroupCoordinator {
-    let (coordinator, group_id) = (coordinator(), "g".into());
+    let coordinator = coordinator();
+    let group_id = "g".into();
     assert_eq!(coordinator.bump_share_epoch(&group_id, [(TOPIC_ID, 0)].into()).await, Ok(2));
     let partition = InitializedPartition { topic_id: TOPIC_ID, name: "t".into(), partition: 0 };
     coordinator.initialize_shares(&group_id, vec![partition]).await.unwrap();

@@ -161,8 +161,10 @@ impl Consumer {
         {
             self.rejoin();
         }
-        let (group_id, group_instance_id) = (GROUP.into(), self.instance_id());
-        let (member_id, generation_id) = (self.member_id.clone(), self.epoch);
+        let group_id = GROUP.into();
+        let group_instance_id = self.instance_id();
+        let member_id = self.member_id.clone();
+        let generation_id = self.epoch;
         Some(match &self.phase {
             Phase::Join => Event::Join(token, Box::new(self.join(token))),
             Phase::Sync(assignments) => {
@@ -239,7 +241,8 @@ impl Consumer {
         producer_id: i64,
         image: &MetadataImage,
     ) -> Option<TxnCommit> {
-        (self.committing, self.rejected_commit) = (Some(token), None);
+        self.committing = Some(token);
+        self.rejected_commit = None;
         if !self.runs() || self.owned.is_empty() {
             return None;
         }
@@ -262,7 +265,8 @@ impl Consumer {
             topics: topics.collect(),
             ..Default::default()
         };
-        let (verification, version) = (Verification::Off, 5);
+        let verification = Verification::Off;
+        let version = 5;
         Some(TxnCommit { producer_id, producer_epoch: 0, version, verification, request })
     }
 
@@ -333,7 +337,8 @@ impl Consumer {
         match error {
             ErrorCode::None => {}
             ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
-                (self.member_id, self.epoch) = (StrBytes::default(), 0);
+                self.member_id = StrBytes::default();
+                self.epoch = 0;
                 self.owned.clear();
                 self.rejoin();
             }
@@ -347,7 +352,8 @@ impl Consumer {
     }
 
     fn rejoin(&mut self) {
-        (self.phase, self.leads) = (Phase::Join, None);
+        self.phase = Phase::Join;
+        self.leads = None;
         if !self.is_cooperative {
             self.owned.clear();
         }

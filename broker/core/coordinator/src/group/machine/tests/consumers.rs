@@ -186,7 +186,8 @@ impl World {
         let lost: Vec<Token> = self.requests.drain(..).map(|(token, _)| token).collect();
         for consumer in &mut self.consumers {
             if consumer.in_flight.is_some_and(|(token, _)| lost.contains(&token)) {
-                (consumer.connection, consumer.in_flight) = (0, None);
+                consumer.connection = 0;
+                consumer.in_flight = None;
             }
         }
         self.apply(outcome);
@@ -259,7 +260,9 @@ impl World {
             ErrorCode::FencedMemberEpoch
             | ErrorCode::UnknownMemberId
             | ErrorCode::GroupIdNotFound => {
-                (consumer.epoch, consumer.owned, consumer.reported) = (0, Partitions::new(), None);
+                consumer.epoch = 0;
+                consumer.owned = Partitions::new();
+                consumer.reported = None;
             }
             _ => consumer.reported = None,
         }
@@ -286,7 +289,8 @@ impl World {
         self.requests.clear();
         self.responses.clear();
         for consumer in &mut self.consumers {
-            (consumer.connection, consumer.in_flight) = (0, None);
+            consumer.connection = 0;
+            consumer.in_flight = None;
         }
         for _ in 0..80 {
             for index in 0..self.consumers.len() {

@@ -125,7 +125,8 @@ impl World {
             Action::RunTasks => self.run_tasks(),
             Action::Time(ms) => self.advance(*ms),
             Action::Topics(count) => {
-                let (t, u) = (format!("t:{}", 1 + count % 6), format!("u:{}", 1 + count % 3));
+                let t = format!("t:{}", 1 + count % 6);
+                let u = format!("u:{}", 1 + count % 3);
                 self.image = topics(&if count % 2 == 0 { vec![t] } else { vec![t, u] });
                 self.machine.on_metadata(self.now(), &self.image);
                 self.advance(0);
@@ -152,7 +153,8 @@ impl World {
 
     /// Commits the consumer's partitions in a transaction that ends immediately.
     fn commit(&mut self, index: usize) {
-        let (token, producer_id) = (self.token(), i64::try_from(index).unwrap());
+        let token = self.token();
+        let producer_id = i64::try_from(index).unwrap();
         let Some(commit) = self.consumers[index].commit(token, producer_id, &self.image) else {
             return;
         };
@@ -232,7 +234,8 @@ pub(super) fn all_partitions(image: &MetadataImage) -> BTreeSet<(StrBytes, i32)>
 
 #[test]
 fn upgrade_right_after_a_downgrade_waits_for_the_revocation() {
-    let (classic, modern) = (1, 3);
+    let classic = 1;
+    let modern = 3;
     // After a Heartbeat and a JoinGroup, one partition of the classic member is pending revocation.
     for classic_requests in [0, 2] {
         let mut world = World::new(true);

@@ -66,7 +66,8 @@ fn a_huge_subscription_has_counts_only_for_existing_topics() {
 fn the_memory_limit_covers_the_group_id_in_each_record() {
     let budget = Arc::new(StateBudget::new(4 << 20, Arc::default()));
     let mut world = World::with(GroupConfig { budget, ..config() });
-    let (id, names) = ("g".repeat(30_000), (0..500).map(|index| format!("x{index}")));
+    let id = "g".repeat(30_000);
+    let names = (0..500).map(|index| format!("x{index}"));
     let names = names.collect::<Vec<_>>().join("+");
     let shown = world.run(&format!("join v=3 group={id} protocols=range:{names}"));
     assert!((1..200).contains(&shown.matches("write count").count()));

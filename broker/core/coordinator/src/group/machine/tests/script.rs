@@ -95,7 +95,8 @@ impl World {
     pub(super) fn with(config: GroupConfig) -> Self {
         let machine = GroupMachine::new(Arc::new(config.clone()));
         let replica = Replica::new();
-        let (waiting, image) = (BTreeSet::new(), Arc::default());
+        let waiting = BTreeSet::new();
+        let image = Arc::default();
         Self { config, machine, replica, image, now_ms: 0, next_token: 1, next_suffix: 1, waiting }
     }
 
@@ -260,7 +261,8 @@ struct Args {
 
 impl Args {
     fn parse<'a>(words: impl Iterator<Item = &'a str>) -> Self {
-        let (mut bare, mut pairs) = (Vec::new(), HashMap::new());
+        let mut bare = Vec::new();
+        let mut pairs = HashMap::new();
         for word in words {
             match word.split_once('=') {
                 Some((key, value)) => drop(pairs.insert(key.to_owned(), value.to_owned())),

@@ -246,7 +246,8 @@ impl World {
         let member = &mut self.members[index];
         match ErrorCode::from_code(response.error_code).unwrap() {
             ErrorCode::None => {
-                (member.epoch, member.last_response_ms) = (response.member_epoch, self.now_ms);
+                member.epoch = response.member_epoch;
+                member.last_response_ms = self.now_ms;
                 member.is_evicted = false;
                 let roles = [
                     (TaskRole::Active, &response.active_tasks),

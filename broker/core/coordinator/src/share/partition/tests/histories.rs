@@ -146,7 +146,8 @@ impl World {
             return;
         };
         // A write that is reported as failed may still have been applied.
-        let (is_written, is_confirmed) = (self.rng.below(5) > 0, self.rng.below(5) > 0);
+        let is_written = self.rng.below(5) > 0;
+        let is_confirmed = self.rng.below(5) > 0;
         if is_written {
             self.persisted = merged(&self.persisted, &write);
         }

@@ -37,7 +37,8 @@ impl Queue {
     }
 
     fn fetch(&mut self, member: &str, records_max: i64) -> Vec<i64> {
-        let (request, len) = (request_of(member, records_max), self.keys.len() as i64);
+        let request = request_of(member, records_max);
+        let len = self.keys.len() as i64;
         self.partition.begin_fetch(self.now_ms, &request.member, self.has_memory);
         while let Some((from, _)) = self.partition.next_scan().filter(|next| next.0 < len) {
             let end = len.min(from + 16);
@@ -288,7 +289,8 @@ impl World {
     }
 
     fn fetch(&mut self) {
-        let (member, now_ms) = (self.rng.below(3).to_string(), self.queue.now_ms);
+        let member = self.rng.below(3).to_string();
+        let now_ms = self.queue.now_ms;
         let records_max = 1 + self.rng.below(6) as i64;
         let mut got = self.queue.fetch(&member, records_max);
         for &offset in &got {
@@ -300,7 +302,8 @@ impl World {
             self.locks.insert(offset, (member.clone(), now_ms + CONFIG.lock_ms));
         }
         if let Some(from) = self.queue.partition.next_offset(now_ms).filter(|at| *at < RECORDS) {
-            let (request, read) = (request_of(&member, records_max), [records(0, RECORDS - 1)]);
+            let request = request_of(&member, records_max);
+            let read = [records(0, RECORDS - 1)];
             let unordered = self.queue.partition.acquire(now_ms, &request, from, &read);
             got = unordered.iter().flat_map(|range| range.first..=range.last).collect();
             assert!(got.is_empty() || !self.config.is_key_ordered);
@@ -343,7 +346,8 @@ impl World {
     }
 
     fn step(&mut self) {
-        let (first, second) = (self.rng.below(5) > 0, self.rng.below(5) > 0);
+        let first = self.rng.below(5) > 0;
+        let second = self.rng.below(5) > 0;
         match self.rng.below(60) {
             0..=14 => self.fetch(),
             15..=24 => self.acknowledge(AckType::Accept),

@@ -35,7 +35,8 @@ fn each_failure_after_half_of_the_limit_halves_the_batch() {
     let small_batches: Vec<_> = (0..500).map(|offset| records(offset, offset)).collect();
     for log in [&[records(0, 499)][..], &small_batches[..]] {
         for (limit, expected) in cases {
-            let (mut partition, request) = (partition(limit), batch_optimized(500, 500));
+            let mut partition = partition(limit);
+            let request = batch_optimized(500, 500);
             let sizes: Vec<_> = (0..limit).map(|_| fail(&mut partition, &request, log)).collect();
             assert_eq!(sizes, expected, "delivery limit {limit}");
         }
@@ -44,7 +45,8 @@ fn each_failure_after_half_of_the_limit_halves_the_batch() {
 
 #[test]
 fn a_throttled_batch_is_not_delivered_with_other_records() {
-    let (mut partition, request) = (partition(5), batch_optimized(500, 10));
+    let mut partition = partition(5);
+    let request = batch_optimized(500, 10);
     let log = [records(0, 9), records(10, 19), records(20, 29)];
     assert_eq!(ranges(&partition.acquire(0, &request, 0, &log[..1])), [(0, 9, 1)]);
     for _ in 0..3 {
@@ -59,7 +61,8 @@ fn a_throttled_batch_is_not_delivered_with_other_records() {
 
 #[test]
 fn the_throttle_is_relative_to_the_requested_batch_size() {
-    let (mut partition, request) = (partition(5), batch_optimized(40, 20));
+    let mut partition = partition(5);
+    let request = batch_optimized(40, 20);
     let log = [records(0, 9), records(10, 19), records(20, 29), records(30, 39)];
     assert_eq!([(); 4].map(|()| fail(&mut partition, &request, &log)), [40, 40, 40, 10]);
 }
@@ -67,7 +70,8 @@ fn the_throttle_is_relative_to_the_requested_batch_size() {
 #[test]
 fn the_lower_of_the_record_limit_and_the_throttle_applies() {
     for (records_max, expected) in [(30, 30), (80, 50)] {
-        let (mut partition, request) = (partition(5), request_of("a", records_max));
+        let mut partition = partition(5);
+        let request = request_of("a", records_max);
         let sizes = [(); 4].map(|()| fail(&mut partition, &request, &[records(0, 99)]));
         assert_eq!(sizes, [records_max, records_max, records_max, expected]);
     }

@@ -67,7 +67,8 @@ impl ReplicaFetcher {
         pending: &mut PendingTruncations,
     ) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
-        let (replicas, partition) = (&self.replicas, &followed.partition);
+        let replicas = &self.replicas;
+        let partition = &followed.partition;
         let leadership = partition.leadership();
         let may_be_gone = data.error_code != 0;
         if replicas.fetchers().source_of(partition) != Some(self.source)
@@ -95,7 +96,8 @@ impl ReplicaFetcher {
                 }
             }
             Followup::Advanced => {
-                let (bytes, end) = (data.records.as_ref().map_or(0, Records::len), log_end());
+                let bytes = data.records.as_ref().map_or(0, Records::len);
+                let end = log_end();
                 followed.stream.advance(end, Offset::from_wire(data.barnabas_next_offset));
                 let transfer = Transfer::received(bytes, end - start, Offset(data.high_watermark));
                 self.source.lane.record(&self.node, &self.replicas, partition, transfer);

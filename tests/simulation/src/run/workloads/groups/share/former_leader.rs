@@ -12,7 +12,8 @@ use crate::run::workloads::groups::coordinator::Group;
 use crate::run::world::Phase;
 
 pub(super) async fn run(group: &Group) {
-    let (world, mut client) = (group.world, Client::new(1_500));
+    let world = group.world;
+    let mut client = Client::new(1_500);
     while world.is_before(Phase::Recovery) {
         // Most brokers are not the share coordinator.
         _ = write_stale_state(group, &mut client, world.any_broker()).await;
@@ -25,7 +26,8 @@ async fn write_stale_state(
     client: &mut Client,
     broker: MachineId,
 ) -> Result<(), String> {
-    let (topic_id, partition) = (group.topic_id, fastrand::i32(group.partitions()));
+    let topic_id = group.topic_id;
+    let partition = fastrand::i32(group.partitions());
     let partitions = vec![summary::PartitionData { partition, leader_epoch: -1 }];
     let request = summary::Request {
         group_id: group.id.into(),

@@ -129,7 +129,8 @@ impl Session {
     }
 
     async fn fetch(&mut self, indexes: Vec<i32>, max_records: i32) -> Result<Vec<Lock>, String> {
-        let (topic_id, requested) = (self.group.topic_id, kernel::now());
+        let topic_id = self.group.topic_id;
+        let requested = kernel::now();
         let mut forgotten = std::mem::replace(&mut self.partitions, indexes);
         forgotten.retain(|index| !self.partitions.contains(index));
         let partition = |index: &i32| share_fetch::FetchPartition {
@@ -175,11 +176,15 @@ impl Session {
 
     /// Checks the acquired records against the ledger and their earlier deliveries.
     fn receive(&self, data: &share_fetch::PartitionData, requested: Duration) -> Vec<Lock> {
-        let (group, broker, partition) = (self.group, self.broker, data.partition_index);
-        let (id, acquired) = (group.partition(partition), &data.acquired_records);
+        let group = self.group;
+        let broker = self.broker;
+        let partition = data.partition_index;
+        let id = group.partition(partition);
+        let acquired = &data.acquired_records;
         tracing::debug!(error = data.error_code, "{} has {acquired:?} of {id}", self.member_id);
         let bytes = data.records.as_ref().and_then(|records| records.in_memory()).cloned();
-        let (mut deliveries, mut locks) = (self.deliveries.borrow_mut(), Vec::new());
+        let mut deliveries = self.deliveries.borrow_mut();
+        let mut locks = Vec::new();
         for batch in split_batches(bytes.unwrap_or_default()).map_while(Result::ok) {
             let view = batch.view();
             for record in view.records().expect("the batch is not compressed") {
@@ -189,7 +194,8 @@ impl Session {
                     acquired.iter().find(|it| (it.first_offset..=it.last_offset).contains(&offset));
                 let key = record.key;
                 let (Some(range), Some(record)) = (range, identify(&record)) else { continue };
-                let (count, received) = (range.delivery_count, kernel::now());
+                let count = range.delivery_count;
+                let received = kernel::now();
                 let delivery = Delivery { partition, offset, count, broker, requested, received };
                 group.verify(deliveries.deliver(delivery, key));
                 locks.push(Lock { delivery, until: requested + LOCK_TIME, ack: Ack::Accept });
@@ -221,7 +227,8 @@ impl Session {
             acknowledgement_batches: locks.iter().map(batch).collect(),
         };
         let by_partition = locks.chunk_by(|a, b| a.delivery.partition == b.delivery.partition);
-        let (topic_id, partitions) = (self.group.topic_id, by_partition.map(partition).collect());
+        let topic_id = self.group.topic_id;
+        let partitions = by_partition.map(partition).collect();
         let request = share_acknowledge::Request {
             group_id: Some(self.group.id.into()),
             member_id: Some(self.member_id.clone()),
@@ -255,7 +262,8 @@ impl Session {
 
     /// Applies the result of an acknowledgement that was sent at `sent`.
     fn apply(&self, lock: &mut Lock, sent: Duration, error: i16) -> Result<(), String> {
-        let (mut deliveries, now) = (self.deliveries.borrow_mut(), kernel::now());
+        let mut deliveries = self.deliveries.borrow_mut();
+        let now = kernel::now();
         let Lock { delivery, until, ack } = *lock;
         tracing::debug!(error, "{ack:?} of plain-{}@{}", delivery.partition, delivery.offset);
         deliveries.check_exclusive(&delivery, sent.min(until))?;

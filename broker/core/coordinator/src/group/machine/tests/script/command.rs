@@ -198,7 +198,8 @@ fn commit(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
         topics: topics.collect(),
     };
     if let Some(text) = args.get("producer") {
-        let ((producer_id, producer_epoch), version) = (producer(text), args.number("v", 5));
+        let (producer_id, producer_epoch) = producer(text);
+        let version = args.number("v", 5);
         let verification = Verification::Off;
         let commit = TxnCommit { producer_id, producer_epoch, version, verification, request };
         return Event::TxnOffsetCommit(world.token(), commit);

@@ -94,7 +94,8 @@ fn show_modern(key: &Key, value: Option<&Value>) -> String {
             let list = |topics: &[TopicPartitions]| {
                 parts(topics.iter().map(|topic| (topic.topic_id, topic.partitions.as_slice())))
             };
-            let (epoch, before) = (value.member_epoch, value.previous_member_epoch);
+            let epoch = value.member_epoch;
+            let before = value.previous_member_epoch;
             let assigned = list(&value.assigned_partitions);
             let revoking = list(&value.partitions_pending_revocation);
             format!(
@@ -233,7 +234,8 @@ fn show_view(reply: &GroupResponse) -> String {
         GroupResponse::DescribeGroups(groups) => join(groups.iter().map(|group| {
             let members = group.members.iter().map(|member| {
                 let metadata = member.member_metadata.len();
-                let (id, assignment) = (&member.member_id, text(&member.member_assignment));
+                let id = &member.member_id;
+                let assignment = text(&member.member_assignment);
                 format!("{id}({metadata} bytes)={assignment}")
             });
             let message = group.error_message.as_deref().map(|text| format!(" {text:?}"));
@@ -262,15 +264,17 @@ fn show_view(reply: &GroupResponse) -> String {
             format!("list {}", join(shown.into_iter()))
         }
         GroupResponse::DescribeConsumers(groups) => join(groups.iter().map(|group| {
-            let (id, state) = (&group.group_id, &group.group_state);
-            let (epoch, assignment) = (group.group_epoch, group.assignment_epoch);
+            let id = &group.group_id;
+            let state = &group.group_state;
+            let epoch = group.group_epoch;
+            let assignment = group.assignment_epoch;
             let members = group.members.iter().map(|member| {
                 let list = |assignment: &Assignment| {
                     let topics = assignment.topic_partitions.iter();
                     parts(topics.map(|topic| (topic.topic_id, topic.partitions.as_slice())))
                 };
-                let (assigned, target) =
-                    (list(&member.assignment), list(&member.target_assignment));
+                let assigned = list(&member.assignment);
+                let target = list(&member.target_assignment);
                 format!(
                     "{} epoch {} assigned {assigned} target {target}",
                     member.member_id, member.member_epoch

@@ -137,7 +137,8 @@ fn a_classic_description_has_the_input_partitions_of_the_active_tasks() {
         topic: topic.into(),
         partitions: (0..count).collect(),
     });
-    let (client, topics) = ((&"client".into(), &"host".into()), vec!["t".into(), "u".into()]);
+    let client = (&"client".into(), &"host".into());
+    let topics = vec!["t".into(), "u".into()];
     let mut member = classic_member(&"m0".into(), client, topics, inputs.to_vec());
     member.group_instance_id = Some("i".into());
     let expected = describe_groups::DescribedGroup {
