@@ -132,7 +132,7 @@ impl World {
 
 /// Returns the cleanable bytes, or `None` if the disk fails.
 fn dirty_bytes(log: &Log, now_ms: i64) -> Option<u64> {
-    Some(cleanable(&log_summary::cleaner_summary(&log, now_ms).ok()?, now_ms).cleanable_bytes)
+    Some(cleanable(&log_summary::cleaner_summary(log, now_ms).ok()?, now_ms).cleanable_bytes)
 }
 
 impl LogModel {

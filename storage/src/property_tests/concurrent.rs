@@ -123,11 +123,9 @@ fn run_query(log: &Log, query: ReadQuery) -> ReadResult {
             ReadResult::Committed(read.slices.to_bytes().unwrap(), aborted.collect())
         }
         ReadQuery::Time(timestamp) => {
-            ReadResult::Offset(timestamps::offset_for_timestamp(&log, timestamp).unwrap())
+            ReadResult::Offset(timestamps::offset_for_timestamp(log, timestamp).unwrap())
         }
-        ReadQuery::LatestTime => {
-            ReadResult::Offset(timestamps::max_timestamp_offset(&log).unwrap())
-        }
+        ReadQuery::LatestTime => ReadResult::Offset(timestamps::max_timestamp_offset(log).unwrap()),
     }
 }
 

@@ -323,7 +323,7 @@ impl LogModel {
         let records: Vec<_> = records.filter(|(offset, _)| *offset >= self.start).collect();
         for timestamp in [0, 300] {
             let expected = records.iter().find(|(_, found)| *found >= timestamp);
-            let found = timestamps::offset_for_timestamp(&log, timestamp).unwrap();
+            let found = timestamps::offset_for_timestamp(log, timestamp).unwrap();
             assert_eq!(found.map(|found| (found.offset, found.timestamp)), expected.copied());
         }
     }

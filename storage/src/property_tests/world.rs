@@ -358,7 +358,7 @@ impl World {
         let Partition { log, model, .. } = &self.partitions[at];
         let config = self.machine.log_config();
         log.update_config(LogConfig { retention_bytes, ..config.clone() });
-        let deleted = retention::delete_old_segments(&log, self.now_ms);
+        let deleted = retention::delete_old_segments(log, self.now_ms);
         self.tolerate(at, deleted);
         log.update_config(config);
         let start = log.log_start_offset();

@@ -126,7 +126,7 @@ pub(crate) fn find_damage(
     let end_offset = if is_active { end.offset } else { end_offset_of(log, segment) };
     let Verified { position, next_offset, findings } =
         verify_batches(log, segment, 0..size, base, &|_| !log.is_closed())?;
-    let is_compacted = truncation::may_be_compacted(&log);
+    let is_compacted = truncation::may_be_compacted(log);
     let missing = || format!("the offsets from {next_offset} to {end_offset} are missing");
     // Compaction writes new indexes, so an entry for a missing offset proves a loss too.
     let was_longer = || match recorded_bytes {
@@ -183,7 +183,7 @@ fn verify_batches(
 ) -> Result<Verified, SegmentError> {
     // An append publishes its bytes before its offsets, and holds this lock until it has published both.
     let epochs = log.with_state(|state| state.epochs.clone());
-    let is_compacted = truncation::may_be_compacted(&log);
+    let is_compacted = truncation::may_be_compacted(log);
     let has_epochs = !segment.has_unordered_epochs();
     let expected = Expected {
         offsets: offset..end_offset_of(log, segment),

@@ -37,7 +37,7 @@ pub struct LeaderTags {
 impl FollowerTags {
     /// Returns the tags for `log`, except that the fetcher sets `is_disk_full` and `stream`.
     pub(crate) fn of(log: &Log, health: Health) -> Self {
-        let removal_offset = truncation::may_be_compacted(&log).then(|| log.removal_offset());
+        let removal_offset = truncation::may_be_compacted(log).then(|| log.removal_offset());
         Self { removal_offset, health, ..Self::default() }
     }
 

@@ -235,15 +235,15 @@ fn finds_exact_record_by_timestamp() {
                 offset: Offset(offset),
                 leader_epoch: Some(LeaderEpoch(0)),
             };
-            assert_eq!(timestamps::offset_for_timestamp(&log, timestamp).unwrap(), Some(expected));
+            assert_eq!(timestamps::offset_for_timestamp(log, timestamp).unwrap(), Some(expected));
         }
-        assert_eq!(timestamps::offset_for_timestamp(&log, 192).unwrap(), None);
+        assert_eq!(timestamps::offset_for_timestamp(log, 192).unwrap(), None);
         let max = TimestampLookup {
             timestamp: 191,
             offset: Offset(19),
             leader_epoch: Some(LeaderEpoch(0)),
         };
-        assert_eq!(timestamps::max_timestamp_offset(&log).unwrap(), Some(max));
+        assert_eq!(timestamps::max_timestamp_offset(log).unwrap(), Some(max));
     };
     check(&log);
     log.context().sync_queue.run_pending();

@@ -39,7 +39,7 @@ fn check(log: &Arc<Log>, offset: i64) {
     for from in [offset - 30_000, offset - 1, offset, offset + 2] {
         assert!(batches(log, from).last().is_some_and(|last| *last == offset + 3), "{from}");
     }
-    let found = timestamps::offset_for_timestamp(&log, 1_000_001).unwrap().unwrap();
+    let found = timestamps::offset_for_timestamp(log, 1_000_001).unwrap().unwrap();
     assert_eq!(found.offset, Offset(offset + 1));
     assert!(append(log, &idempotent(1, 2, 2)).duplicate);
     assert!(append(log, &idempotent(2, 0, 3)).duplicate);
@@ -215,7 +215,7 @@ fn checkpoint_three_large_batches(log: &Arc<Log>) {
     for _ in 0..3 {
         append(log, &large);
     }
-    checkpoint::checkpoint(&log).unwrap();
+    checkpoint::checkpoint(log).unwrap();
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn read_in_every_way(log: &Log) {
         assert!(!slices.to_bytes().unwrap().is_empty());
         slices.regions.iter().for_each(|region| region.prefetch(region.len).unwrap());
     }
-    assert_eq!(timestamps::offset_for_timestamp(&log, 500).unwrap().unwrap().offset, Offset(150));
+    assert_eq!(timestamps::offset_for_timestamp(log, 500).unwrap().unwrap().offset, Offset(150));
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn clean_with(
     now_ms: i64,
     limits: &CleanerLimits,
 ) -> Result<CleanedStats, CleanError> {
-    let range = cleanable(&log_summary::cleaner_summary(&log, now_ms).unwrap(), now_ms);
+    let range = cleanable(&log_summary::cleaner_summary(log, now_ms).unwrap(), now_ms);
     let cleaning = CompactionRun {
         log,
         range,
@@ -289,7 +289,7 @@ fn skips_unstable_recent_and_unflushed_records() {
     let log = disk.create();
     fill(&log);
     let end = |log: &Log| {
-        cleanable(&log_summary::cleaner_summary(&log, 2000).unwrap(), 2000).first_uncleanable_offset
+        cleanable(&log_summary::cleaner_summary(log, 2000).unwrap(), 2000).first_uncleanable_offset
     };
     let active = log.segment_offsets().last().copied().unwrap();
     assert_eq!(end(&log), active);
@@ -322,7 +322,7 @@ fn skips_segment_with_unwritten_indexes() {
     log.roll().unwrap();
     assert_eq!(log.recovery_point(), log.log_end_offset());
     let end = |log: &Log| {
-        cleanable(&log_summary::cleaner_summary(&log, 2000).unwrap(), 2000).first_uncleanable_offset
+        cleanable(&log_summary::cleaner_summary(log, 2000).unwrap(), 2000).first_uncleanable_offset
     };
     assert_eq!(end(&log), base);
     log.flush().unwrap();

@@ -22,7 +22,7 @@ fn assert_stopped(log: &Arc<Log>, expected: &str) {
     let failure = log.failure().unwrap().to_string();
     assert!(failure.contains("Invariant violated") && failure.contains(expected), "{failure}");
     assert!(log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::Leader, 0).is_err());
-    assert!(retention::delete_old_segments(&log, 1_000).is_err());
+    assert!(retention::delete_old_segments(log, 1_000).is_err());
     assert_eq!((log.high_watermark(), log.durable_end()), (Offset(2), Offset(2)));
     assert_eq!(batches(log, 0), [0, 1]);
     assert!(!log.dir().is_offline());

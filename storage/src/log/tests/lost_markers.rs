@@ -75,10 +75,10 @@ pub(super) fn with_open_transactions(disk: &TestDisk) -> Arc<Log> {
 /// Asserts that the check fails in [`EPOCH`], restores the markers twice, and starts leading.
 fn restore(log: &Arc<Log>) {
     log.become_follower(EPOCH);
-    assert!(!tiering::has_uploaded_markers(&log, EPOCH));
+    assert!(!tiering::has_uploaded_markers(log, EPOCH));
     for _ in 0..2 {
-        tiering::truncate_contradicting_markers(LogJob(&log), END, &OUTCOMES, EPOCH).unwrap();
-        tiering::restore_markers(LogJob(&log), END, &OUTCOMES, EPOCH, 9).unwrap();
+        tiering::truncate_contradicting_markers(LogJob(log), END, &OUTCOMES, EPOCH).unwrap();
+        tiering::restore_markers(LogJob(log), END, &OUTCOMES, EPOCH, 9).unwrap();
     }
     log.lead_alone(EPOCH.0).flush().unwrap();
 }

@@ -44,7 +44,7 @@ fn open(disk: &TestDisk, end: i64) -> Arc<Log> {
 
 fn restore(log: &Arc<Log>, offset: Offset, snapshot: &[u8]) {
     log.become_follower(LeaderEpoch(2));
-    tiering::restore_producers(&log, offset, snapshot).unwrap();
+    tiering::restore_producers(log, offset, snapshot).unwrap();
 }
 
 /// Returns a log whose open transactions are only in the bucket, and the producer snapshot there.
@@ -212,7 +212,7 @@ fn an_export_with_the_state_of_the_bucket_equals_that_of_an_intact_log() {
         end(log, 0, 7, false);
         log.flush().unwrap();
     }
-    let export = |log: &Log| tiering::export(&log, END, Offset::MAX, u64::MAX).unwrap().unwrap();
+    let export = |log: &Log| tiering::export(log, END, Offset::MAX, u64::MAX).unwrap().unwrap();
     assert!(export(&log).lacks_base_state && !export(&intact).lacks_base_state);
     let state = ProducerStateManager::from_entries(snapshot::decode(&uploaded).unwrap());
     let completed =

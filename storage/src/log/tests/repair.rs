@@ -35,16 +35,16 @@ fn flip(disk: &TestDisk, base: i64, bit: usize) {
 }
 
 fn read_checked(log: &Log, offset: Offset) -> Bytes {
-    let slices = repair::read_checked(&log, offset, usize::MAX, Offset::MAX, true);
+    let slices = repair::read_checked(log, offset, usize::MAX, Offset::MAX, true);
     slices.map(|slices| slices.to_bytes().unwrap()).unwrap_or_default()
 }
 
 /// Inspects and patches `log` for as long as `source` helps.
 fn repair(log: &Arc<Log>, source: &Log) {
     for _ in 0..5 {
-        repair::inspect(&log).unwrap();
-        for offset in repair::damaged_offsets(&log) {
-            repair::patch(LogJob(&log), offset, &read_checked(source, offset)).unwrap();
+        repair::inspect(log).unwrap();
+        for offset in repair::damaged_offsets(log) {
+            repair::patch(LogJob(log), offset, &read_checked(source, offset)).unwrap();
         }
     }
 }

@@ -118,7 +118,7 @@ impl ReplicaPair {
                 return;
             }
             truncation::truncate_to(
-                LogJob(&follower),
+                LogJob(follower),
                 theirs.end_offset.min(ours.end_offset),
                 self.epoch,
             )

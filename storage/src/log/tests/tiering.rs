@@ -63,7 +63,7 @@ fn read_error(log: &Log, offset: i64) -> ReadError {
 }
 
 fn export(log: &Log, from: i64, bytes_target: u64) -> Option<Export> {
-    tiering::export(&log, Offset(from), Offset::MAX, bytes_target).unwrap()
+    tiering::export(log, Offset(from), Offset::MAX, bytes_target).unwrap()
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn leader_with_lost_epochs(disk: &TestDisk, remote: RemoteRange) -> Arc<Log> {
 }
 
 fn unknown_ends(log: &Log) -> Vec<i32> {
-    (0..4).filter(|epoch| tiering::is_epoch_end_unknown(&log, LeaderEpoch(*epoch))).collect()
+    (0..4).filter(|epoch| tiering::is_epoch_end_unknown(log, LeaderEpoch(*epoch))).collect()
 }
 
 #[test]

@@ -149,7 +149,7 @@ fn equally_busy_logs_are_flushed_a_few_at_a_time() {
     // The file with the recovery points needs two fsyncs.
     assert_eq!([pass(), pass()], [3 + 2, 3]);
     assert_eq!(
-        logs.iter().filter(|log| checkpoint::bytes_since_checkpoint(&log) < 1 << 20).count(),
+        logs.iter().filter(|log| checkpoint::bytes_since_checkpoint(log) < 1 << 20).count(),
         6
     );
 }
