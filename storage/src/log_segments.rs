@@ -6,6 +6,14 @@
 //!
 //! A read is synchronous. Each step that may wait for the disk is a long call (see [`crate::fs::watch`]), so that an
 //! async runtime first moves its other tasks to another thread.
+//!
+//! | step | a long call |
+//! |---|---|
+//! | opening a file, loading indexes, ListOffsets | always |
+//! | reading an index, a header, or records that are copied | if a read with `RWF_NOWAIT` misses the page cache |
+//! | `sendfile` | if the end of its range is not cached (`FileRegion::prefetch`) |
+//!
+//! A worker can still wait if only an earlier part of that range is missing, or on a file system without `RWF_NOWAIT`.
 
 pub(crate) mod transactions;
 

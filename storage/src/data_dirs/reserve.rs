@@ -4,6 +4,14 @@
 //! markers, and deletions must write checkpoints. A directory therefore counts as full while some headroom is still
 //! free. Other programs can take that headroom, so a reserve file holds more space, and is deleted when little is left.
 //! Producers resume only when both fit again.
+//!
+//! Equal nodes fill up together, so freeing space must not depend on another node or on free space:
+//!
+//! - Commits bypass the journal, and a deletion removes a file that it cannot rename.
+//! - A full follower keeps fetching, so that it learns the leader's log start offset.
+//! - A truncation needs some space. It waits for deletions, and may release the reserve.
+//! - Recovery keeps indexes and leader epochs in memory, and does not save a torn tail. Renames, the journal's replay and
+//!   the restart of a log cannot be skipped, so they release the reserve.
 
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering;

@@ -7,6 +7,9 @@
 //! A follower copies the batches of a fetch response unchanged. By default it requests no fsync, because replication
 //! provides the durability. If it becomes the only in-sync replica, [`Log::set_committed`] requests one. An fsync that the
 //! config requires is queued, and holds back [`Log::acknowledgeable_end`].
+//!
+//! The high watermark of a leader also stops at the first batch whose required fsync is pending, so the fsyncs of all
+//! replicas overlap. A leader whose caller does not wait for the high watermark fsyncs for `flush.messages` in the append.
 
 use std::io::IoSlice;
 use std::slice;

@@ -18,6 +18,9 @@
 //! - Until step 5, the source keeps the `-moved` directory and the log's recovery point. If the destination is offline
 //!   at startup, the partition is therefore offline instead of being recreated empty in the source.
 //!
+//! Replication does not notice a move, because the `Log` stays the same. If the destination fails before the broker has
+//! reported it (KIP-858), the controller still records it, and removes the replica from the ISR.
+//!
 //! | file | contents |
 //! |---|---|
 //! | `request.rs` | starting and cancelling a move |

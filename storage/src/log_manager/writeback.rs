@@ -1,6 +1,9 @@
 //! Keeps the dirty pages of a log directory few and its recovery short, at the pace of the appends.
 //!
 //! One thread per directory does this work with one disk request at a time, so a commit never queues behind a burst.
+//!
+//! The busy logs divide [`SHARED_BYTES`] into equal shares. A log that has grown by its share drafts a
+//! [checkpoint](crate::checkpoint), which its next flush allows to be saved. The thread forces that flush only after another share.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

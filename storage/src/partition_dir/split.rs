@@ -2,6 +2,7 @@
 //!
 //! If all disks of a partition are full, its followers cannot fetch the last records, so the high watermark never
 //! reaches the end of their segment. These records are therefore copied to a new segment, and the old one is deleted.
+//! If they do not fit into the remaining space, as after `acks=1` writes without followers, the segment stays.
 //!
 //! | step | on disk | startup after a crash |
 //! |---|---|---|

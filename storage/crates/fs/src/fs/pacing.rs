@@ -4,6 +4,8 @@
 //! including the file system's journal and therefore the appends to other files. With steps, it waits for one step.
 //!
 //! Durability does not depend on this module, because the fsync that follows writes whatever the steps have missed.
+//!
+//! Flushes, the cleaner and moves are paced. The kernel's own writeback and `syncfs` are not.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

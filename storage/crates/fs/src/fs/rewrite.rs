@@ -6,6 +6,22 @@
 //!
 //! The kernel can evict such a page at any time, so callers write the bytes that they have verified, and not the result
 //! of a second read.
+//!
+//! Recovery cannot tell whether such an error has occurred, so it treats every unclean shutdown alike:
+//!
+//! | file | treatment |
+//! |---|---|
+//! | segments | the journal's ranges and the batches from the durable end offset on are written again |
+//! | the journal | the header and the newest frame are written again; earlier frames were fsynced before that one |
+//! | `partition.metadata` | written again unless the log has a recovery point |
+//! | leader epochs | written again if the log extends beyond its checkpointed recovery point |
+//! | indexes | rebuilt for the scanned segments |
+//! | producer snapshots, `barnabas-active` | checksummed and optional; a snapshot is written again before it replaces segments |
+//! | Kafka's offset checkpoints | written again if they differ from their copies |
+//! | these copies, `barnabas-sealed`, the clean shutdown marker, metadata snapshots | none; they get their names after their fsync |
+//! | the Raft store | written again if the file `durable` shows an unfinished write |
+//!
+//! Names need only another fsync, because a failed write of a directory entry aborts ext4's journal and shuts XFS down.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
