@@ -47,7 +47,7 @@ pub enum RequiredAcks {
 pub struct AppendTime<'a> {
     /// A recent time, for `segment.ms` and `flush.ms`.
     pub now_ms: i64,
-    /// Returns the current time. A `LogAppendTime` topic calls it under the log's lock, so that timestamps have the order
+    /// Returns the current time. A `LogAppendTime` topic calls it under the writer lock, so that timestamps have the order
     /// of the offsets unless the clock is set back. With `None`, the batch keeps its timestamps.
     pub clock: Option<&'a dyn Fn() -> i64>,
 }

@@ -103,7 +103,7 @@ pub fn accept_jump_for_lower_retention(log: &Log, next: &LogConfig, jump_ms: i64
 }
 
 /// Returns the reading by which `retention.ms` applies to this log, or `local.retention.ms` if `is_local` is set. See
-/// [`Log::accept_jump_for_lower_retention`].
+/// [`accept_jump_for_lower_retention`].
 pub fn retention_clock(log: &Log, now: ClockReading, is_local: bool) -> ClockReading {
     let view = log.update_retention_view(|_| {});
     let accepted = if is_local { view.accepted_local_jump_ms } else { view.accepted_jump_ms };

@@ -1,6 +1,6 @@
 //! One segment of a log: a `.log` file of record batches with its sparse indexes.
 //!
-//! Only the last segment of a log, the active segment, is written. The log's lock allows one writer at a time, while
+//! Only the last segment of a log, the active segment, is written. The writer lock allows one writer at a time, while
 //! any number of readers run concurrently. Readers may read up to `size`, which is published after the bytes are
 //! written.
 //!

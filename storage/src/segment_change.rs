@@ -1,6 +1,6 @@
 //! The description of a change to a log other than an append.
 //!
-//! Retention, compaction, truncation, repair and tiering compute such a value from the [segments](crate::LogSegments),
+//! Retention, compaction, truncation, repair and tiering compute such a value from the [segments](crate::log_segments),
 //! and pass it to [`Maintenance::apply`](crate::log::Maintenance::apply). They need to know nothing about locks, the
 //! order of fsyncs or full disks.
 
@@ -50,9 +50,9 @@ pub(crate) enum SegmentChange<'a> {
     SetProducers { state: ProducerStateManager, snapshot: &'a [u8], offsets: Range<Offset> },
     /// Makes the producer snapshot at a segment's base offset durable. `None` keeps the contents of its file.
     PersistProducers { offset: Offset, state: Option<&'a ProducerStateManager> },
-    /// Raises a follower's [removal offset](StoredOffsets::removal).
+    /// Raises a follower's [removal offset](crate::log_state::stored_offsets::StoredOffsets::removal).
     RaiseRemovalOffset { offset: Offset, leader_epoch: LeaderEpoch },
-    /// Raises the [compacted offset](StoredOffsets::compacted), at most to the recovery point.
+    /// Raises the [compacted offset](crate::log_state::stored_offsets::StoredOffsets::compacted), at most to the recovery point.
     RaiseCompactedOffset(Offset),
     /// Fsyncs the partition directory, so that deleted files do not reappear.
     SyncNames,

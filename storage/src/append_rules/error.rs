@@ -28,7 +28,7 @@ pub enum AppendError {
     /// Kafka's INVALID_TXN_STATE (48).
     #[error("Record was not part of an ongoing transaction")]
     Unverified(VerificationGuard),
-    /// The error of [`Admission::charge_producer`]. Kafka's NOT_ENOUGH_REPLICAS (19), which producers retry.
+    /// The error of [`crate::Admission::charge_producer`]. Kafka's NOT_ENOUGH_REPLICAS (19), which producers retry.
     #[error("{0}")]
     StateLimit(String),
     /// Kafka's MESSAGE_TOO_LARGE (10).
@@ -98,10 +98,10 @@ pub enum FollowerAppendError {
     /// The offset after the batch does not fit in 64 bits.
     #[error("the batch at offset {offset} ends beyond the largest possible offset")]
     OffsetOverflow { offset: Offset },
-    /// Only from [`Log::append_copied`]. A retry succeeds once the leader epoch is higher.
+    /// Only from [`crate::Log::append_copied`]. A retry succeeds once the leader epoch is higher.
     #[error("found a batch of leader epoch {epoch}, expected an epoch below this leader's")]
     EpochTooHigh { epoch: LeaderEpoch },
-    /// Only from [`Log::append_copied`]. The batch belongs to another history than the log.
+    /// Only from [`crate::Log::append_copied`]. The batch belongs to another history than the log.
     #[error("the batch at offset {offset} has leader epoch {epoch}, expected at least {expected}")]
     EpochDecreased { offset: Offset, epoch: LeaderEpoch, expected: LeaderEpoch },
     /// The role or the end of the log changed during an fsync.

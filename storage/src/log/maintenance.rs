@@ -1,4 +1,4 @@
-//! Applies a [`SegmentChange`]. This module takes the locks for each step, and [`PartitionDir`] writes the files.
+//! Applies a [`SegmentChange`]. This module takes the locks for each step, and [`crate::partition_dir`] writes the files.
 //!
 //! A change makes its prerequisites durable first, and they are harmless if a power failure interrupts it. Nothing is fsynced
 //! under the writer lock, except during a truncation or a move. A full disk postpones a change that has not begun, but never

@@ -54,7 +54,8 @@ pub struct Reopening {
 }
 
 impl LogManager {
-    /// Returns the partitions that need [`Log::inspect`] or have damaged files. The next such partition wakes `waker`.
+    /// Returns the partitions that need [`crate::repair::inspect`] or have damaged files. The next such partition
+    /// wakes `waker`.
     pub fn take_suspects(&self, waker: &Waker) -> Vec<TopicPartition> {
         self.log_dirs().flat_map(|dir| dir.take_suspects(waker)).collect()
     }
@@ -145,7 +146,7 @@ impl LogManager {
             .map_err(|source| ChangeError::Io { action: "repair", log, source })
     }
 
-    /// Returns verified batches from `offset` on that no read of a [`Log`] returns: those of a damaged log, those before
+    /// Returns verified batches from `offset` on that no read of a [`crate::Log`] returns: those of a damaged log, those before
     /// the log start offset, or those that a repair has set aside. Their size is at most `max_bytes`, unless the first batch
     /// is larger. Their leader epochs are not verified.
     ///

@@ -3,7 +3,8 @@
 //! One thread per directory does this work with one disk request at a time, so a commit never queues behind a burst.
 //!
 //! The busy logs divide [`SHARED_BYTES`] into equal shares. A log that has grown by its share drafts a
-//! [checkpoint](crate::checkpoint), which its next flush allows to be saved. The thread forces that flush only after another share.
+//! [checkpoint](crate::checkpoint), which is saved after its next flush. The thread forces that flush only if the log
+//! grows by another share.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

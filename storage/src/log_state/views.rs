@@ -15,7 +15,7 @@ pub struct ReplicationView {
     pub are_replicas_in_sync: bool,
     /// Whether a replica that could become the leader has yet to report to this leader whether it was compacted.
     pub awaits_followers: bool,
-    /// [`Log::become_leader`] starts a copying leader in the epochs below this one. Followers need the value too, to
+    /// [`crate::Log::become_leader`] starts a copying leader in the epochs below this one. Followers need the value too, to
     /// compare their logs with the bucket.
     pub first_local_epoch: LeaderEpoch,
 }

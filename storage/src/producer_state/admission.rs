@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Charges a producer that becomes [recent](super::eviction) on this leader, or rejects its batch with a message for the
-/// client. It runs under the log's lock, so it must not block.
+/// client. It runs under the writer lock, so it must not block.
 pub type ChargeProducer<'a> =
     &'a dyn Fn(&ProducerBatch, Occupancy) -> Result<ProducerCharge, String>;
 

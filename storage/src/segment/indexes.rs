@@ -264,7 +264,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Replaces the indexes, before the segment is shared or with the log's lock held.
+    /// Replaces the indexes, before the segment is shared or with the writer lock held.
     pub(crate) fn set_indexes(&self, indexes: Indexes) {
         **self.indexes.write() = indexes;
     }

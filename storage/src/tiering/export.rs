@@ -56,7 +56,7 @@ pub struct Export {
     /// The producer state at `end_offset`, in the format of a `.snapshot` file.
     pub producer_snapshot: Vec<u8>,
     /// Whether the producer state at `base_offset` is unknown. If so, `aborted` and `producer_snapshot` may be incomplete,
-    /// and [`Log::export_after`] completes them with the state from the bucket.
+    /// and [`export_after`] completes them with the state from the bucket.
     pub lacks_base_state: bool,
     /// The modification time of the last segment.
     pub modified_ms: i64,

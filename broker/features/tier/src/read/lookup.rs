@@ -66,7 +66,7 @@ impl RemoteReader {
         Ok(None)
     }
 
-    /// Like [`storage::Log::next_record`], for the one remote block that has the batches from `from` on. It waits for
+    /// Like [`storage::lag::next_record`], for the one remote block that has the batches from `from` on. It waits for
     /// as long as the store is unavailable.
     ///
     /// # Errors
