@@ -170,6 +170,8 @@ struct LogLoader<'a> {
     /// The contents of the leader epoch checkpoint.
     epoch_file: Vec<u8>,
     epochs_changed: bool,
+    /// The checkpoint has no intact copy, as after a power failure or an import.
+    lacks_epochs_copy: bool,
     /// The leader epoch checkpoint is missing or corrupt.
     epochs_lost: bool,
     /// The offsets of the batches whose leader epoch cannot be right.
@@ -326,6 +328,7 @@ impl<'a> LogLoader<'a> {
             epochs: LeaderEpochCache::new(),
             epoch_file: Vec::new(),
             epochs_changed: false,
+            lacks_epochs_copy: false,
             epochs_lost: false,
             disputed_epochs: Vec::new(),
             recovery: LogRecovery::default(),
@@ -456,7 +459,9 @@ impl<'a> LogLoader<'a> {
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         let decoded = match read_file(self.fs, &path, EPOCHS_BYTES_MAX) {
             Ok(bytes) => {
-                let differing_copy = read_copy(self.fs, &path).filter(|copy| *copy != bytes);
+                let copy = read_copy(self.fs, &path);
+                self.lacks_epochs_copy = copy.is_none();
+                let differing_copy = copy.filter(|copy| *copy != bytes);
                 if differing_copy.is_some() {
                     tracing::warn!(path = %path.display(), "Repairing the leader epoch checkpoint from its copy");
                     self.epochs_changed = true;

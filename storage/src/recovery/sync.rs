@@ -75,6 +75,10 @@ impl LogLoader<'_> {
             if is_unsure && !self.epochs_lost {
                 self.rewrite_epochs(&path).map_err(|error| self.io_error(&path, error))?;
             }
+            if self.lacks_epochs_copy && !self.epochs_changed {
+                epochs::write_copy(self.fs, &path, &self.epoch_file)
+                    .map_err(|error| self.io_error(&path, error))?;
+            }
             return Ok(!self.epochs_changed);
         }
         let replace = if self.open.sync_later { replace_file_unsynced } else { replace_file };

@@ -31,10 +31,14 @@ pub(crate) fn write(
     contents: &[u8],
     replace: fn(&dyn Fs, &Path, &[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
-    let copy_path = path.with_file_name(EPOCHS_COPY_FILE);
-    remove_if_exists(fs, &copy_path)?;
+    remove_if_exists(fs, &path.with_file_name(EPOCHS_COPY_FILE))?;
     replace(fs, path, contents)?;
-    let copy = fs.open(&copy_path, OpenMode::Create);
+    write_copy(fs, path, contents)
+}
+
+/// Creates the copy of the checkpoint at `path`, unless the disk is full.
+pub(crate) fn write_copy(fs: &dyn Fs, path: &Path, contents: &[u8]) -> io::Result<()> {
+    let copy = fs.open(&path.with_file_name(EPOCHS_COPY_FILE), OpenMode::Create);
     match copy.and_then(|copy| write_whole(&*copy, &encode_copy(contents))) {
         Err(error) if is_out_of_space(&error) => Ok(()),
         written => written,

@@ -11,6 +11,7 @@ use super::report::{Remedy, VerifyReport};
 use super::segment::LogVerifier;
 use super::{Corruption, PartitionCheckpoints, ProgressMeter};
 use crate::TopicPartition;
+use crate::files::checkpoint::epochs::{EPOCHS_COPY_FILE, read_copy};
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
@@ -148,6 +149,10 @@ impl Pass<'_> {
     fn read_epochs(&mut self) -> LeaderEpochCache {
         let file = self.dir.join(LEADER_EPOCH_CHECKPOINT);
         let corruption = match read_file(self.fs, &file, EPOCHS_BYTES_MAX) {
+            // Otherwise the batches would be blamed for a changed digit.
+            Ok(bytes) if read_copy(self.fs, &file).is_some_and(|copy| copy != bytes) => {
+                format!("it differs from {EPOCHS_COPY_FILE}, which is intact")
+            }
             Ok(bytes) => match LeaderEpochCache::decode(&bytes) {
                 Ok(epochs) if bytes.is_empty() || epochs.is_encoded_as(&bytes) => return epochs,
                 Ok(_) => "its epochs are inconsistent".to_owned(),
