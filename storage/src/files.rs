@@ -12,3 +12,9 @@ pub mod running_marker;
 pub mod sealed_checksums;
 
 pub use storage_fs::dir_lock;
+
+/// Returns whether `error` is EMFILE or ENFILE.
+pub(crate) fn is_out_of_descriptors(error: &std::io::Error) -> bool {
+    let errno = rustix::io::Errno::from_io_error(error);
+    matches!(errno, Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE))
+}

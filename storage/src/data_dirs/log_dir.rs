@@ -20,6 +20,7 @@ use protocol_codec::Offset;
 use crate::TopicPartition;
 use crate::data_dirs::space_budget::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
+use crate::files::is_out_of_descriptors;
 use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::watch::{IoMutex, IoWatch};
 use crate::fs::{Fs, is_out_of_space};
@@ -314,12 +315,6 @@ impl LogDir {
 /// Returns whether `error` does not indicate a failed disk, so that a retry may succeed.
 pub(crate) fn is_transient(error: &io::Error) -> bool {
     is_out_of_space(error) || is_out_of_descriptors(error)
-}
-
-/// Returns whether `error` is EMFILE or ENFILE.
-pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
-    let errno = rustix::io::Errno::from_io_error(error);
-    matches!(errno, Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE))
 }
 
 #[cfg(test)]

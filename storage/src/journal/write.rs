@@ -15,7 +15,8 @@ use super::format::{
 };
 use super::ring::{FrameAllocation, FrameRing};
 use super::{Journal, new_generation};
-use crate::data_dirs::log_dir::{is_out_of_descriptors, is_transient};
+use crate::data_dirs::log_dir::is_transient;
+use crate::files::is_out_of_descriptors;
 use crate::fs::{File, Fs, OpenMode, is_out_of_space, write_all_at};
 
 /// A frame buffer that has grown beyond this size is freed after a frame of less than 1/64 of it.

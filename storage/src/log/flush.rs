@@ -23,7 +23,7 @@ use super::writer::Writer;
 use super::{Log, segments_in};
 use crate::commit::SyncQueue;
 use crate::commit::target::{CommitOutcome, CommitPlan, DirtySync, QueueState, SyncTarget};
-use crate::data_dirs::log_dir::is_out_of_descriptors;
+use crate::files::is_out_of_descriptors;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal};
 use crate::log_state::durability::{FlushPlan, SyncPoint};

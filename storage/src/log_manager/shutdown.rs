@@ -7,6 +7,7 @@ use std::thread;
 use super::parallel::for_each;
 use super::{LogManager, ManagedDir};
 use crate::commit::target::SyncTarget;
+use crate::files::checkpoint::offsets;
 use crate::files::clean_shutdown;
 use crate::log::{CloseError, Log};
 
@@ -74,8 +75,8 @@ impl LogManager {
         if any_failed || !self.write_checkpoints(index, dir) || !dir.close_journal() {
             return false;
         }
-        let marked = clean_shutdown::write(dir.fs(), path, broker_epoch);
-        marked
+        offsets::export_durably(dir.fs(), path)
+            .and_then(|()| clean_shutdown::write(dir.fs(), path, broker_epoch))
             .inspect_err(|error| {
                 dir.log_dir().handle_write_error(error, "write of the clean shutdown marker");
             })

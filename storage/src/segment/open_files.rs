@@ -34,7 +34,8 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
-use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
+use crate::data_dirs::log_dir::LogDir;
+use crate::files::is_out_of_descriptors;
 use crate::fs::watch::{IoMutex, IoWatch};
 use crate::fs::{File, WritebackMode, is_bad_block};
 use clock::ClockRing;

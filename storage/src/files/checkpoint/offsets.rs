@@ -15,7 +15,9 @@ use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
 use protocol_codec::{Offset, Uuid};
 
 use crate::files::envelope::{Envelope, FileError};
+use crate::files::is_out_of_descriptors;
 use crate::files::partition_metadata::{self, is_same_topic};
+use crate::fs::rewrite_at;
 use crate::fs::{
     Fs, OpenMode, is_out_of_space, read_file, remove_if_exists, replace_file, write_whole,
 };
@@ -162,6 +164,7 @@ pub(crate) fn load(fs: &dyn Fs, dir: &Path, name: &str) -> io::Result<Offsets> {
         Ok(Some(offsets)) if fs.exists(&path)? => {
             let contents = encode(&offsets);
             if !read_file(fs, &path, COPY_FORMAT.bytes_max).is_ok_and(|found| found == contents) {
+                tracing::info!(path = %path.display(), "Restoring a checkpoint from its copy. To reset it, delete the file");
                 export(fs, &path, &contents)?;
             }
             return Ok(offsets);
@@ -184,6 +187,24 @@ pub(crate) fn write(fs: &dyn Fs, dir: &Path, name: &str, offsets: &Offsets) -> i
     export(fs, &path, &encode(offsets))
 }
 
+/// Makes Kafka's files in the log directory `dir` complete and durable, so that Kafka can start after a clean shutdown.
+pub(crate) fn export_durably(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    for name in OFFSET_CHECKPOINTS {
+        let path = dir.join(name);
+        let Ok(Some(offsets)) = read_copy(fs, dir, name) else { continue };
+        let contents = encode(&offsets);
+        if read_file(fs, &path, COPY_FORMAT.bytes_max).is_ok_and(|found| found == contents) {
+            // An overwrite needs no space, and repeats a writeback that may have failed.
+            let file = fs.open(&path, OpenMode::ReadWrite)?;
+            rewrite_at(&*file, &contents, 0)?;
+            file.sync_data()?;
+        } else {
+            replace_file(fs, &path, &contents)?;
+        }
+    }
+    fs.sync_dir(dir)
+}
+
 /// Replaces Kafka's file without an fsync, and without a moment at which it is missing. A full disk leaves it empty,
 /// because outdated offsets could hide the records of a recreated topic.
 fn export(fs: &dyn Fs, path: &Path, contents: &[u8]) -> io::Result<()> {
@@ -191,6 +212,8 @@ fn export(fs: &dyn Fs, path: &Path, contents: &[u8]) -> io::Result<()> {
     let written = fs.open(&temporary, OpenMode::Create).and_then(|it| write_whole(&*it, contents));
     match written.and_then(|()| fs.rename(&temporary, path)) {
         Err(error) if is_out_of_space(&error) => fs.open(path, OpenMode::ReadWrite)?.set_len(0),
+        // The copy is durable already, so the write must count as done.
+        Err(error) if is_out_of_descriptors(&error) => Ok(()),
         exported => exported,
     }
 }
