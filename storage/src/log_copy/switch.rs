@@ -133,7 +133,7 @@ impl LogCopy {
         if !self.catch_up(prepared)? {
             return Ok(None);
         }
-        let frozen = Maintenance::begin(log)?.freeze(&self.contexts)?;
+        let mut frozen = Maintenance::begin(log)?.freeze(&self.contexts)?;
         let closed = || Unwritable::Closed(log.topic_partition().clone());
         let destination = frozen.segment_dir(self.destination).ok_or_else(closed)?;
         let state = frozen.state();
@@ -167,6 +167,7 @@ impl LogCopy {
             copied.inherit_health(&copy.segment);
             segments.push(Arc::new(copied));
         }
+        frozen.begin_switch();
         Ok(Some(Switch { frozen, segments }))
     }
 

@@ -22,6 +22,7 @@ type Guards<'a> = ([MutexGuard<'a, ()>; 2], MutexGuard<'a, ()>);
 pub(crate) struct FrozenLog<'a> {
     log: &'a Log,
     locations: &'a Arc<Locations>,
+    is_switching: bool,
     writer: Writer<'a>,
     _guards: Guards<'a>,
 }
@@ -34,8 +35,7 @@ impl<'a> FrozenLog<'a> {
         guards: Guards<'a>,
     ) -> Self {
         let locations = log.location.all(contexts, &log.topic_partition.dir_name());
-        locations.toggle_switch();
-        Self { log, locations, writer, _guards: guards }
+        Self { is_switching: false, log, locations, writer, _guards: guards }
     }
 
     pub(crate) fn state(&self) -> &LogState {
@@ -50,6 +50,13 @@ impl<'a> FrozenLog<'a> {
     /// Returns the partition directory in the log directory at `index`.
     pub(crate) fn segment_dir(&self, index: usize) -> Option<&'a Arc<SegmentDir>> {
         self.locations.get(index).map(|location| &location.segment_dir)
+    }
+
+    /// Makes a read that fails wait until the log is unlocked. Call it before the old files are renamed.
+    pub(crate) fn begin_switch(&mut self) {
+        if !std::mem::replace(&mut self.is_switching, true) {
+            self.locations.toggle_switch();
+        }
     }
 
     /// Makes the log use `segments`, which are durable in the log directory at `destination`. Returns the new peer.
@@ -80,6 +87,8 @@ impl<'a> FrozenLog<'a> {
 
 impl Drop for FrozenLog<'_> {
     fn drop(&mut self) {
-        self.locations.toggle_switch();
+        if self.is_switching {
+            self.locations.toggle_switch();
+        }
     }
 }
