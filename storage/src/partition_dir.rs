@@ -1,5 +1,5 @@
 //! The files of a partition directory: the order in which they are written, fsynced and removed, and the response to a full
-//! disk. This module takes none of the log's locks. Only the log calls it, with the locks that each function names.
+//! disk. This module takes none of the log's locks. The log holds them when it calls [`PartitionDir`].
 //!
 //! | file | contents |
 //! |---|---|
@@ -87,13 +87,14 @@ impl<'a> PartitionDir<'a> {
         Segment::existing(self.fs(), dir, base_offset).map(Arc::new)
     }
 
-    /// Handles an error before a change has begun. A full disk or a missing file descriptor only postpones the change.
+    /// Handles an error before a change has begun. A full disk or a missing file descriptor only postpones the change,
+    /// and any other error takes the log directory offline.
     pub(crate) fn postponed(&self, action: &'static str, source: io::Error) -> ChangeError {
         let log = self.partition.to_string();
-        self.log_dir().handle_write_error(&source, &format!("cannot {action} {log}"));
         if is_out_of_space(&source) {
             return ChangeError::NoSpace { action, log };
         }
+        self.log_dir().handle_write_error(&source, &format!("cannot {action} {log}"));
         ChangeError::Io { action, log, source }
     }
 

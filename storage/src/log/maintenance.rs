@@ -101,7 +101,8 @@ impl LoadedLog {
         if (self.needs_rewrite || self.stored.compacted > log.log_end_offset())
             && let Err(error) = log.files().store_offsets(log.start.get().stored())
         {
-            log.files().postponed(STORE, error);
+            log.dir()
+                .handle_write_error(&error, &format!("cannot {STORE} {}", log.topic_partition));
         }
         Ok(log)
     }
@@ -221,7 +222,7 @@ impl<'a> Maintenance<'a> {
         let deleted =
             files.delete_segments(old, next.base_offset(), &log.deleted_files, deletion.delay);
         log.set_changed(true);
-        deleted.map_err(|error| files.interrupted(DELETE, error))?;
+        deleted?;
         drop(no_sync);
         check_sync(log, files.sync_dir(files.path()))?;
         make_start_durable(log, |offsets| offsets.on_removal_synced(next.base_offset()));
@@ -341,7 +342,7 @@ impl<'a> Maintenance<'a> {
         let staged = self.stage(replacement);
         if !matches!(staged, Ok(true)) {
             let removed = cleaned.remove(files.fs(), &[CLEANED_SUFFIX, SWAP_SUFFIX]);
-            removed.map_err(|error| files.interrupted(REPLACE, error))?;
+            removed.map_err(|error| files.postponed(REPLACE, error))?;
             return staged;
         }
         // From here on the swap cannot be undone: after a crash, startup completes it.

@@ -129,12 +129,25 @@ impl PartitionDir<'_> {
         end_offset: Offset,
         deleted: &DeletedFiles,
         delay: Delay,
-    ) -> io::Result<()> {
+    ) -> Result<(), ChangeError> {
+        // A copy-on-write file system can lack the space to remove a file. The next startup loads such segments again.
+        let failed = |source| match source {
+            source if is_out_of_space(&source) => {
+                ChangeError::Io { action: DELETE, log: self.partition.to_string(), source }
+            }
+            source => self.interrupted(DELETE, source),
+        };
         // A power failure may undo only some renames. The checksums would then report the others as lost segments.
-        drop(self.log_dir().sealed().invalidate(self.fs(), self.path(), |base| base < end_offset)?);
+        drop(
+            self.log_dir()
+                .sealed()
+                .invalidate(self.fs(), self.path(), |base| base < end_offset)
+                .map_err(failed)?,
+        );
         for segment in old {
             tracing::info!(log = %self.partition, %segment, "Deleting segment");
-            deleted.delete_later(self.fs(), retire(self.fs(), segment)?, delay)?;
+            let paths = retire(self.fs(), segment).map_err(failed)?;
+            deleted.delete_later(self.fs(), paths, delay).map_err(failed)?;
         }
         Ok(())
     }

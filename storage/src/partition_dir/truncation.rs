@@ -17,6 +17,7 @@ use super::saved_tail::SavedTail;
 use crate::data_dirs::reserve;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
+use crate::fs::is_out_of_space;
 use crate::fs::remove_if_exists;
 use crate::log_state::LogState;
 use crate::log_state::durability::DirState;
@@ -49,7 +50,15 @@ impl PartitionDir<'_> {
         if reserve::can_write_small_files(self.fs(), self.log_dir()) {
             return Ok(());
         }
-        Err(self.postponed(TRUNCATE, io::ErrorKind::StorageFull.into()))
+        Err(self.postpone_truncation(io::ErrorKind::StorageFull.into()))
+    }
+
+    /// Like [`Self::postponed`]. A full disk also makes retention run at every tick, because the follower is blocked.
+    pub(crate) fn postpone_truncation(&self, source: io::Error) -> ChangeError {
+        if is_out_of_space(&source) {
+            self.log_dir().set_full(true);
+        }
+        self.postponed(TRUNCATE, source)
     }
 
     /// Copies the bytes of `tail` from its position on, and makes the `removed` segments and all names durable. These slow

@@ -148,7 +148,7 @@ impl Maintenance<'_> {
                 log: log.topic_partition.to_string(),
             });
         }
-        files.lower_compacted_offset(limit).map_err(|error| files.postponed(TRUNCATE, error))
+        files.lower_compacted_offset(limit).map_err(|error| files.postpone_truncation(error))
     }
 
     /// Invalidates the checksums of the segments from base offset `from` on. The guard keeps the scrubber from recording new ones.
@@ -156,7 +156,7 @@ impl Maintenance<'_> {
         let files = self.log.files();
         let guard =
             files.log_dir().sealed().invalidate(files.fs(), files.path(), |base| base >= from);
-        guard.map_err(|error| files.postponed(TRUNCATE, error))
+        guard.map_err(|error| files.postpone_truncation(error))
     }
 
     fn invalidate_checkpoint(&self) -> Result<(), ChangeError> {
