@@ -29,11 +29,12 @@ pub fn truncate_to(
         drop(maintenance);
         return restart_copy(log, offset, offset, leader_epoch).map(|()| true);
     }
-    let checkpointed = log.first_dirty_offset().max(Some(log.stored_start_offset()));
+    let start_offset = log.stored_start_offset();
     let is_truncated = maintenance.apply(SegmentChange::Truncate { offset, leader_epoch })?;
-    let end = log.log_end_offset();
-    if is_truncated && checkpointed > Some(end.min(offset)) {
-        lower_checkpoints(&log, end.min(offset))?;
+    let end = log.log_end_offset().min(offset);
+    // The cleaner may have set the first dirty offset during the truncation, which has lowered it to the new end.
+    if is_truncated && (start_offset > end || log.first_dirty_offset() >= Some(end)) {
+        lower_checkpoints(&log, end)?;
     }
     Ok(is_truncated)
 }
