@@ -123,7 +123,7 @@ fn roll_for_upload(log: &Log, config: &LogConfig, now_ms: i64) -> Result<(), Cha
         let since_ms = active.created_ms(now_ms).min(first_ms.unwrap_or(i64::MAX));
         Ok((0..now_ms.saturating_sub(since_ms)).contains(&config.tier_max_lag_ms)
             || config.effective_local_retention_bytes() == 0
-            || is_too_old(log, active, &retention_limits(log, config, now_ms.into())?)?)
+            || is_too_old(log, active, config.effective_local_retention_ms(), true, now_ms.into())?)
     })?;
     if due {
         log.roll()?;
@@ -181,7 +181,8 @@ fn deletable_of(
         let left = excess.and_then(|excess| excess.checked_sub(segment.size()));
         let is_deletable = before_start
             || end_offset <= limits.end_offset
-                && (left.is_some() || is_too_old(log, segment, limits)?);
+                && (left.is_some()
+                    || is_too_old(log, segment, limits.ms, limits.is_tiered, limits.now)?);
         if !is_deletable {
             break;
         }
@@ -210,7 +211,9 @@ fn expired_prefix(log: &Log, now: ClockReading) -> Result<Option<ExpiredPrefix>,
         let is_excess = u64::try_from(limits.bytes)
             .is_ok_and(|limit| limits.size.saturating_sub(limit) >= kept.position);
         let is_deletable = end_offset <= limits.start_offset
-            || end_offset <= limits.end_offset && (is_excess || is_too_old(log, segment, &limits)?);
+            || end_offset <= limits.end_offset
+                && (is_excess
+                    || is_too_old(log, segment, limits.ms, limits.is_tiered, limits.now)?);
         let segment = Arc::clone(segment);
         Ok(is_deletable.then_some(ExpiredPrefix {
             segment,
@@ -263,21 +266,23 @@ fn retention_limits(
     Ok(limits)
 }
 
-/// Compares the largest record timestamp with the time limit. A future timestamp delays the deletion, except in a tiered
+/// Compares the largest record timestamp with `limit_ms`. A future timestamp delays the deletion, except in a tiered
 /// log, where the age of the file counts instead.
 fn is_too_old(
     log: &Log,
     segment: &Segment,
-    limits: &RetentionLimits,
+    limit_ms: i64,
+    is_tiered: bool,
+    now: ClockReading,
 ) -> Result<bool, SegmentError> {
-    if limits.ms < 0 {
+    if limit_ms < 0 {
         return Ok(false);
     }
     let fs = log.fs();
     let mut newest_ms = segment.largest_timestamp(fs)?;
-    if newest_ms > limits.now.wall_ms && limits.is_tiered {
+    if newest_ms > now.wall_ms && is_tiered {
         newest_ms = segment.modified_ms(fs)?;
-    } else if newest_ms > limits.now.wall_ms.saturating_add(FUTURE_WARNING_MS) {
+    } else if newest_ms > now.wall_ms.saturating_add(FUTURE_WARNING_MS) {
         tracing::warn!(
             log = %log.topic_partition(),
             %segment,
@@ -285,5 +290,5 @@ fn is_too_old(
             "Segment has timestamps in the future, which delay its deletion"
         );
     }
-    Ok(limits.now.age_ms(newest_ms) > limits.ms)
+    Ok(now.age_ms(newest_ms) > limit_ms)
 }

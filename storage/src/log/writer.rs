@@ -57,7 +57,8 @@ impl Drop for Writer<'_> {
 }
 
 impl Log {
-    /// Runs `read` on the state of the log. Appends wait meanwhile.
+    /// Runs `read` on the state of the log. Appends wait meanwhile, so `read` must not call a method of the log that
+    /// takes the writer lock.
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
         read(&self.state.lock())
     }
@@ -74,11 +75,13 @@ impl Log {
         may_block: bool,
         change: impl FnOnce(&mut ProducerStateManager),
     ) {
-        let writer = if may_block { Some(Writer::lock(self)) } else { Writer::unless_hung(self) };
-        if let Some(mut writer) = writer
-            && let Some(producers) = writer.producers.allocated_mut()
-        {
+        let Some(mut state) = self.state.lock_unless(|| !may_block && self.is_hung()) else {
+            return;
+        };
+        if let Some(producers) = state.producers.allocated_mut() {
             change(producers);
+            let count = producers.len();
+            state.counted_producers.set(count);
         }
     }
 
