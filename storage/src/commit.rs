@@ -21,7 +21,6 @@ pub use policy::CommitPath;
 pub use threads::SyncThreads;
 
 use std::collections::{HashMap, VecDeque};
-use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! Consumer lag of a log, excluding offsets that a consumer cannot read.
 
-use std::fmt::Debug;
-
 use protocol_codec::Offset;
 use protocol_codec::records::{BatchHeader, TimestampType};
 use storage_types::AbortedTxn;

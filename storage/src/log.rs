@@ -11,7 +11,8 @@
 //! | `flush.rs` | fsyncs, and closing the log |
 //! | `maintenance.rs` | applying a change |
 //!
-//! A thread takes the locks in the order of their fields. Readers of records take none.
+//! A thread takes the last five fields, which are locks, in their order. None is reentrant. No lock is taken while that
+//! of another field is held, and readers of records take none.
 //!
 //! Invariants:
 //!
@@ -42,7 +43,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{Offset, TopicPartition, Uuid};
 use storage_types::{AbortedTxn, LogConfig};
 
@@ -255,11 +256,9 @@ impl Log {
         self.view.store(view);
     }
 
-    /// Applies `change` to the exceptions to the log's retention, and returns the result.
-    pub fn update_retention_view(&self, change: impl FnOnce(&mut RetentionView)) -> RetentionView {
-        let mut view = self.retention_view.lock();
-        change(&mut view);
-        *view
+    /// Returns the exceptions to the log's retention, for reading or changing. Drop the guard at once.
+    pub fn retention_view(&self) -> MutexGuard<'_, RetentionView> {
+        self.retention_view.lock()
     }
 
     /// Returns the offset of the next record to be appended.
@@ -541,10 +540,10 @@ impl Log {
     /// it either sees a change or finds the log in its list again.
     #[inline]
     pub(crate) fn set_changed(&self, is_changed: bool) {
-        let flag = &self.is_changed;
-        if flag.load(Ordering::SeqCst) != is_changed
-            && !flag.swap(is_changed, Ordering::SeqCst)
-            && is_changed
+        if !is_changed {
+            self.is_changed.store(false, Ordering::SeqCst);
+        } else if !self.is_changed.load(Ordering::SeqCst)
+            && !self.is_changed.swap(true, Ordering::SeqCst)
         {
             self.dir().changed_logs().lock().push(self.topic_partition.clone());
         }

@@ -16,7 +16,6 @@ pub(crate) use switch::PreparedSwitch;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, mem};

@@ -17,7 +17,6 @@
 
 pub(crate) mod transactions;
 
-use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 

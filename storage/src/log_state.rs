@@ -28,7 +28,6 @@ pub(crate) mod unflushed;
 pub(crate) mod views;
 pub(crate) mod waiters;
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};

@@ -22,7 +22,6 @@ mod split;
 mod swap;
 pub(crate) mod truncation;
 
-use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

@@ -30,7 +30,6 @@ mod scan;
 mod sync;
 mod truncate;
 
-use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -20,7 +20,6 @@ pub use check::read_checked;
 pub(crate) use check::{scrub_batches, scrub_unsealed};
 pub use patch::patch;
 
-use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
@@ -33,6 +32,7 @@ use crate::files::sealed_checksums::{FileChecksum, SealedChecksums, checksum_fil
 use crate::files::{damaged, names};
 use crate::log::{Log, LogJob, Maintenance};
 use crate::log_segments::with_next_base;
+use crate::log_state::LogState;
 use crate::producers;
 use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::health::{Damage, DamageKind};
@@ -227,7 +227,13 @@ pub(crate) fn scrub_snapshot(log: &Log, offset: Offset) {
     }
     // The file may have been incomplete, because snapshots are overwritten in place during maintenance or an append.
     let Ok(maintenance) = Maintenance::begin(log) else { return };
-    let _closed = maintenance.with_state(|_| { if is_corrupt() { tracing::warn!(path = %path.display(), "The scrubber is deleting a corrupt producer snapshot"); producers::remove(log.fs(), &path); } });
+    let remove_if_corrupt = |_: &LogState| {
+        if is_corrupt() {
+            tracing::warn!(path = %path.display(), "The scrubber is deleting a corrupt producer snapshot");
+            producers::remove(log.fs(), &path);
+        }
+    };
+    let _closed = maintenance.with_state(remove_if_corrupt);
 }
 
 /// Returns the segments entirely below the recovery point, oldest first, each with the next base offset.

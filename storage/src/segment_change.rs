@@ -4,7 +4,6 @@
 //! and pass it to [`Maintenance::apply`](crate::log::Maintenance::apply). They need to know nothing about locks, the
 //! order of fsyncs or full disks.
 
-use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -137,7 +136,7 @@ pub enum ChangeError {
     /// The log directory is offline now, unless only a file descriptor was missing.
     #[error("cannot {action} {log}: {source}")]
     Io { action: &'static str, log: String, source: io::Error },
-    /// The change may still be applied when the disk responds.
+    /// A job was not completed. On a hung disk, it may still run.
     #[error("the disk is full or does not respond")]
     DiskUnavailable,
 }

@@ -19,8 +19,6 @@ pub use lost_markers::{
     truncate_contradicting_markers,
 };
 
-use std::fmt::Debug;
-
 use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::log::{Log, Maintenance};

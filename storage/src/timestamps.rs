@@ -1,7 +1,5 @@
 //! Offset lookup by timestamp, exact to the record even in compressed batches.
 
-use std::fmt::Debug;
-
 use protocol_codec::records::header::NO_TIMESTAMP;
 use protocol_codec::records::{Batch, TimestampAndOffset};
 use protocol_codec::{LeaderEpoch, Offset};

@@ -1,6 +1,5 @@
 //! The errors of appends.
 
-use std::fmt::Debug;
 use std::io;
 
 use protocol_codec::records::control::ControlError;

@@ -1,8 +1,6 @@
 //! The batches that a follower has fetched. The leader has validated them, so only their checksums and increasing offsets
 //! are checked. Compaction on the leader may have left gaps.
 
-use std::fmt::Debug;
-
 use bytes::Bytes;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchHeader, SplitError, split_batches};

@@ -4,7 +4,6 @@
 //! timestamps would give each batch its own segment. Such batches therefore do not roll a segment that is small and new,
 //! unless they would delay the expiry of its records.
 
-use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use protocol_codec::{Offset, TopicPartition};

@@ -1,7 +1,6 @@
 //! The facts about a log that the cleaner uses to select it, and the changes that precede and follow a compaction.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use protocol_codec::{Offset, ProducerId};

@@ -4,7 +4,6 @@
 //! threads, although no commit depends on it.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::mem;
 use std::sync::Arc;
 

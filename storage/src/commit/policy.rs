@@ -10,7 +10,6 @@
 //!
 //! A request is in flight during a commit if the commit covers it, or if it arrives before the commit ends.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 /// The segments are used if each log has more bytes in flight on average. These are 2.5 full batches of a Java producer.

@@ -4,7 +4,6 @@
 //! others would wait for a second fsync.
 
 use std::cell::RefCell;
-use std::fmt::Debug;
 use std::marker::PhantomData;
 use std::sync::Arc;
 

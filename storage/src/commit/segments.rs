@@ -3,7 +3,6 @@
 //! The commit thread runs the fsyncs that no other thread has started. It never waits for a free thread, because
 //! all of them may be waiting for the locks that it holds.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};

@@ -1,6 +1,5 @@
 //! The commit thread and the fsync threads of a sync queue.
 
-use std::fmt::Debug;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use std::{io, thread};

@@ -12,7 +12,6 @@
 //! A failed fsync takes the log directory offline and is never retried: the kernel may have dropped the dirty pages, so
 //! a retry would falsely succeed.
 
-use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 

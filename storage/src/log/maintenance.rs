@@ -1,15 +1,14 @@
 //! Applies a [`SegmentChange`]. This module takes the locks for each step, and [`crate::partition_dir`] writes the files.
 //!
-//! A change makes its prerequisites durable first, and they are harmless if a power failure interrupts it. Nothing is fsynced
-//! under the writer lock, except during a truncation or a move. A full disk postpones a change that has not begun, but never
-//! a deletion. Any error after that point takes the log directory offline.
+//! A change makes its prerequisites durable first, and they are harmless if a power failure interrupts it. Only a truncation
+//! and a move fsync under the writer lock. A full disk postpones a change that has not begun, and a deletion needs space only
+//! if it includes the active segment. An I/O error during a change takes the log directory offline.
 
 mod frozen;
 mod truncate;
 
 pub(crate) use frozen::FrozenLog;
 
-use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
 use std::{io, slice};
@@ -42,7 +41,8 @@ use crate::{Violation, ensure_invariant, producers};
 const REPLACE: &str = "replace segments of";
 
 /// The exclusive right to change a log other than by appending. While it exists, the segment list only grows, and the
-/// partition directory is neither moved nor deleted. Appends, reads and commits continue.
+/// partition directory is neither moved nor deleted. Appends, reads and commits continue, but [`Log::flush`] waits, so the
+/// holder must not call it.
 #[derive(Debug)]
 pub(crate) struct Maintenance<'a> {
     log: &'a Log,

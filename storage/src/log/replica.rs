@@ -6,7 +6,6 @@
 //! A change publishes the offsets under the writer lock and only then takes the lock of the waiters. A new waiter reads the
 //! offsets under that lock, so either it sees the change or the change finds it.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};

@@ -1,6 +1,5 @@
 //! Test helpers that inspect a log, or treat it as the only replica of its partition.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;

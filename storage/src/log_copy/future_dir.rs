@@ -2,7 +2,6 @@
 //! offline, like a failed append.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::io;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,6 @@
 //! All slow work is done in [`LogCopy::prepare`], without locks. [`LogCopy::freeze`] blocks appends, and proceeds only
 //! if the log has merely grown since then.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use protocol_codec::Offset;

@@ -4,7 +4,6 @@
 //! last stable offset passes its marker, so a read up to that offset finds all relevant entries.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::ops::Range;
 
 use protocol_codec::{Offset, ProducerId};

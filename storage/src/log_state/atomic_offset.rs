@@ -1,6 +1,5 @@
 //! An offset that threads share without a lock.
 
-use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use protocol_codec::Offset;

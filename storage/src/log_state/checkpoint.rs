@@ -1,7 +1,5 @@
 //! The progress of a log's [checkpoints](crate::checkpoint). A truncation or a move resets it.
 
-use std::fmt::Debug;
-
 use protocol_codec::Offset;
 
 use crate::lazy_box::shared_default;

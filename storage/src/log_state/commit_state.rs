@@ -8,8 +8,6 @@
 //! - On the only in-sync replica, the high watermark passes an `acks=all` batch only once that batch is durable.
 //! - A limit applies only to the records for which it was reported, and not to others that later get their offsets.
 
-use std::fmt::Debug;
-
 use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::producer_state::AppendOrigin;

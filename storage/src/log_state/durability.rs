@@ -17,7 +17,6 @@
 //! - At most one fsync runs between its start and its end, and no truncation does. The log's `sync_lock` ensures this.
 //! - The journal takes only bytes of a segment whose predecessors and directory entries are durable.
 
-use std::fmt::Debug;
 use std::mem;
 use std::ops::Range;
 

@@ -1,6 +1,5 @@
 //! The first offset that has not been compacted.
 
-use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use protocol_codec::Offset;

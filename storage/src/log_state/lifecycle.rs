@@ -5,7 +5,6 @@
 //!
 //! Invariant: the stage only advances, in the order of [`Stage`].
 
-use std::fmt::Debug;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 

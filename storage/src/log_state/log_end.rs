@@ -3,7 +3,6 @@
 //! This is a seqlock: the writer makes the sequence odd, writes the fields, and makes it even again. A reader retries
 //! if the sequence is odd or has changed. The writer needs only a few nanoseconds.
 
-use std::fmt::Debug;
 use std::hint::spin_loop;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 

@@ -11,7 +11,6 @@
 //! - The first batch that awaits a required fsync is published before the log end and read after it, so no reader
 //!   acknowledges that batch.
 
-use std::fmt::Debug;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::{Offset, TopicPartition};

@@ -4,7 +4,6 @@
 //! one lock, which is never held during I/O or while another lock is taken. Requests read published copies of the
 //! results instead, and limit them to the log end offset, because a follower can be behind the remote range.
 
-use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;

@@ -7,8 +7,6 @@
 //! - A truncation lowers every offset to the new log end offset, so none of them applies to the records that follow.
 //!   The remote range is exempt, because it describes the bucket.
 
-use std::fmt::Debug;
-
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::stored_offsets::StoredOffsets;

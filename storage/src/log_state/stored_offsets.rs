@@ -3,7 +3,6 @@
 //! docs/reference/file-formats.md specifies the format. Nothing else reveals a value that is too low, so the file exists
 //! twice.
 
-use std::fmt::Debug;
 use std::path::Path;
 
 use protocol_codec::Offset;

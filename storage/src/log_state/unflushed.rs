@@ -1,7 +1,5 @@
 //! The records that count towards `flush.messages` and `flush.ms`. This module has no I/O and no clock.
 
-use std::fmt::Debug;
-
 use storage_types::LogConfig;
 
 /// The records appended since the last fsync began.

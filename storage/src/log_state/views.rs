@@ -1,6 +1,5 @@
 //! The facts that a log needs but cannot observe. Their owners pass them in as values, and the log never changes them.
 
-use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use protocol_codec::LeaderEpoch;

@@ -10,7 +10,6 @@
 //! - The offset listener runs before a waiter succeeds. Otherwise a fetch session could skip a partition as idle after
 //!   the producer has received its acknowledgement.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset, TopicPartition};

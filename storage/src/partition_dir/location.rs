@@ -1,11 +1,10 @@
-//! The log directory and path of a log, which change when it moves to another log directory .
+//! The log directory and path of a log, which change when it moves to another log directory.
 //!
 //! A log that has moved keeps one location for each log directory. References to a location therefore stay valid, and
 //! reading the current one takes no lock.
 //!
 //! Invariant: the location changes only while the log is [frozen](crate::log::FrozenLog).
 
-use std::fmt::Debug;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

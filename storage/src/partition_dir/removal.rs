@@ -3,7 +3,6 @@
 //! A delayed deletion first renames the files to `*.deleted`, which hides them from a restart, so that slow readers can
 //! finish. On a full disk they are removed at the next tick.
 
-use std::fmt::Debug;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 //!
 //! Automatic truncations copy at most [`TAIL_BYTES_MAX`] bytes from a segment. Trailing zeros are omitted.
 
-use std::fmt::Debug;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};

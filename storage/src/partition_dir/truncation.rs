@@ -4,7 +4,6 @@
 //! logged and counted, and the removed bytes are kept in `*.log.cut-*` files: the tail of the segment that stays is copied,
 //! and later segments are renamed. A full disk does not stop it; the logged error then reports the discarded bytes.
 
-use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -92,7 +91,6 @@ impl PartitionDir<'_> {
     pub(crate) fn remove_truncated(
         &self,
         state: &mut LogState,
-
         removed: &[Arc<Segment>],
         mut producers: ProducerStateManager,
         mut loss: Option<&mut CommittedLoss>,

@@ -4,8 +4,6 @@
 //! serve a batch that disagrees with its epochs, although these epochs make its followers truncate it. The exception is a
 //! batch that cannot be right. It is *disputed*: the file stays as it is, and the batch is repaired.
 
-use std::fmt::Debug;
-
 use protocol_codec::records::BatchHeader;
 use protocol_codec::{LeaderEpoch, Offset};
 

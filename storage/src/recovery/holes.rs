@@ -1,7 +1,6 @@
 //! Repairs with files that belong to no open log: the segments of a log that has failed to open, and the bytes that a
 //! repair has set aside. Either can hold the only intact copy of a batch.
 
-use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

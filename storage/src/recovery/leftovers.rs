@@ -7,7 +7,7 @@
 //! | `.cleaned` | deleted, with every `.swap` of the same or a later segment, which is incomplete |
 //! | a `.swap` that is not a segment file | the log fails to open |
 //! | any other `.swap` | the segments that it replaces are deleted, then it is renamed |
-//! | `.log.tail` | renamed if no earlier segment exists, and otherwise deleted (`split.rs`) |
+//! | `.log.tail` | renamed if no earlier segment exists, and otherwise deleted (`partition_dir/split.rs`) |
 //! | an index without a segment | deleted, unless it lies between two segments and so reveals a lost one |
 //!
 //! Every step can be interrupted and repeated.

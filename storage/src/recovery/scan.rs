@@ -1,6 +1,5 @@
 //! Scans the segments from the recovery point on. The batches that may not be durable are written again, unchanged.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use protocol_codec::Offset;

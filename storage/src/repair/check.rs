@@ -181,7 +181,7 @@ fn verify_batches(
     offset: Offset,
     pace: &dyn Fn(usize) -> bool,
 ) -> Result<Verified, SegmentError> {
-    // An append publishes its bytes before its offsets, and holds this lock until it has published both.
+    // An append publishes its bytes before its offsets, and `with_state` waits until it has published both.
     let epochs = log.with_state(|state| state.epochs.clone());
     let is_compacted = truncation::may_be_compacted(log);
     let has_epochs = !segment.has_unordered_epochs();

@@ -4,7 +4,6 @@
 //! records. Mixing the results of two cleaners could revive a deleted key. A compacted segment therefore takes a batch
 //! only if the damaged one has its CRC or its contents, or if the recorded checksum of the file will verify the result.
 
-use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 

@@ -4,7 +4,6 @@
 //! and all their transactions are decided.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 

@@ -7,7 +7,6 @@
 //! that log, so the local records of every replica are complete without the bucket.
 
 use std::collections::HashMap;
-use std::fmt::Debug;
 
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, split_batches};

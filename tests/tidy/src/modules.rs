@@ -51,6 +51,9 @@ type Path = Vec<String>;
 /// The location of one use, by user and used module.
 type Edges = BTreeMap<(String, String), String>;
 
+/// Derives a pair of modules from the paths of a user and a used module.
+type Pairing = fn(&[String], &[String]) -> Option<(String, String)>;
+
 /// The product code of one crate.
 #[derive(Default)]
 struct Crate {
@@ -143,7 +146,7 @@ impl Crate {
     }
 
     /// Returns the dependencies between the pairs of modules that `pair` derives from a user and a used module.
-    fn edges(&self, pair: fn(&[String], &[String]) -> Option<(String, String)>) -> Edges {
+    fn edges(&self, pair: Pairing) -> Edges {
         let edges = self.uses.iter().filter_map(|((user, path), location)| {
             Some((pair(user, &self.resolve(user, path))?, location.clone()))
         });
