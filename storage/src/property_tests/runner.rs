@@ -1,5 +1,6 @@
 //! Runs a property over many random cases, on all cores, and shrinks the case that fails.
 
+use std::fmt::Debug;
 use std::io::Write as _;
 use std::time::{Instant, SystemTime};
 use std::{env, io, thread};

@@ -204,6 +204,9 @@ fn blames_the_corrupt_file() {
     let fs = directory(true);
     replace_file(&fs, &file("leader-epoch-checkpoint"), b"0\n3\n0 0\n1 24\n2 47\n").unwrap();
     let message = only_corruption(&fs);
+    assert!(message.starts_with("/logs/orders-0/leader-epoch-checkpoint: it differs"), "{message}");
+    fs.remove_file(&file("barnabas-leader-epochs")).unwrap();
+    let message = only_corruption(&fs);
     assert!(message.starts_with("/logs/orders-0/leader-epoch-checkpoint: the batch"), "{message}");
 
     // Corrupt the leader epoch of a sealed batch. The checksum shows that the log is at fault.

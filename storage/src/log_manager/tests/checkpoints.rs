@@ -249,3 +249,19 @@ fn a_truncation_below_the_start_offset_hides_no_later_record_after_a_crash() {
     machine.crash(manager);
     assert_eq!(machine.start().0.get(&partition(0)).unwrap().log_start_offset(), Offset(3));
 }
+
+#[test]
+fn kafkas_files_survive_a_power_failure_after_a_clean_shutdown() {
+    for seed in 0..20 {
+        let machine = Machine::new(&["/a"]);
+        let (manager, _) = machine.start();
+        let log = create(&manager, 0);
+        append_durably(&log, 5);
+        log.delete_records_before(Offset(3)).unwrap();
+        assert!(manager.close(1));
+        machine.mem.cut_power(PowerFailure::AnyOrder, seed);
+        let path = Path::new("/a").join(LOG_START_CHECKPOINT);
+        let contents = crate::fs::read_file(&machine.mem, &path, u64::MAX).unwrap();
+        assert!(contents.ends_with(b" 0 3\n"), "seed {seed}: {}", contents.escape_ascii());
+    }
+}
