@@ -197,6 +197,7 @@ impl<'a> LogSegments<'a> {
     }
 
     /// Does the work of [`Log::read`](crate::Log::read). Also returns the end position of a non-empty read.
+    #[inline]
     pub(crate) fn read(
         &self,
         offset: Offset,
@@ -205,6 +206,17 @@ impl<'a> LogSegments<'a> {
         min_one_batch: bool,
     ) -> Result<(LogSlices, Option<ReadEnd>), ReadError> {
         self.check_readable(offset)?;
+        self.read_stored(offset, max_bytes, upper_bound, min_one_batch)
+    }
+
+    /// Like [`Self::read`], but `offset` may precede the log start offset if a segment still contains it.
+    pub(crate) fn read_stored(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        upper_bound: Offset,
+        min_one_batch: bool,
+    ) -> Result<(LogSlices, Option<ReadEnd>), ReadError> {
         let bound = upper_bound.min(self.end.offset);
         let mut slices = LogSlices::default();
         if offset >= bound || max_bytes == 0 && !min_one_batch {
@@ -215,7 +227,7 @@ impl<'a> LogSegments<'a> {
         let mut read_end = None;
         let mut is_damaged = false;
 
-        // Retention may have deleted the segment since the check above.
+        // Retention may have deleted the segment since the check of the start offset.
         let start = self.index_of(offset).ok_or_else(|| self.unreadable(offset))?;
         let mut remaining = max_bytes as u64;
         let regions_max =

@@ -18,7 +18,7 @@
 //! | `epochs.rs` | comparing the leader epoch checkpoint with the batches |
 //! | `truncate.rs` | truncating at a corruption |
 //! | `leftovers.rs` | completing or undoing interrupted changes |
-//! | `holes.rs` | patching a log that has failed to open, and reading its intact batches |
+//! | `holes.rs` | patching a log that has failed to open |
 //! | `salvage.rs` | opening a damaged log that other replicas will repair |
 //! | `sync.rs` | making the result durable |
 

@@ -16,7 +16,7 @@
 mod check;
 pub(crate) mod patch;
 
-pub use check::read_checked;
+pub use check::{read_checked, read_for_patch};
 pub(crate) use check::{scrub_batches, scrub_unsealed};
 pub use patch::patch;
 

@@ -21,9 +21,8 @@ use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{Fs, OpenMode};
 use crate::journal::JOURNAL_FILE;
-use crate::log_segments::LogSlices;
 use crate::recovery::holes::Hole;
-use crate::recovery::{OpenLogError, OpenLogParams, holes, salvage};
+use crate::recovery::{OpenLogError, OpenLogParams, salvage};
 use crate::segment_change::ChangeError;
 
 /// The records that reopening a damaged log may lose.
@@ -144,37 +143,6 @@ impl LogManager {
             .run_job(job)
             .ok_or(ChangeError::DiskUnavailable)?
             .map_err(|source| ChangeError::Io { action: "repair", log, source })
-    }
-
-    /// Returns verified batches from `offset` on that no read of a [`crate::Log`] returns: those of a damaged log, those before
-    /// the log start offset, or those that a repair has set aside. Their size is at most `max_bytes`, unless the first batch
-    /// is larger. Their leader epochs are not verified.
-    ///
-    /// # Errors
-    /// Returns any I/O error.
-    pub fn read_intact(
-        &self,
-        (partition, topic_id): (&TopicPartition, Uuid),
-        offset: Offset,
-        max_bytes: usize,
-    ) -> io::Result<LogSlices> {
-        let open = self
-            .logs
-            .read()
-            .by_partition
-            .get(partition)
-            .filter(|entry| entry.topic_id == Some(topic_id))
-            .map(|entry| (entry.dir, offset < entry.log.log_start_offset()));
-        let damaged = self.damaged_log(partition).filter(|(it, _)| it.topic_id == Some(topic_id));
-        let mut slices = LogSlices::default();
-        if let Some((index, reads_segments)) = open.or(damaged.map(|(_, index)| (index, true)))
-            && let Some(dir) = self.dirs.get(index).filter(|dir| !dir.log_dir().is_hung())
-        {
-            let path = dir.log_dir().path().join(partition.dir_name());
-            let read = || holes::read_intact(dir.fs(), &path, reads_segments, (offset, max_bytes));
-            slices.regions.extend(run_blocking(Latency::Long, read)?);
-        }
-        Ok(slices)
     }
 
     fn dir_of_damaged(&self, partition: &TopicPartition) -> Option<&ManagedDir> {

@@ -1,18 +1,16 @@
-//! Repairs with files that belong to no open log: the segments of a log that has failed to open, and the bytes that a
-//! repair has set aside. Either can hold the only intact copy of a batch.
+//! Patches a log that has failed to open. Its intact batches after the damage can be the only copy of their records.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol_codec::Offset;
 
 use super::{EPOCHS_BYTES_MAX, OpenLogParams};
-use crate::files::damaged::{JOURNAL_LOST_FILE, is_damaged, remove_bad_blocks};
+use crate::files::damaged::{JOURNAL_LOST_FILE, remove_bad_blocks};
 use crate::files::names;
 use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::fs::{FileRegion, Fs, OpenMode, read_file};
+use crate::fs::{Fs, OpenMode, read_file};
 use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::partition_dir::rewrite::overwrite_file;
 use crate::repair::patch::PatchTarget;
@@ -116,60 +114,6 @@ fn find_damage(
         has_bad_block: false,
         reason: "the bytes are not valid batches".to_owned(),
     }))
-}
-
-/// Returns consecutive intact batches from `offset` on, with at most `max_bytes` unless the first is larger. They are
-/// from the files in `dir` that a repair has set aside, and also from its segments if `reads_segments` is set.
-pub(crate) fn read_intact(
-    fs: &dyn Fs,
-    dir: &Path,
-    reads_segments: bool,
-    (offset, max_bytes): (Offset, usize),
-) -> io::Result<Option<FileRegion>> {
-    let base_of = |name: &str| match name.split_once(LOG_SUFFIX)? {
-        (digits, "") => base_offset(digits, "").filter(|_| reads_segments),
-        (digits, _) => base_offset(digits, "").filter(|_| is_damaged(name)),
-    };
-    let names = file_names(fs, dir)?;
-    let bases = names.iter().filter_map(|name| base_of(name));
-    let Some(base) = bases.filter(|base| *base <= offset).max() else { return Ok(None) };
-    for name in names.iter().filter(|name| base_of(name) == Some(base)) {
-        let path = dir.join(name);
-        let file = fs.open(&path, OpenMode::Read)?;
-        let batches = IntactBatches::new(Arc::clone(&file), base, 0..fs.metadata(&path)?.len);
-        if let Some((position, len)) = find_batches(batches, offset, max_bytes)? {
-            return Ok(Some(FileRegion { file, position, len }));
-        }
-    }
-    Ok(None)
-}
-
-/// Returns the position and the size of the consecutive batches from `offset` on.
-fn find_batches(
-    mut batches: IntactBatches,
-    offset: Offset,
-    max_bytes: usize,
-) -> io::Result<Option<(u64, usize)>> {
-    let mut previous_end = None;
-    let first = loop {
-        let Some(batch) = batches.next_in_order()? else { return Ok(None) };
-        if Offset(batch.header.base_offset) >= offset {
-            break batch;
-        }
-        previous_end = Some(batch.end());
-    };
-    // Only a gap between two adjacent batches is the work of compaction.
-    if Offset(first.header.base_offset) > offset && previous_end != Some(first.position) {
-        return Ok(None);
-    }
-    let mut len = first.header.size();
-    while let Some(batch) = batches.next_in_order()?
-        && batch.position == first.position + len as u64
-        && len + batch.header.size() <= max_bytes
-    {
-        len += batch.header.size();
-    }
-    Ok(Some((first.position, len)))
 }
 
 /// Returns the sorted names in `dir`, or none if it is missing.

@@ -9,7 +9,7 @@ use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::checksum_file;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::log::Log;
-use crate::log_segments::{LogSlices, ReadError};
+use crate::log_segments::{LogSlices, ReadEnd, ReadError};
 use crate::log_state::LogState;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::verify::{Expected, Verified};
@@ -32,20 +32,42 @@ pub fn read_checked(
     min_one_batch: bool,
 ) -> Result<LogSlices, ReadError> {
     log.with_segments(|segments| {
-        let (mut slices, end) = segments.read(offset, max_bytes, upper_bound, min_one_batch)?;
-        let Some(end) = end.filter(|_| log.view().is_replicated) else { return Ok(slices) };
-        // Each region is in another segment, and only empty segments lie between them.
-        let last = end.segment.base_offset();
-        let sources = segments.list().iter().filter(|it| it.base_offset() <= last && it.size() > 0);
-        let mut sources: Vec<_> = sources.rev().take(slices.regions.len()).collect();
-        sources.reverse();
-        if slices.len() > INLINE_BYTES_MAX {
-            run_blocking(Latency::Long, || keep_valid(log, &mut slices, &sources, offset))?;
-        } else {
-            keep_valid(log, &mut slices, &sources, offset)?;
-        }
-        Ok(slices)
+        let read = segments.read(offset, max_bytes, upper_bound, min_one_batch)?;
+        verify_read(log, segments.list(), read, offset)
     })
+}
+
+/// Returns the verified batches from `offset` on for the [`patch`](super::patch()) of another replica, or none if this log
+/// cannot supply them. Their size is at most `max_bytes`, unless the first batch is larger.
+///
+/// `offset` may precede the log start offset, because a patch also restores the deleted batches of the first segment.
+pub fn read_for_patch(log: &Log, offset: Offset, max_bytes: usize) -> LogSlices {
+    let slices = log.with_segments(|segments| {
+        let read = segments.read_stored(offset, max_bytes, Offset::MAX, true)?;
+        verify_read(log, segments.list(), read, offset)
+    });
+    slices.unwrap_or_default()
+}
+
+/// Returns the valid batches of a read from `offset`. Only a replicated log verifies them.
+fn verify_read(
+    log: &Log,
+    segments: &[Arc<Segment>],
+    (mut slices, end): (LogSlices, Option<ReadEnd>),
+    offset: Offset,
+) -> Result<LogSlices, ReadError> {
+    let Some(end) = end.filter(|_| log.view().is_replicated) else { return Ok(slices) };
+    // Each region is in another segment, and only empty segments lie between them.
+    let last = end.segment.base_offset();
+    let sources = segments.iter().filter(|it| it.base_offset() <= last && it.size() > 0);
+    let mut sources: Vec<_> = sources.rev().take(slices.regions.len()).collect();
+    sources.reverse();
+    if slices.len() > INLINE_BYTES_MAX {
+        run_blocking(Latency::Long, || keep_valid(log, &mut slices, &sources, offset))?;
+    } else {
+        keep_valid(log, &mut slices, &sources, offset)?;
+    }
+    Ok(slices)
 }
 
 /// Shortens `slices` to its valid batches. Fails if the first batch is invalid.

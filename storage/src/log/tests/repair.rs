@@ -44,7 +44,8 @@ fn repair(log: &Arc<Log>, source: &Log) {
     for _ in 0..5 {
         repair::inspect(log).unwrap();
         for offset in repair::damaged_offsets(log) {
-            repair::patch(LogJob(log), offset, &read_checked(source, offset)).unwrap();
+            let records = repair::read_for_patch(source, offset, usize::MAX).to_bytes().unwrap();
+            repair::patch(LogJob(log), offset, &records).unwrap();
         }
     }
 }
@@ -67,6 +68,22 @@ fn every_flipped_bit_is_withheld_and_repaired() {
             assert_eq!(read_checked(&log, Offset::ZERO), all, "bit {bit} of {base}");
         }
     }
+}
+
+#[test]
+fn a_batch_before_the_log_start_offset_is_repaired() {
+    let intact = TestDisk::new();
+    let source = replica(&intact);
+    let disk = TestDisk::new();
+    let log = replica(&disk);
+    for replica in [&source, &log] {
+        replica.delete_records_before(Offset(2)).unwrap();
+    }
+    flip(&disk, 0, 8 * 70);
+    repair::suspect(&log, Offset::ZERO, Offset(1));
+    repair(&log, &source);
+    assert!(!repair::is_under_repair(&log));
+    assert_eq!(file_of(&disk, 0), file_of(&intact, 0));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use broker_security::context::RequestContext;
 use node_common::principal::Principal;
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
-use storage::{Log, LogManager, repair, tiering, truncation};
+use storage::{Log, repair, tiering, truncation};
 
 use super::reader::{FetchReader, Follower};
 use super::replica_selector::RackAwareSelector;
@@ -245,8 +245,7 @@ fn read_partition(
     };
     let capped = |limit: i32| remaining.min(usize::try_from(limit).unwrap_or(0));
     if wanted.tags.is_repair && params.reader.follower().is_some() {
-        let logs = params.broker.replicas().logs();
-        return read_for_repair(logs, partition, wanted.fetch_offset, capped(wanted.max_bytes));
+        return read_for_repair(partition, wanted.fetch_offset, capped(wanted.max_bytes));
     }
     let (log, leadership) = match params.reader.log_of(partition, wanted.current_leader_epoch) {
         Ok(found) => found,
@@ -323,26 +322,16 @@ fn report_failure(
 
 /// Returns verified batches for the damaged segment of another replica, regardless of the role of this one.
 #[cold]
-fn read_for_repair(
-    logs: &LogManager,
-    partition: &Partition,
-    offset: Offset,
-    max_bytes: usize,
-) -> PartitionRead {
-    let log = partition.any_log(None).ok().filter(|(log, _)| !log.is_blocked());
-    let is_open = log.is_some();
-    let read = log
-        .and_then(|(log, _)| repair::read_checked(log, offset, max_bytes, Offset::MAX, true).ok());
-    let name = (partition.topic_partition(), partition.topic_id());
-    let read = read.filter(|slices| !slices.is_empty());
-    match read.map_or_else(|| logs.read_intact(name, offset, max_bytes), Ok) {
-        // An empty response states that this replica lacks the records.
-        Ok(slices) if is_open || !slices.is_empty() => PartitionRead {
-            data: PartitionData { slices, ..PartitionData::default() },
-            log_start_offset: Some(offset),
-            ..PartitionRead::error(ErrorCode::None)
-        },
-        Ok(_) | Err(_) => PartitionRead::error(ErrorCode::KafkaStorageError),
+fn read_for_repair(partition: &Partition, offset: Offset, max_bytes: usize) -> PartitionRead {
+    let Some((log, _)) = partition.any_log(None).ok().filter(|(log, _)| !log.is_blocked()) else {
+        return PartitionRead::error(ErrorCode::KafkaStorageError);
+    };
+    // An empty response states that this replica lacks the records.
+    let slices = repair::read_for_patch(log, offset, max_bytes);
+    PartitionRead {
+        data: PartitionData { slices, ..PartitionData::default() },
+        log_start_offset: Some(offset),
+        ..PartitionRead::error(ErrorCode::None)
     }
 }
 

@@ -6,8 +6,7 @@ use tests::cluster::{Cluster, NODES};
 use tests::runbook::read_all;
 
 use super::{
-    ACTIVE, LAST_SEALED, MIDDLE, RECORDS, SCRUB_OFTEN, batches, dir_of, flip, start_with_topic,
-    wait_for_batches, write,
+    ACTIVE, RECORDS, SCRUB_OFTEN, batches, dir_of, flip, start_with_topic, wait_for_batches, write,
 };
 
 /// The positions in a batch of its magic byte, and of a byte that only the CRC checks.
@@ -41,25 +40,5 @@ fn a_batch_after_the_damage_repairs_the_other_replicas() {
     let (cluster, expected) = stop_with_full_segment(&[SCRUB_OFTEN]);
     flip_batch(&cluster, 1, ACTIVE, 0, MAGIC);
     [2, 3].into_iter().for_each(|id| flip_batch(&cluster, id, ACTIVE, 1, RECORD));
-    assert_heals(cluster, &expected);
-}
-
-#[test]
-fn a_partition_recovers_although_none_of_its_logs_opens() {
-    let (cluster, expected) = stop_with_full_segment(&[SCRUB_OFTEN]);
-    for (id, index) in NODES.into_iter().zip([0, 2, 3]) {
-        flip_batch(&cluster, id, ACTIVE, index, MAGIC);
-    }
-    assert_heals(cluster, &expected);
-}
-
-/// Without its checksum, the lost segment cannot be patched, so the replica gives up all later ones.
-#[test]
-fn a_segment_that_a_repair_has_set_aside_repairs_the_leader() {
-    let (cluster, expected) = stop_with_full_segment(&[SCRUB_OFTEN]);
-    for name in [MIDDLE, "barnabas-sealed"] {
-        fs::remove_file(dir_of(&cluster, 1, "orders").join(name)).unwrap();
-    }
-    [2, 3].into_iter().for_each(|id| flip_batch(&cluster, id, LAST_SEALED, 1, RECORD));
     assert_heals(cluster, &expected);
 }
