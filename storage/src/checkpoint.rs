@@ -21,7 +21,7 @@ use crate::producers;
 use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 
-/// Minimum number of new bytes for which the indexes are saved again.
+/// The minimum number of new bytes for which the indexes are saved again.
 pub(crate) const SAVE_BYTES_MIN: u64 = 1 << 20;
 
 /// The new bytes must also be this fraction (1/n) of the segment, because its whole indexes are rewritten.
@@ -64,7 +64,6 @@ pub(crate) fn checkpoint(log: &Arc<Log>) -> Result<(), NotDurable> {
         draft_if_due(log, &maintenance, SAVE_BYTES_MIN);
     }
     let end = log.log_end_offset();
-
     // Unlike a full flush, this does not delay the commits of a log that uses the journal.
     <dyn SyncTarget>::flush_dirty(&**log)?;
     if log.recovery_point() < end {
@@ -76,7 +75,7 @@ pub(crate) fn checkpoint(log: &Arc<Log>) -> Result<(), NotDurable> {
     Ok(())
 }
 
-/// Captures the current state.
+/// Captures the current state as a draft if enough bytes have been appended since the last checkpoint.
 fn draft_if_due(log: &Log, maintenance: &Maintenance<'_>, interval_bytes: u64) {
     if bytes_since_checkpoint(log) < interval_bytes.max(active_position(log).1 / SAVE_SHARE) {
         return;
@@ -117,7 +116,7 @@ fn save_draft_if_durable(log: &Log, maintenance: &Maintenance<'_>) {
     let path = log.path().join(INDEX_CHECKPOINT_FILE);
     let written = early.unwrap_or_else(save_producers);
     if let Err(error) = written.and_then(|()| producers::write(fs, &path, &draft.indexes)) {
-        // This only makes a recovery scan more.
+        // The only consequence is a longer scan during recovery.
         tracing::warn!(log = %log.topic_partition(), %error, "Failed to save a checkpoint");
     }
     let mut state = log.checkpoint_state().lock();

@@ -64,7 +64,7 @@ struct QueueShared {
 struct PendingSyncs {
     /// Logs for the next group commit.
     to_commit: Vec<Arc<dyn SyncTarget>>,
-    /// Number of fsync requests since the last commit began. A producer causes one per batch.
+    /// The number of fsync requests since the last commit began. A producer causes one per batch.
     requests: usize,
     /// The commit thread is woken only from this number of `requests` on.
     awaited_requests: usize,
@@ -74,11 +74,12 @@ struct PendingSyncs {
     files: VecDeque<Arc<dyn SyncTarget>>,
     /// Dirty logs to flush in the background.
     dirty: VecDeque<Arc<dyn SyncTarget>>,
-    /// Number of logs in `dirty`, plus those being flushed.
+    /// The number of logs in `dirty`, plus those being flushed.
     dirty_remaining: usize,
-    /// A log in `files` has overtaken those in `dirty`.
+    /// Whether a log in `files` has overtaken those in `dirty`.
     is_turn_of_dirty: bool,
-    /// The last of these flushes frees the journal's space at once. Otherwise the next commit does so at no cost.
+    /// Whether the last flush of `dirty` frees the journal's space at once. Otherwise the next commit does so at no
+    /// cost.
     must_reclaim: bool,
     /// The newest frame at the last call of [`SyncQueue::expire_dirty`].
     expired_sequence: u64,
@@ -112,9 +113,9 @@ struct CommitReport {
     /// When the logs became durable.
     end: Instant,
     summary: CommitSummary,
-    /// All queued logs are busy.
+    /// Whether all queued logs are busy.
     is_blocked: bool,
-    /// Number of fsync requests that arrived before the commit notified its waiters.
+    /// The number of fsync requests that arrived before the commit notified its waiters.
     new_requests: usize,
 }
 
@@ -194,7 +195,7 @@ impl SyncQueue {
         self.wake_committer(queue);
     }
 
-    /// Releases the lock first, because the commit thread needs it at once.
+    /// Wakes the commit thread if a commit is due. It releases the lock first, because that thread needs it at once.
     fn wake_committer(&self, queue: MutexGuard<'_, PendingSyncs>) {
         let is_due = !queue.to_commit.is_empty() && queue.requests >= queue.awaited_requests;
         drop(queue);

@@ -1,7 +1,8 @@
 //! The log of one partition (Kafka's `UnifiedLog`): a sequence of segments, of which the last is active.
 //!
-//! Only this module can reach the fields and the locks of a [`Log`]. Retention, compaction, truncation, repair, recovery,
-//! moves and tiering are its siblings. They read [`LogSegments`], and request a [`SegmentChange`](crate::segment_change).
+//! The fields of a [`Log`] are private to this module. Retention, compaction, truncation, repair, recovery, moves and
+//! tiering are its siblings. They read [`LogSegments`], and request a
+//! [`SegmentChange`](crate::segment_change::SegmentChange).
 //!
 //! | file | contents |
 //! |---|---|
@@ -11,8 +12,9 @@
 //! | `flush.rs` | fsyncs, and closing the log |
 //! | `maintenance.rs` | applying a change |
 //!
-//! A thread takes the last five fields, which are locks, in their order. None is reentrant. No lock is taken while that
-//! of another field is held, and readers of records take none.
+//! The last five fields are locks, which a thread takes in the order of their declaration. None is reentrant. Some other
+//! fields contain a lock too, and a thread that holds one of those takes no further lock. A read of records takes one of
+//! the five only if it fails during a move.
 //!
 //! Invariants:
 //!
@@ -74,7 +76,7 @@ use crate::segment::{Segment, SegmentError};
 pub struct Log {
     this: Weak<Self>,
     topic_partition: TopicPartition,
-    /// Used for `partition.metadata` and the journal. Some old Kafka logs have none.
+    /// Identifies the log in `partition.metadata` and in the journal. Some old Kafka logs have no topic ID.
     topic_id: OnceLock<Uuid>,
     location: LogLocation,
     config: ArcSwap<LogConfig>,
@@ -86,8 +88,8 @@ pub struct Log {
     start: LogStart,
     first_dirty_offset: FirstDirtyOffset,
     lifecycle: Lifecycle,
-    /// Whether the log is in its directory's list of changed logs. It is after any change of its state or config, and
-    /// while it has a deadline.
+    /// Whether the log is in its directory's list of changed logs. The log is listed after any change of its state or
+    /// config, and while it has a deadline.
     is_changed: AtomicBool,
     queue_state: QueueState,
     deleted_files: DeletedFiles,
@@ -138,7 +140,6 @@ impl Log {
         log
     }
 
-    /// Builds a log from its parts.
     fn assemble(
         location: Location,
         topic_partition: TopicPartition,
@@ -443,7 +444,7 @@ impl Log {
     /// This costs an index lookup if the read reaches `max_bytes`.
     ///
     /// # Errors
-    /// As for [`Log::read`].
+    /// The errors of [`Log::read`].
     pub fn read_whole_batches(
         &self,
         offset: Offset,
@@ -536,7 +537,7 @@ impl Log {
         }
     }
 
-    /// With `true`, makes the log manager's next tick visit this log. The manager passes `false` before it reads the log, so
+    /// Sets whether the log manager's next tick must visit this log. The manager passes `false` before it reads the log, so
     /// it either sees a change or finds the log in its list again.
     #[inline]
     pub(crate) fn set_changed(&self, is_changed: bool) {

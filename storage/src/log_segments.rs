@@ -96,9 +96,9 @@ impl LogSlices {
 /// The readable byte range of one segment.
 struct ReadableRange {
     position: u64,
-    /// Size of the first batch.
+    /// The size of the first batch.
     first_batch: u64,
-    /// Number of readable bytes from `position`.
+    /// The number of readable bytes from `position`.
     available: u64,
 }
 
@@ -106,7 +106,7 @@ struct ReadableRange {
 pub(crate) struct ReadEnd {
     pub(crate) segment: Arc<Segment>,
     pub(crate) position: u64,
-    /// Base offset of the next segment.
+    /// The base offset of the next segment.
     pub(crate) next_base: Option<Offset>,
 }
 
@@ -185,7 +185,6 @@ impl<'a> LogSegments<'a> {
         if (log_start_offset..local_log_start_offset).contains(&offset) {
             return ReadError::Remote { offset, local_log_start_offset };
         }
-
         ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset }
     }
 

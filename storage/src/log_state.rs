@@ -1,11 +1,11 @@
-//! The parts of a log's state in memory. None of them performs I/O or knows the [`Log`](crate::Log) that owns it.
+//! The parts of a log's state in memory. None of them writes a file or knows the [`Log`](crate::Log) that owns it.
 //!
 //! | file | contents | changed |
 //! |---|---|---|
 //! | this one | [`LogState`]: the log end, the leader epochs, the producers, and the next three | under the writer lock |
-//! | `commit_state.rs` | the role and the high watermark | |
-//! | `durability.rs` | the durable end offset, the recovery point, and the work of the next fsync | |
-//! | `unflushed.rs` | `flush.messages` and `flush.ms` | |
+//! | `commit_state.rs` | the role and the high watermark | under the writer lock |
+//! | `durability.rs` | the durable end offset, the recovery point, and the work of the next fsync | under the writer lock |
+//! | `unflushed.rs` | `flush.messages` and `flush.ms` | under the writer lock |
 //! | `published.rs`, `log_end.rs` | copies of these offsets for readers that take no lock | under the writer lock |
 //! | `start.rs`, `start_offsets.rs`, `stored_offsets.rs` | the offsets that determine where the log starts | under their own lock |
 //! | `waiters.rs` | the callbacks that wait for a commit | under their own lock |
@@ -58,8 +58,8 @@ pub(crate) struct LogState {
     /// The start of `epochs` after they were last restored. The bucket has no earlier ones.
     pub(crate) restored_epochs_start: Offset,
     pub(crate) producers: LazyBox<ProducerStateManager>,
-    /// A truncation is in progress, and `producers` still describes the untruncated log. Another lock holder sees this
-    /// only after a failed truncation, which takes the log directory offline.
+    /// Whether `producers` still describes the log before a running truncation. Another holder of the writer lock sees
+    /// this only after a failed truncation, which takes the log directory offline.
     pub(crate) has_stale_producers: bool,
     pub(crate) counted_producers: CountedProducers,
     pub(crate) verifications: Verifications,

@@ -1,4 +1,4 @@
-//! The questions and changes that only the mirror of another cluster needs. See [`Log::append_copied`].
+//! The operations that only the mirror of another cluster needs. See [`Log::append_copied`].
 
 use bytes::Bytes;
 use protocol_codec::records::header::NO_PARTITION_LEADER_EPOCH;

@@ -1,5 +1,5 @@
 //! The files of a partition directory: the order in which they are written, fsynced and removed, and the response to a full
-//! disk. This module takes none of the log's locks. The log holds them when it calls [`PartitionDir`].
+//! disk. This module takes none of the log's locks. The log holds those that a call of [`PartitionDir`] needs.
 //!
 //! | file | contents |
 //! |---|---|
@@ -54,7 +54,7 @@ pub(crate) type SyncError = (io::Error, String);
 pub(crate) struct PartitionDir<'a> {
     pub(crate) location: &'a Location,
     pub(crate) partition: &'a TopicPartition,
-    /// Some old Kafka logs have none.
+    /// Some old Kafka logs have no topic ID.
     pub(crate) topic_id: &'a OnceLock<Uuid>,
     pub(crate) start: &'a LogStart,
 }
@@ -86,8 +86,8 @@ impl<'a> PartitionDir<'a> {
         Segment::existing(self.fs(), dir, base_offset).map(Arc::new)
     }
 
-    /// Handles an error before a change has begun. A full disk or a missing file descriptor only postpones the change,
-    /// and any other error takes the log directory offline.
+    /// Handles an error before a change has begun. A full disk, a missing file descriptor or a name in use only
+    /// postpones the change, and any other error takes the log directory offline.
     pub(crate) fn postponed(&self, action: &'static str, source: io::Error) -> ChangeError {
         let log = self.partition.to_string();
         if is_out_of_space(&source) {
@@ -255,7 +255,7 @@ impl<'a> PartitionDir<'a> {
         state.active.write_last_indexes(self.fs()).map(drop)
     }
 
-    /// Writes the snapshot of a closing log. Skips it for a small log without producers, which is as fast to replay.
+    /// Writes the snapshot of a closing log. It skips a small log without producers, which is as fast to replay.
     pub(crate) fn write_last_snapshot(&self, state: &LogState, log_bytes: u64) {
         let is_useful = !state.producers.is_empty() || log_bytes > REPLAYED_BYTES_MAX;
         if is_useful && !self.start.get().may_be_incomplete(&state.producers) {

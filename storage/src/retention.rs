@@ -21,7 +21,8 @@ use crate::segment_change::{ChangeError, Deletion, ExpiredPrefix, SegmentChange}
 use crate::tiering;
 use crate::tiering::RemoteAgreement;
 
-/// A timestamp is reported only if it is this far ahead, because records arrive after a retention check has read the clock.
+/// A future timestamp causes a warning only if it is this far ahead, because records can arrive after a retention check
+/// has read the clock.
 const FUTURE_WARNING_MS: i64 = 60_000;
 
 /// The rules that select the segments to delete.
@@ -38,7 +39,7 @@ struct RetentionLimits {
     /// The maximum age of a segment, or -1.
     ms: i64,
     is_tiered: bool,
-    /// The time by which `ms` applies.
+    /// The time against which `ms` is measured.
     now: ClockReading,
     /// In a tiered log, the offset below which all records are uploaded or deleted.
     remote_end: Option<Offset>,
@@ -84,8 +85,9 @@ pub(crate) fn apply_retention(log: &Log, now: ClockReading) -> Result<usize, Cha
     Ok(deletion.segments.partition_point(|segment| Some(segment.base_offset()) < start))
 }
 
-/// Ends the postponement for each time limit that `next` lowers, because the operator wants that data deleted.
-/// `jump_ms` is the current [`ClockReading::jumped_to_ms`], so a later jump postpones the deletion again.
+/// Accepts a jump of the clock, which otherwise postpones retention, for each time limit that `next` lowers, because the
+/// operator wants that data deleted. `jump_ms` is the current [`ClockReading::jumped_to_ms`], so a later jump postpones
+/// the deletion again.
 pub fn accept_jump_for_lower_retention(log: &Log, next: &LogConfig, jump_ms: i64) {
     let config = log.config();
     // As an unsigned number, -1 is the highest limit.
@@ -100,8 +102,8 @@ pub fn accept_jump_for_lower_retention(log: &Log, next: &LogConfig, jump_ms: i64
     }
 }
 
-/// Returns the reading by which `retention.ms` applies to this log, or `local.retention.ms` if `is_local` is set. See
-/// [`accept_jump_for_lower_retention`].
+/// Returns the time against which `retention.ms` is measured for `log`, or `local.retention.ms` if `is_local` is set.
+/// See [`accept_jump_for_lower_retention`].
 pub fn retention_clock(log: &Log, now: ClockReading, is_local: bool) -> ClockReading {
     let view = *log.retention_view();
     let accepted = if is_local { view.accepted_local_jump_ms } else { view.accepted_jump_ms };

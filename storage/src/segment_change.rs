@@ -1,8 +1,8 @@
 //! The description of a change to a log other than an append.
 //!
 //! Retention, compaction, truncation, repair and tiering compute such a value from the [segments](crate::log_segments),
-//! and pass it to [`Maintenance::apply`](crate::log::Maintenance::apply). They need to know nothing about locks, the
-//! order of fsyncs or full disks.
+//! and pass it to [`Maintenance::apply`](crate::log::Maintenance::apply). That function takes the locks, orders the
+//! fsyncs and handles a full disk.
 
 use std::io;
 use std::ops::Range;
@@ -51,7 +51,8 @@ pub(crate) enum SegmentChange<'a> {
     PersistProducers { offset: Offset, state: Option<&'a ProducerStateManager> },
     /// Raises a follower's [removal offset](crate::log_state::stored_offsets::StoredOffsets::removal).
     RaiseRemovalOffset { offset: Offset, leader_epoch: LeaderEpoch },
-    /// Raises the [compacted offset](crate::log_state::stored_offsets::StoredOffsets::compacted), at most to the recovery point.
+    /// Raises the [compacted offset](crate::log_state::stored_offsets::StoredOffsets::compacted), at most to the
+    /// recovery point.
     RaiseCompactedOffset(Offset),
     /// Fsyncs the partition directory, so that deleted files do not reappear.
     SyncNames,
@@ -101,7 +102,7 @@ pub(crate) struct Restart {
     pub(crate) offset: Offset,
     /// The old segments are kept in `*.log.cut-*` files if they have a committed record at or after this offset.
     pub(crate) lost_from: Offset,
-    /// `None` for a log that is being opened.
+    /// The epoch in which the log must be a follower, or `None` for a log that is being opened.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     pub(crate) inherited: Option<InheritedState>,
 }
@@ -133,7 +134,7 @@ pub enum ChangeError {
     /// The log is unchanged, and a later attempt may succeed.
     #[error("cannot {action} {log} because its disk is full: delete topics or add space")]
     NoSpace { action: &'static str, log: String },
-    /// The log directory is offline now, unless only a file descriptor was missing.
+    /// The log directory is now offline, unless the cause was a lack of space or file descriptors, or a name in use.
     #[error("cannot {action} {log}: {source}")]
     Io { action: &'static str, log: String, source: io::Error },
     /// A job was not completed. On a hung disk, it may still run.

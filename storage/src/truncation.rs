@@ -1,7 +1,6 @@
 //! Truncates a follower's log that has diverged from the leader's, or restarts it at another offset.
 //!
-//! A truncation below the high watermark removes committed records, which means that the leader has lost data. It is logged
-//! and counted, and the removed bytes are kept in `*.log.cut-*` files.
+//! [`crate::partition_dir::truncation`] describes how the committed records that a truncation removes are kept.
 
 use protocol_codec::{LeaderEpoch, Offset};
 
@@ -114,7 +113,8 @@ pub fn epoch_before_start(log: &Log, start: Offset) -> Option<LeaderEpoch> {
         .map(|(_, epoch)| epoch)
 }
 
-/// After a crash, entries above `offset` would hide the records that follow a truncation, or declare them compacted.
+/// Lowers the log's entries in the log start offset and cleaner checkpoints to `offset`. After a crash, higher entries
+/// would hide the records that follow a truncation, or declare them compacted.
 fn lower_checkpoints(log: &Log, offset: Offset) -> Result<(), ChangeError> {
     for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
         log.dir().write_checkpoint(log.fs(), name, |current| {

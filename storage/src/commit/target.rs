@@ -16,8 +16,8 @@ use crate::log_state::durability::SyncPoint;
 use crate::log_state::waiters::{NotDurable, Notifications};
 use crate::segment::Segment;
 
-/// A log's state in the queue. Accessed only under a queue's lock. A log that moves to another log directory stays in
-/// the old queue until its pending fsync is done.
+/// A log's state in the queue, which is accessed only under a queue's lock. A log that moves to another log directory
+/// stays in the old queue until its pending fsync is done.
 #[derive(Debug, Default)]
 pub(crate) struct QueueState(pub(super) Mutex<SyncState>);
 
@@ -27,7 +27,7 @@ pub(super) enum SyncState {
     Idle,
     Queued,
     Syncing,
-    /// Being fsynced, with another request pending.
+    /// The log is being fsynced, and another request is pending.
     SyncingAndRequested,
 }
 

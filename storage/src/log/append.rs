@@ -2,7 +2,7 @@
 //!
 //! Under the writer lock, a leader checks the producer state, assigns offsets and the log append time, writes the header
 //! and the uncopied records with one `pwritev`, updates the indexes and publishes the new end. It does not allocate in the
-//! steady state. On a full disk, the append fails with [`AppendError::NoSpace`], and the log is unchanged.
+//! steady state. On a full disk, the append fails with [`AppendError::NoSpace`], and adds no record.
 //!
 //! A follower copies the batches of a fetch response unchanged. By default it requests no fsync, because replication
 //! provides the durability. If it becomes the only in-sync replica, [`Log::set_committed`] requests one. An fsync that the
@@ -149,7 +149,7 @@ impl Log {
             self.files().write_parts(&mut writer, &mut parts, slice::from_ref(&info), &config)
         };
         match write() {
-            // The failed write released the reserve, which coordinators may use.
+            // The failed write has released the reserve, which coordinators may use.
             Err(AppendError::NoSpace { .. }) if origin.kind == AppendOrigin::Coordinator => {
                 write()?
             }
@@ -325,7 +325,7 @@ fn align_empty_log(
 }
 
 /// Makes the log durable and raises the compacted offset to `gap_end`, where the caller starts the next segment. The
-/// lock is released during the flush. This blocks, but only once in 2^31 offsets.
+/// writer lock is released during the flush. This blocks, but only once in 2^31 offsets.
 fn store_copied_gap<'a>(
     log: &'a Log,
     writer: Writer<'a>,

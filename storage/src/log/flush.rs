@@ -32,7 +32,7 @@ use crate::log_state::waiters::{Durable, NotDurable, Notifications};
 use crate::partition_dir::{SyncError, sync_segments};
 use crate::segment::Segment;
 
-/// Maximum number of attempts to write an invalidation to a full journal.
+/// The maximum number of attempts to write an invalidation to a full journal.
 const JOURNAL_WRITE_ATTEMPTS_MAX: usize = 3;
 
 /// An error closing a log. The next startup recovers the log.
@@ -96,8 +96,8 @@ impl Log {
         Ok(())
     }
 
-    /// The first phase of closing many logs together: rejects further appends and writes all files without an fsync.
-    /// Returns `None` if already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
+    /// Rejects further appends and writes all files without an fsync, so that many logs can share one. Returns `None` if
+    /// the log is already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
     pub(crate) fn begin_close(&self) -> Result<Option<FlushPlan>, CloseError> {
         let _maintenance = self.maintenance_lock.lock();
         let _no_sync = self.sync_lock.lock();
@@ -121,7 +121,7 @@ impl Log {
         Ok(Some(plan))
     }
 
-    /// The second phase, after the written files have become durable.
+    /// Completes [`Log::begin_close`] after the written files have become durable.
     pub(crate) fn end_close(&self, plan: FlushPlan) {
         self.end_sync(plan.end).call(&self.topic_partition);
         Writer::lock(self).update_durability(|it| it.end_flush(plan.end, plan.end.segment));
@@ -227,7 +227,7 @@ impl SyncTarget for Log {
         notifications
     }
 
-    /// Runs steps 1 to 3.
+    /// Runs steps 1 to 3 of a [flush](self).
     fn flush_records(&self) -> Result<SyncPoint, NotDurable> {
         let sync_guard = self.sync_lock.lock();
         let file_guard = self.file_lock.lock();
@@ -281,7 +281,7 @@ impl SyncTarget for Log {
         Ok(DirtySync::Synced(end))
     }
 
-    /// Runs step 4, unless the log has been truncated since the flush.
+    /// Runs step 4 of a [flush](self), unless the log has been truncated since step 1.
     fn finish_flush(&self, flushed: SyncPoint, may_block: bool) -> bool {
         let lock = &self.maintenance_lock;
         let Some(_maintenance) = (if may_block { Some(lock.lock()) } else { lock.try_lock() })
@@ -407,7 +407,6 @@ fn retry_when_full(
         }
     }
     log.check_writable()?;
-
     let reason = "the journal is full".to_owned();
     Err(Unwritable::LogFailed { log: log.topic_partition.clone(), reason })
 }

@@ -1,8 +1,8 @@
 //! Applies a [`SegmentChange`]. This module takes the locks for each step, and [`crate::partition_dir`] writes the files.
 //!
-//! A change makes its prerequisites durable first, and they are harmless if a power failure interrupts it. Only a truncation
-//! and a move fsync under the writer lock. A full disk postpones a change that has not begun, and a deletion needs space only
-//! if it includes the active segment. An I/O error during a change takes the log directory offline.
+//! A change makes its prerequisites durable first, and they are harmless if a power failure interrupts it. Only a
+//! truncation and a move fsync under the writer lock. A full disk postpones a change that has not begun, and a deletion
+//! needs space only if the segment after it has no file yet. An I/O error during a change takes the log directory offline.
 
 mod frozen;
 mod truncate;
@@ -39,6 +39,9 @@ use crate::{Violation, ensure_invariant, producers};
 
 /// The action in the errors of a compaction.
 const REPLACE: &str = "replace segments of";
+
+/// The action in the errors of writing the stored offsets or a producer snapshot.
+const STORE: &str = "write the state of";
 
 /// The exclusive right to change a log other than by appending. While it exists, the segment list only grows, and the
 /// partition directory is neither moved nor deleted. Appends, reads and commits continue, but [`Log::flush`] waits, so the
@@ -229,8 +232,8 @@ impl<'a> Maintenance<'a> {
         Ok(true)
     }
 
-    /// Returns the segment after the first `count` of `deletion`. It rolls if there is none, and makes an empty one durable.
-    /// Returns `None` if an append has invalidated the selection.
+    /// Returns the segment after the first `count` of `deletion`, or `None` if the selection is empty or outdated. It rolls
+    /// if there is no such segment, and durably creates the segment's file if that is missing.
     fn ensure_successor(
         &self,
         deletion: &Deletion,
@@ -289,8 +292,8 @@ impl<'a> Maintenance<'a> {
         files.persist_remote_epochs(&content).map_err(|error| files.postponed(DELETE, error))
     }
 
-    /// Applies [`SegmentChange::Split`] if the disk has space for it. The segment is first rolled and flushed, which
-    /// maintenance would block.
+    /// Applies [`SegmentChange::Split`] if the disk has space for it. It begins the maintenance itself, because
+    /// the segment must first be rolled and flushed, and a flush waits for maintenance.
     pub(crate) fn split_first_segment(
         log: &Log,
         prefix: &ExpiredPrefix,
@@ -457,7 +460,7 @@ impl<'a> Maintenance<'a> {
         Ok(())
     }
 
-    /// Makes the work outdated that has read the old files of `segment`.
+    /// Invalidates any running work that has read the old files of `segment`.
     fn note_rewritten(&self, segment: &Segment, end: u64) {
         segment.note_rewritten(end);
         Writer::lock(self.log).replacements += 1;
@@ -511,9 +514,6 @@ impl<'a> Maintenance<'a> {
         Ok(FrozenLog::new(log, contexts, writer, (guards, self._guard)))
     }
 }
-
-/// The action in the errors of small files.
-const STORE: &str = "write the state of";
 
 /// Returns the index of `old` in `segments`, if they are still there, adjacent, and before the active segment.
 fn index_of(segments: &[Arc<Segment>], old: &[Arc<Segment>]) -> Option<usize> {

@@ -47,7 +47,8 @@ impl Log {
             writer.become_leader(epoch, is_copying);
             log.waiters.lock().begin_term(epoch);
             if writer.durability.first_required() < writer.next_offset {
-                // The fetcher that has appended these records may be stuck on another disk before it could queue their fsync.
+                // The fetcher that has appended these records may be stuck on another disk before it could queue
+                // their fsync.
                 log.request_sync();
             }
         });
@@ -208,7 +209,7 @@ pub(super) fn make_start_durable(log: &Log, change: impl FnOnce(&mut StartOffset
     }
 }
 
-/// Runs `change` with the lock held, and returns whether it has finished. If the log is hung, `change` becomes a
+/// Runs `change` under the writer lock, and returns whether it has finished. If the log is hung, `change` becomes a
 /// job, and so runs before the log accepts its next append.
 fn change_or_defer(
     log: &Arc<Log>,

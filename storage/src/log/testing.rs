@@ -71,7 +71,7 @@ impl Log {
         self.follow(|epoch| truncation::truncate_to(LogJob(self), Offset(offset), epoch))
     }
 
-    /// The same for [`Log::truncate_fully_and_start_at`].
+    /// Calls [`Log::truncate_fully_and_start_at`] while the log is briefly a follower.
     pub(crate) fn force_truncate_fully(self: &Arc<Self>, offset: i64) -> Result<(), ChangeError> {
         self.follow(|epoch| self.truncate_fully_and_start_at(Offset(offset), epoch))
     }

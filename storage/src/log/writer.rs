@@ -85,7 +85,7 @@ impl Log {
         }
     }
 
-    /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
+    /// Returns whether the directory is hung and the writer lock is held, in which case the methods that read
     /// producers or leader epochs would block. Reading records does not take the lock.
     pub fn is_blocked(&self) -> bool {
         self.is_hung() && self.state.try_lock().is_none()
@@ -122,7 +122,7 @@ impl Log {
 }
 
 impl<'a> Writer<'a> {
-    /// Takes the lock, whatever the stage of the log.
+    /// Takes the lock, even if the log is closed or has failed.
     pub(super) fn lock(log: &'a Log) -> Self {
         Self { log, state: log.state.lock() }
     }
@@ -179,7 +179,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Starts a new segment at the log end offset. It needs no disk space, because the next append creates the file.
+    /// Starts a new segment at the log end offset. It succeeds on a full disk, because the producer snapshot is optional
+    /// and the next append creates the file.
     pub(super) fn roll(&mut self) {
         let files = self.log.files();
         let old = Arc::clone(&self.active);

@@ -51,7 +51,7 @@ pub(crate) struct Location {
 #[derive(Debug)]
 pub(crate) struct Locations {
     all: Box<[Location]>,
-    /// [`NO_DIR`] until the first move is complete.
+    /// The index of the current location, or [`NO_DIR`] until the first move is complete.
     current: AtomicUsize,
     /// The other directory of a switch, whose disk can also block the writer lock. It stays set while it is hung, so
     /// that no change overtakes those that were deferred.
@@ -93,7 +93,7 @@ impl Locations {
         true
     }
 
-    /// Marks the start or the end of a switch. The caller holds the writer lock from the one to the other.
+    /// Marks the start or the end of a switch. The caller holds the writer lock for the whole switch.
     pub(crate) fn toggle_switch(&self) {
         self.switches.fetch_add(1, Ordering::SeqCst);
     }
@@ -121,13 +121,13 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// The caller holds the writer lock.
+    /// Treats a hang of the log directory at `index` as a hang of the log. The caller holds the writer lock.
     pub(crate) fn new(locations: &Arc<Locations>, index: usize) -> Self {
         locations.set_peer(index);
         Self { locations: Arc::clone(locations), index }
     }
 
-    /// Returns `false` and does nothing while the directory is hung.
+    /// Stops treating a hang of the directory as a hang of the log. Returns `false` and does nothing while it is hung.
     pub(crate) fn release(&self) -> bool {
         self.locations.release_peer(self.index)
     }

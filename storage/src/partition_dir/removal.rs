@@ -75,7 +75,6 @@ impl DeletedFiles {
             }
         }
         self.0.lock().push(PendingRemoval { delay, paths: renamed });
-
         Ok(())
     }
 }
@@ -93,8 +92,8 @@ impl PartitionDir<'_> {
         }
     }
 
-    /// Persists the producer state of the segments `old`, which `first` follows. Corruption or a full disk does not
-    /// prevent the deletion.
+    /// Persists the producer state at `first`, the segment after `old`. Corruption or a full disk is only logged, so
+    /// that it does not prevent the deletion.
     pub(crate) fn persist_producers(
         &self,
         old: &[Arc<Segment>],

@@ -43,7 +43,7 @@ impl PartitionDir<'_> {
         match self.fs().metadata(&path) {
             Ok(found) if found.len >= segment.size() => return Ok(()),
             Ok(_) => {}
-            // The open file of any other segment has bytes that only its fsync can publish.
+            // An unsealed segment must keep its open file, because only an fsync of that file makes its bytes durable.
             Err(error) if error.kind() == io::ErrorKind::NotFound && is_sealed => segment.reopen(),
             Err(error) => return Err(error),
         }

@@ -11,9 +11,9 @@ use crate::fs::{
     File, Fs, OpenMode, is_out_of_space, read_at_most, remove_if_exists, rewrite_at, write_all_at,
 };
 
-/// Maximum number of bytes copied from one segment. Unit tests scale it down.
+/// The maximum number of bytes copied from one segment. Unit tests scale it down.
 const TAIL_BYTES_MAX: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };
-/// Number of trailing zeros that are kept, because they may belong to a record.
+/// The number of trailing zeros that are kept, because they may belong to a record.
 const ZEROS_KEPT: u64 = 64;
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -24,12 +24,12 @@ pub(crate) struct SavedTail {
     bytes: u64,
     /// The number of truncated bytes that were not saved, and the reason.
     lost: Option<(u64, String)>,
-    /// Ignore [`TAIL_BYTES_MAX`].
+    /// Whether [`TAIL_BYTES_MAX`] is ignored.
     is_unlimited: bool,
 }
 
 impl SavedTail {
-    /// Saves all bytes, for a repair or a truncation of committed records.
+    /// Returns a value that saves all bytes, for a repair or a truncation of committed records.
     pub(crate) fn unlimited() -> Self {
         Self { is_unlimited: true, ..Self::default() }
     }

@@ -22,7 +22,7 @@ impl PartitionDir<'_> {
     pub(crate) fn check_space(&self) -> Result<(), AppendError> {
         let dir = self.log_dir();
         if (dir.is_full() || dir.space_budget().is_check_due()) && !dir.is_hung() {
-            // On an error the directory keeps its state.
+            // If the free space cannot be measured, the previous result still applies.
             let _ = reserve::maintain(self.fs(), dir);
         }
         if dir.is_full() { Err(self.no_space()) } else { Ok(()) }
@@ -75,7 +75,8 @@ impl PartitionDir<'_> {
         })
     }
 
-    /// Handles a failed write. A full disk is temporary; other I/O errors take the directory offline.
+    /// Handles a failed write. A full disk releases the reserve. Any other error takes the directory offline, except for a
+    /// missing file descriptor or a name in use.
     pub(crate) fn write_error(&self, source: io::Error) -> AppendError {
         let dir = self.log_dir();
         dir.handle_write_error(&source, &format!("cannot write to {}", self.partition));

@@ -1,8 +1,8 @@
 //! Deletes the committed part of a segment that ends above the high watermark, to free space on a full disk.
 //!
-//! If all disks of a partition are full, its followers cannot fetch the last records, so the high watermark never
-//! reaches the end of their segment. These records are therefore copied to a new segment, and the old one is deleted.
-//! If they do not fit into the remaining space, as after `acks=1` writes without followers, the segment stays.
+//! [`crate::retention`] explains why this is needed. The uncommitted records are copied to a new segment, and the old
+//! one is deleted. If they do not fit into the remaining space, as after `acks=1` writes without followers, the
+//! segment stays.
 //!
 //! | step | on disk | startup after a crash |
 //! |---|---|---|
@@ -26,7 +26,8 @@ use crate::segment::Segment;
 use crate::segment_change::{ChangeError, ExpiredPrefix};
 
 impl PartitionDir<'_> {
-    /// Returns whether the rest after `prefix` is worth copying, and fits into the remaining space. This may release the reserve.
+    /// Returns whether the rest after `prefix` is worth copying, and fits into the remaining space. This may release
+    /// the reserve.
     pub(crate) fn can_split(&self, prefix: &ExpiredPrefix) -> bool {
         let bytes = prefix.segment.size().saturating_sub(prefix.position);
         let fits =

@@ -7,8 +7,8 @@
 //! | 3 | the old files are renamed to `.deleted`; directory fsynced | completes the swap |
 //! | 4 | the `.swap` suffix is removed; directory fsynced | nothing to do |
 //!
-//! `recovery/leftovers.rs` has the startup side. The in-memory segment list is replaced last. The old files are opened before
-//! they are renamed, so readers of the old list can still use them.
+//! `recovery/leftovers.rs` has the startup side. The in-memory segment list is replaced last. The old files are opened
+//! before they are renamed, so readers of the old list can still use them.
 
 use std::io;
 use std::ops::Range;
@@ -26,7 +26,8 @@ use crate::segment_change::Replacement;
 use crate::{Violation, ensure_invariant, producers};
 
 impl PartitionDir<'_> {
-    /// After a crash, startup deletes every segment that the swap file overlaps.
+    /// Checks that `cleaned` stays within the offsets `old`, because after a crash, startup deletes every segment that
+    /// the swap file overlaps.
     pub(crate) fn check_replacement(
         &self,
         old: Range<Offset>,
@@ -62,12 +63,11 @@ impl PartitionDir<'_> {
         deleted: &DeletedFiles,
     ) -> io::Result<Arc<Segment>> {
         let modified = old.last().map(|last| self.fs().metadata(&last.path(LOG_SUFFIX)));
-
         for segment in old {
             let mut paths: Vec<PathBuf> =
                 SEGMENT_SUFFIXES.iter().map(|suffix| segment.path(suffix)).collect();
             if segment.base_offset() != cleaned.base_offset() {
-                // The producer snapshot at a base offset that no longer exists.
+                // No segment will start at this offset, so its producer snapshot is obsolete.
                 paths.push(producers::path_of_segment(segment));
             }
             deleted.delete_later(self.fs(), paths, delay)?;
@@ -88,7 +88,11 @@ impl PartitionDir<'_> {
             // Only the retention of records without timestamps uses this, so a failure is not fatal.
             let path = cleaned.path(LOG_SUFFIX, "");
             if let Err(error) = self.fs().set_modified(&path, modified.modified_ms) {
-                tracing::warn!(path = %path.display(), %error, "Failed to set the modification time of a segment");
+                tracing::warn!(
+                    path = %path.display(),
+                    %error,
+                    "Failed to set the modification time of a segment"
+                );
             }
         }
         self.existing_segment(cleaned.base_offset())

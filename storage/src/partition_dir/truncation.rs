@@ -16,8 +16,7 @@ use super::saved_tail::SavedTail;
 use crate::data_dirs::reserve;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
-use crate::fs::is_out_of_space;
-use crate::fs::remove_if_exists;
+use crate::fs::{is_out_of_space, remove_if_exists};
 use crate::log_state::LogState;
 use crate::log_state::durability::DirState;
 use crate::producer_state::ProducerStateManager;
@@ -214,10 +213,13 @@ impl PartitionDir<'_> {
         self.log_dir().count_truncation_below_high_watermark();
         self.log_dir().report_suspect(self.partition.clone());
         tracing::error!(
-            partition = %self.partition, leader_epoch = LeaderEpoch::to_wire(leader_epoch), kept_in = %kept,
+            partition = %self.partition,
+            leader_epoch = LeaderEpoch::to_wire(leader_epoch),
+            kept_in = %kept,
             "Truncated below the high watermark: the leader does not have the committed offsets {} to {}. \
              Read the removed records with `barnabas log dump --records FILE`",
-            offsets.start, offsets.end - 1
+            offsets.start,
+            offsets.end - 1
         );
     }
 }

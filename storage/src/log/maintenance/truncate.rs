@@ -104,7 +104,7 @@ impl Maintenance<'_> {
         };
         files.report_loss(loss, leader_epoch);
         removed.map_err(|error| files.interrupted(TRUNCATE, error))?;
-        // Only now, because a checkpoint of these offsets requires the new segment's file.
+        // This comes last, because a checkpoint of these offsets requires the new segment's file.
         let end = writer.end();
         writer.update_durability(|it| it.restart_at(end));
         Ok(())
@@ -151,7 +151,8 @@ impl Maintenance<'_> {
         files.lower_compacted_offset(limit).map_err(|error| files.postpone_truncation(error))
     }
 
-    /// Invalidates the checksums of the segments from base offset `from` on. The guard keeps the scrubber from recording new ones.
+    /// Invalidates the checksums of the segments from base offset `from` on. The guard keeps the scrubber from
+    /// recording new ones.
     fn invalidate_checksums(&self, from: Offset) -> Result<MutexGuard<'_, ()>, ChangeError> {
         let files = self.log.files();
         let guard =
