@@ -227,6 +227,8 @@ impl<'a> Parser<'a, '_> {
         }
         members.sort_unstable_by(|a, b| a.key.cmp(&b.key).then(b.position.cmp(&a.position)));
         members.dedup_by(|a, b| a.key == b.key);
+        // The first allocation has room for four members, which the budget does not cover.
+        members.shrink_to_fit();
         Ok(members)
     }
 
