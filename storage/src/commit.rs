@@ -177,7 +177,7 @@ impl SyncQueue {
     }
 
     /// Like `push` for several logs, which the next commit takes together.
-    pub(crate) fn push_all(&self, logs: impl IntoIterator<Item = Arc<dyn SyncTarget>>) {
+    fn push_all(&self, logs: impl IntoIterator<Item = Arc<dyn SyncTarget>>) {
         let mut queue = self.shared.queue.lock();
         for log in logs {
             queue.requests = queue.requests.saturating_add(1);
@@ -309,7 +309,7 @@ impl SyncQueue {
         }
     }
 
-    pub(crate) fn dirty_logs(&self, journal: &Journal) -> Vec<Arc<dyn SyncTarget>> {
+    fn dirty_logs(&self, journal: &Journal) -> Vec<Arc<dyn SyncTarget>> {
         self.find_logs(&journal.dirty_partitions())
     }
 

@@ -121,7 +121,7 @@ impl<'a> PartitionDir<'a> {
         Ok(())
     }
 
-    pub(crate) fn ensure_dir(&self, state: &mut LogState) -> io::Result<()> {
+    fn ensure_dir(&self, state: &mut LogState) -> io::Result<()> {
         if state.durability.dir() == DirState::Missing {
             self.create_dir()?;
             self.log_dir().note_dir_created();

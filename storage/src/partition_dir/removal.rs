@@ -56,7 +56,7 @@ impl DeletedFiles {
     }
 
     /// Renames the files at `paths`, and removes them after `delay`.
-    pub(crate) fn delete_later(
+    pub(super) fn delete_later(
         &self,
         fs: &dyn Fs,
         paths: Vec<PathBuf>,
