@@ -253,6 +253,7 @@ impl<'a> Maintenance<'a> {
             writer.roll();
         }
         let next = self.log.segments.load().get(count).cloned();
+        // A file that exists already needs no fsync, because the changes of one directory persist in order.
         if count + 1 >= segments.len() && !writer.active.has_file() {
             let created = files.create_active_file(&mut writer);
             drop(writer);
