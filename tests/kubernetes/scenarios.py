@@ -4,6 +4,7 @@ import base64
 import json
 import re
 import shutil
+import socket
 import ssl
 import subprocess
 import sys
@@ -508,6 +509,12 @@ def shared_cluster():
     alice |= {"bootstrap.servers": "kafka.example.com:31090", "ssl.ca.location": str(public / "ca.pem")}
     wait_for("the topics", lambda: "private" in metadata(internal).topics and list(metadata(alice).topics) == [TOPIC])
 
+    def accepts_connections():
+        with socket.socket() as connection:
+            return connection.connect_ex((console, 9644)) == 0
+
+    # A Service learns of its ready pods after the StatefulSet does.
+    wait_for("the console's endpoints", accepts_connections)
     https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=public / "ca.pem"))
     request = urllib.request.Request(f"https://{console}:9644/", headers={"Host": "console.example.com"})
     assert urllib.request.build_opener(urllib.request.ProxyHandler({}), https).open(request, timeout=60).status == 200
