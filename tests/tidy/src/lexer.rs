@@ -69,6 +69,14 @@ pub(super) fn starts_with(tokens: &[Token<'_>], texts: &[&str]) -> bool {
     tokens.len() >= texts.len() && tokens.iter().zip(texts).all(|(token, text)| token.text == *text)
 }
 
+/// Returns whether `tokens` start with a path that ends in `name`, followed by `{`.
+pub(super) fn opens_block_of(mut tokens: &[Token<'_>], name: &str) -> bool {
+    while let [_, Token { text: "::", .. }, rest @ ..] = tokens {
+        tokens = rest;
+    }
+    starts_with(tokens, &[name, "{"])
+}
+
 /// Returns the tokens outside of `#[cfg(test)]` items.
 pub(super) fn product_code(source: &str) -> Vec<Token<'_>> {
     let tokens = tokenize(source);

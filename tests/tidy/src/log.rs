@@ -1,6 +1,6 @@
 //! Keeps the fields and locks of `storage::Log` private. A child module could reach all of them.
 
-use super::lexer::{Token, product_code, starts_with};
+use super::lexer::{Token, opens_block_of, product_code, starts_with};
 use super::{assert_no_offenders, sources};
 
 const CRATE: &str = "storage/src/";
@@ -30,8 +30,8 @@ fn count_methods(tokens: &[Token<'_>]) -> usize {
     let mut count = 0;
     let mut depth = None;
     for (index, token) in tokens.iter().enumerate() {
-        let is_impl = matches!(token.text, "impl" | "for")
-            && starts_with(&tokens[index + 1..], &["Log", "{"]);
+        let is_impl =
+            matches!(token.text, "impl" | "for") && opens_block_of(&tokens[index + 1..], "Log");
         depth = match (depth, token.text) {
             (None, _) => is_impl.then_some(0),
             (Some(depth), "{") => Some(depth + 1),

@@ -1,6 +1,6 @@
 //! Keeps the state of a replica's `Partition` private. A child module could reach its fields and locks.
 
-use super::lexer::{product_code, starts_with};
+use super::lexer::{opens_block_of, product_code};
 use super::{assert_no_offenders, sources};
 
 const CRATE: &str = "broker/core/replication/src/";
@@ -19,8 +19,9 @@ fn only_the_owners_of_partition_reach_its_fields() {
         let Some(file) = path.strip_prefix(CRATE) else { continue };
         let child = file.strip_prefix("partition/").and_then(|it| it.strip_suffix(".rs"));
         let is_new_child = child.is_some_and(|it| !PARTS.contains(&it) && !it.contains("tests"));
-        let has_methods =
-            product_code(text).windows(2).any(|it| starts_with(it, &["impl", "Partition"]));
+        let tokens = product_code(text);
+        let has_methods = (1..tokens.len())
+            .any(|at| tokens[at - 1].text == "impl" && opens_block_of(&tokens[at..], "Partition"));
         if (is_new_child || has_methods) && !OWNERS.contains(&file) {
             offenders.push(path.clone());
         }
