@@ -138,8 +138,8 @@ impl CommitState {
         }
     }
 
-    /// Returns the value for `replication-offset-checkpoint`, given the current one. A log that has always been the
-    /// sole replica needs none. The value never exceeds `durable_end`, because a power failure may lose later records
+    /// Returns the value for `replication-offset-checkpoint`, given the current one. A sole replica that
+    /// commits by itself needs none. The value never exceeds `durable_end`, because a power failure may lose later records
     /// and even the partition directory.
     pub(crate) fn to_checkpoint(
         &self,
@@ -147,7 +147,7 @@ impl CommitState {
         durable_end: Offset,
     ) -> Option<Offset> {
         let has_no_role = self.role == ReplicaRole::Follower { epoch: None };
-        if has_no_role || self.is_sole_replica() && checkpointed.is_none() {
+        if has_no_role || self.limit == CommitLimit::SoleReplica && checkpointed.is_none() {
             return checkpointed;
         }
         Some(self.high_watermark.min(durable_end)).filter(|offset| *offset > Offset::ZERO)
@@ -218,5 +218,12 @@ mod tests {
         advance(&mut state, 9, None);
         assert_eq!(state.to_checkpoint(None, Offset(6)), None);
         assert_eq!(state.to_checkpoint(Some(Offset(1)), Offset(6)), Some(Offset(6)));
+    }
+
+    #[test]
+    fn a_sole_replica_below_the_minimum_isr_checkpoints_its_high_watermark() {
+        let mut state = leader(CommitLimit::SoleReplicaUpTo(Offset(4)), 9);
+        advance(&mut state, 9, None);
+        assert_eq!(state.to_checkpoint(None, Offset(9)), Some(Offset(4)));
     }
 }
