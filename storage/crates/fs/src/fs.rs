@@ -50,8 +50,9 @@ pub use watched::WatchedFs;
 /// The smallest unit in which the page cache reads a disk.
 const PAGE_BYTES: u64 = 4096;
 
-/// The number of failed reads after which a block counts as bad.
-const READ_ATTEMPTS: u32 = 3;
+/// The number of failed reads after which a block counts as bad. If 2 % of all reads fail at random, as with a
+/// loose cable, three attempts would condemn one of 125,000 good blocks, and five condemn one of 300 million.
+const READ_ATTEMPTS: u32 = 5;
 
 /// How a file is opened. Every mode but `Read` allows reading and writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
