@@ -32,7 +32,7 @@ const SNAPSHOT_SUFFIX: &str = ".checkpoint";
 const EPOCH_DIGITS: usize = 10;
 
 /// A file in `metadata.log.dir` whose records the first leader copies into the log.
-const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
+pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 
 /// Maximum decompressed size of a batch. Kafka does not compress metadata batches.
 const DECOMPRESSED_BATCH_BYTES_MAX: usize = 64 << 20;

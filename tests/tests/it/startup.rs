@@ -313,3 +313,13 @@ fn voter_added_only_to_the_config_is_reported() {
     node.set("controller.quorum.voters", &format!("1@{own},2@127.0.0.1:{}", free_port()));
     let _ = node.start().process().wait_for_line("lists node 2, but it is not a voter");
 }
+
+#[test]
+fn an_unreadable_metadata_folder_is_not_mistaken_for_the_data_of_kafka() {
+    let node = Node::new();
+    std::fs::create_dir_all(node.data()).unwrap();
+    for name in ["__cluster_metadata-0", "__cluster_metadata-1"] {
+        std::os::unix::fs::symlink(name, node.data().join(name)).unwrap();
+    }
+    assert_startup_fails(&node, &["Cannot use the directory", "symbolic links"]);
+}

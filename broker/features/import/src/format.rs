@@ -23,8 +23,8 @@ use storage::files::meta_properties::{META_PROPERTIES_FILE, MetaProperties};
 use storage::fs::{Fs, read_file, replace_private_file};
 use storage::inspect::kafka_metadata::KafkaRecord;
 
-use crate::ImportErrors;
 use crate::fingerprint::FINGERPRINT_FILE;
+use crate::{ImportError, ImportErrors};
 
 /// Starts the line of `meta.properties` that holds the options. Kafka ignores the key.
 const LINE_PREFIX: &str = "barnabas.format.options=";
@@ -72,6 +72,8 @@ pub enum FormatError {
     Io { path: PathBuf, source: io::Error },
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Kafka(#[from] ImportErrors),
+    #[error(transparent)]
+    Import(#[from] ImportError),
 }
 
 impl FormatOptions {
@@ -154,12 +156,12 @@ impl FormatOptions {
     pub fn read(fs: &dyn Fs, config: &BrokerConfig) -> Result<Self, FormatError> {
         let dir = &config.controller.metadata_log_dir;
         if !config.roles.is_controller()
-            || crate::has(fs, &dir.join(METADATA_FOLDER), FINGERPRINT_FILE)
+            || crate::has(fs, &dir.join(METADATA_FOLDER), FINGERPRINT_FILE)?
         {
             return Ok(Self::default());
         }
         let stored = match Self::read_own(fs, dir)? {
-            None => Self::read_kafka(fs, dir)?,
+            None if crate::has_kafka_metadata(fs, dir)? => Self::read_kafka(fs, dir)?,
             own => own,
         };
         // The voters in the configuration take precedence, but they must not leave a formatted node on its own.
@@ -167,7 +169,7 @@ impl FormatOptions {
             && (stored.is_none() || !config.controller.quorum.is_empty());
         let mut options = match stored {
             Some(options) => options,
-            None if crate::has(fs, dir, METADATA_FOLDER) => Self::default(),
+            None if crate::has(fs, dir, METADATA_FOLDER)? => Self::default(),
             None => Self::parse(config.format_args.iter().map(String::as_str))?,
         };
         if uses_config {

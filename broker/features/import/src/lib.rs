@@ -39,7 +39,7 @@ use storage::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
 use storage::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use storage::fs::{Fs, RealFs};
-use storage::inspect::kafka_metadata::{KafkaMetadataLog, KafkaRecord};
+use storage::inspect::kafka_metadata::{BOOTSTRAP_FILE, KafkaMetadataLog, KafkaRecord};
 
 use directories::Directories;
 
@@ -88,6 +88,9 @@ pub enum ImportError {
     Checks(#[from] ImportErrors),
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// It is unknown whether the directory holds Kafka's data.
+    #[error("cannot read {}: {source}", dir.display())]
+    Unreadable { dir: PathBuf, source: std::io::Error },
     #[error(transparent)]
     Fingerprint(std::io::Error),
     #[error("cannot record the format version in {}: {source}", dir.display())]
@@ -200,7 +203,11 @@ pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), Imp
         return Ok(());
     }
     // Startup formats directories that were added later. If none is formatted, a directory is missing.
-    source.log_dirs.retain(|dir| has(fs, dir, META_PROPERTIES_FILE));
+    for dir in std::mem::take(&mut source.log_dirs) {
+        if has(fs, &dir, META_PROPERTIES_FILE)? {
+            source.log_dirs.push(dir);
+        }
+    }
     if source.log_dirs.is_empty() {
         return Ok(());
     }
@@ -217,7 +224,7 @@ pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), Imp
 /// The metadata cannot be read.
 pub fn is_newly_formatted(fs: &dyn Fs, source: &ImportSource) -> Result<bool, ImportError> {
     let metadata_dir = source.metadata_dir()?;
-    if has(fs, metadata_dir, METADATA_FOLDER) {
+    if has(fs, metadata_dir, METADATA_FOLDER)? || !has_kafka_metadata(fs, metadata_dir)? {
         return Ok(false);
     }
     let formatted = formatted(fs, metadata_dir)?;
@@ -225,12 +232,20 @@ pub fn is_newly_formatted(fs: &dyn Fs, source: &ImportSource) -> Result<bool, Im
 }
 
 /// Returns whether `metadata_dir` holds Kafka's metadata log and none of ours.
-pub fn is_pending(fs: &dyn Fs, metadata_dir: &Path) -> bool {
-    has(fs, metadata_dir, KAFKA_METADATA_FOLDER) && !has(fs, metadata_dir, METADATA_FOLDER)
+///
+/// # Errors
+/// The directory cannot be read.
+pub fn is_pending(fs: &dyn Fs, metadata_dir: &Path) -> Result<bool, ImportError> {
+    Ok(has(fs, metadata_dir, KAFKA_METADATA_FOLDER)? && !has(fs, metadata_dir, METADATA_FOLDER)?)
 }
 
-fn has(fs: &dyn Fs, dir: &Path, name: &str) -> bool {
-    fs.exists(&dir.join(name)).unwrap_or(false)
+fn has_kafka_metadata(fs: &dyn Fs, dir: &Path) -> Result<bool, ImportError> {
+    Ok(has(fs, dir, KAFKA_METADATA_FOLDER)? || has(fs, dir, BOOTSTRAP_FILE)?)
+}
+
+fn has(fs: &dyn Fs, dir: &Path, name: &str) -> Result<bool, ImportError> {
+    fs.exists(&dir.join(name))
+        .map_err(|source| ImportError::Unreadable { dir: dir.to_owned(), source })
 }
 
 fn formatted(fs: &dyn Fs, metadata_dir: &Path) -> Result<Option<KafkaMetadataLog>, ImportErrors> {

@@ -24,7 +24,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
     second_cluster::check(config, fs)?;
-    let home = metadata_home(config, fs).map_err(StartError::Formatted)?;
+    let home = metadata_home(config, fs).map_err(import_error)?;
     LockedDirs::lock(&settings::data_dirs(config), home, fs).map_err(|error| match &error {
         DataDirsError::Unusable { source, .. }
             if source.kind() == ErrorKind::ReadOnlyFilesystem && systemd::is_supervised() =>
@@ -33,6 +33,13 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
         }
         _ => error.into(),
     })
+}
+
+fn import_error(error: ImportError) -> StartError {
+    match error {
+        ImportError::Unreadable { dir, source } => DataDirsError::Unusable { dir, source }.into(),
+        error => StartError::Formatted(error),
+    }
 }
 
 fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, ImportError> {
@@ -49,7 +56,7 @@ fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation,
     let is_new = broker_import::is_newly_formatted(fs, &source)?;
     // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
     let is_local = config.controller.quorum.is_empty()
-        || broker_import::is_pending(fs, &config.controller.metadata_log_dir);
+        || broker_import::is_pending(fs, &config.controller.metadata_log_dir)?;
     Ok(if is_local && !is_new { MetadataLocation::Local } else { MetadataLocation::Remote })
 }
 
@@ -63,11 +70,11 @@ pub(super) fn format_dirs(
 ) -> Result<DataDirs, StartError> {
     let source = broker_import::ImportSource::from_config(config);
     if quorum.is_some_and(StartupQuorum::creates_alone)
-        && broker_import::is_newly_formatted(fs, &source).map_err(StartError::Formatted)?
+        && broker_import::is_newly_formatted(fs, &source).map_err(import_error)?
     {
         // The import takes the locks itself.
         drop(locked);
-        broker_import::import_formatted(fs, source).map_err(StartError::Formatted)?;
+        broker_import::import_formatted(fs, source).map_err(import_error)?;
         locked = lock_dirs(config, fs)?;
     }
     let cluster_id = quorum.and_then(|quorum| quorum.identity.cluster_id());

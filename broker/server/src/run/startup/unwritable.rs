@@ -16,12 +16,6 @@ pub(super) fn explain(error: StartError, config: &BrokerConfig) -> StartError {
         StartError::DataDirs(DataDirsError::Unusable { dir, source }) => {
             message(config, dir, source)
         }
-        // This check runs first, and fails if it cannot read a directory.
-        StartError::Formatted(_) => {
-            let mut dirs =
-                config.storage.log_dirs.iter().chain([&config.controller.metadata_log_dir]);
-            dirs.find_map(|dir| message(config, dir, &dir.read_dir().err()?))
-        }
         _ => None,
     };
     explained.map_or(error, StartError::Unwritable)
