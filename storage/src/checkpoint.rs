@@ -31,9 +31,9 @@ const SAVE_SHARE: u64 = 16;
 /// startup.
 pub(crate) fn bytes_since_checkpoint(log: &Log) -> u64 {
     let (base_offset, size) = active_position(log);
-    let state = log.checkpoint_state().lock();
-    let saved = state.saved.filter(|(base, _)| *base == base_offset).map_or(0, |(_, size)| size);
-    if state.opened == (base_offset, size) { 0 } else { size.saturating_sub(saved) }
+    let (opened, saved) = log.with_checkpoint(|state| (state.opened, state.saved));
+    let saved = saved.filter(|(base, _)| *base == base_offset).map_or(0, |(_, size)| size);
+    if opened == (base_offset, size) { 0 } else { size.saturating_sub(saved) }
 }
 
 fn active_position(log: &Log) -> (Offset, u64) {
@@ -43,18 +43,19 @@ fn active_position(log: &Log) -> (Offset, u64) {
 
 /// Records the position after recovery. A log that stays there needs no checkpoint.
 pub(crate) fn record_opened_position(log: &Log) {
-    log.checkpoint_state().lock().opened = active_position(log);
+    let position = active_position(log);
+    log.with_checkpoint(|state| state.opened = position);
 }
 
 /// Works towards a checkpoint without an fsync: drafts one after `interval_bytes`, and saves it once it is durable.
 /// Returns the bytes that were appended after a draft that still waits for a flush.
 pub(crate) fn advance_checkpoint(log: &Log, interval_bytes: u64) -> Option<u64> {
     let maintenance = Maintenance::begin(log).ok()?;
-    if log.checkpoint_state().lock().draft.is_none() {
+    if log.with_checkpoint(|state| state.draft.is_none()) {
         draft_if_due(log, &maintenance, interval_bytes);
     }
     save_draft_if_durable(log, &maintenance);
-    let drafted = log.checkpoint_state().lock().draft.as_ref()?.size;
+    let drafted = log.with_checkpoint(|state| state.draft.as_ref().map(|draft| draft.size))?;
     Some(active_position(log).1.saturating_sub(drafted))
 }
 
@@ -95,13 +96,13 @@ fn draft_if_due(log: &Log, maintenance: &Maintenance<'_>, interval_bytes: u64) {
         }))
     });
     if let Ok(Some(draft)) = draft {
-        log.checkpoint_state().lock().draft = Some(draft);
+        log.with_checkpoint(|state| state.draft = Some(draft));
     }
 }
 
 fn save_draft_if_durable(log: &Log, maintenance: &Maintenance<'_>) {
     let recovery_point = log.recovery_point();
-    let draft = log.checkpoint_state().lock().draft.take_if(|draft| draft.offset <= recovery_point);
+    let draft = log.with_checkpoint(|state| state.draft.take_if(|it| it.offset <= recovery_point));
     let Some(draft) = draft else { return };
     let fs = log.fs();
     let snapshot_path = |offset| names::path(log.path(), offset, SNAPSHOT_SUFFIX);
@@ -119,10 +120,10 @@ fn save_draft_if_durable(log: &Log, maintenance: &Maintenance<'_>) {
         // The only consequence is a longer scan during recovery.
         tracing::warn!(log = %log.topic_partition(), %error, "Failed to save a checkpoint");
     }
-    let mut state = log.checkpoint_state().lock();
-    state.saved = Some((draft.base_offset, draft.size));
-    let old = state.snapshot.replace(draft.offset);
-    drop(state);
+    let old = log.with_checkpoint(|state| {
+        state.saved = Some((draft.base_offset, draft.size));
+        state.snapshot.replace(draft.offset)
+    });
     if let Some(old) =
         old.filter(|old| *old != draft.offset && !log.segment_offsets().contains(old))
     {

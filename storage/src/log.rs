@@ -45,7 +45,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use protocol_codec::{Offset, TopicPartition, Uuid};
 use storage_types::{AbortedTxn, LogConfig};
 
@@ -257,9 +257,9 @@ impl Log {
         self.view.store(view);
     }
 
-    /// Returns the exceptions to the log's retention, for reading or changing. Drop the guard at once.
-    pub fn retention_view(&self) -> MutexGuard<'_, RetentionView> {
-        self.retention_view.lock()
+    /// Reads or changes the exceptions to the log's retention. `access` must not call the log.
+    pub fn with_retention_view<T>(&self, access: impl FnOnce(&mut RetentionView) -> T) -> T {
+        access(&mut self.retention_view.lock())
     }
 
     /// Returns the offset of the next record to be appended.
@@ -361,9 +361,12 @@ impl Log {
         self.first_dirty_offset.raise(self.stored_start_offset());
     }
 
-    /// Returns the progress of the log's checkpoints.
-    pub(crate) fn checkpoint_state(&self) -> &Mutex<LazyBox<CheckpointState>> {
-        &self.checkpoint
+    /// Reads or changes the progress of the log's checkpoints. `access` must not call the log.
+    pub(crate) fn with_checkpoint<T>(
+        &self,
+        access: impl FnOnce(&mut LazyBox<CheckpointState>) -> T,
+    ) -> T {
+        access(&mut self.checkpoint.lock())
     }
 
     /// Returns a snapshot of the segment list.

@@ -93,19 +93,18 @@ pub fn accept_jump_for_lower_retention(log: &Log, next: &LogConfig, jump_ms: i64
     // As an unsigned number, -1 is the highest limit.
     let is_lower =
         |limit: fn(&LogConfig) -> i64| limit(next).cast_unsigned() < limit(&config).cast_unsigned();
-    let mut view = log.retention_view();
     if is_lower(|it| it.retention_ms) {
-        view.accepted_jump_ms = Some(jump_ms);
+        log.with_retention_view(|view| view.accepted_jump_ms = Some(jump_ms));
     }
     if is_lower(LogConfig::effective_local_retention_ms) {
-        view.accepted_local_jump_ms = Some(jump_ms);
+        log.with_retention_view(|view| view.accepted_local_jump_ms = Some(jump_ms));
     }
 }
 
 /// Returns the time against which `retention.ms` is measured for `log`, or `local.retention.ms` if `is_local` is set.
 /// See [`accept_jump_for_lower_retention`].
 pub fn retention_clock(log: &Log, now: ClockReading, is_local: bool) -> ClockReading {
-    let view = *log.retention_view();
+    let view = log.with_retention_view(|view| *view);
     let accepted = if is_local { view.accepted_local_jump_ms } else { view.accepted_jump_ms };
     let is_accepted = accepted == Some(now.jumped_to_ms);
     if is_accepted { ClockReading { earliest_ms: now.wall_ms, ..now } } else { now }
@@ -255,7 +254,7 @@ fn retention_limits(
         now: retention_clock(log, now, true),
         remote_end: Some(remote.map_or(log_start, |range| range.end_offset)),
     };
-    let is_upload_missing = log.retention_view().is_upload_missing;
+    let is_upload_missing = log.with_retention_view(|view| view.is_upload_missing);
     if let Some(range) = remote
         && log.context().is_bucket_verified.load(Ordering::Relaxed)
         && !is_upload_missing

@@ -88,7 +88,7 @@ impl Tier {
         let topic = image.topics.by_id(&key.0);
         let name = topic.map(|topic| TopicPartition::new(topic.name.clone(), key.1));
         if let Some(log) = name.as_ref().and_then(|name| self.logs().get(name)) {
-            log.retention_view().is_upload_missing = object.is_some();
+            log.with_retention_view(|view| view.is_upload_missing = object.is_some());
         }
         let Some((name, object)) = name.zip(object) else {
             self.missing_uploads.lock().remove(&key);
