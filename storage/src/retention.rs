@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use protocol_codec::Offset;
+use protocol_codec::{LeaderEpoch, Offset};
 use storage_types::LogConfig;
 
 use crate::clock_reading::ClockReading;
@@ -108,6 +108,17 @@ pub fn retention_clock(log: &Log, now: ClockReading, is_local: bool) -> ClockRea
     let accepted = if is_local { view.accepted_local_jump_ms } else { view.accepted_jump_ms };
     let is_accepted = accepted == Some(now.jumped_to_ms);
     if is_accepted { ClockReading { earliest_ms: now.wall_ms, ..now } } else { now }
+}
+
+/// Returns the epoch of the last deleted record. Returns `None` if `start` is not the log start offset, or if the
+/// record was deleted before the log was opened.
+pub fn epoch_before_start(log: &Log, start: Offset) -> Option<LeaderEpoch> {
+    if start != log.log_start_offset() {
+        return None;
+    }
+    log.with_state(|state| state.last_dropped)
+        .filter(|(last, _)| *last == start - 1)
+        .map(|(_, epoch)| epoch)
 }
 
 /// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed

@@ -102,17 +102,6 @@ pub fn may_be_compacted(log: &Log) -> bool {
         || log.config().cleanup_policy.compact
 }
 
-/// Returns the epoch of the last deleted record. Returns `None` if `start` is not the log start offset, or if the
-/// record was deleted before the log was opened.
-pub fn epoch_before_start(log: &Log, start: Offset) -> Option<LeaderEpoch> {
-    if start != log.log_start_offset() {
-        return None;
-    }
-    log.with_state(|state| state.last_dropped)
-        .filter(|(last, _)| *last == start - 1)
-        .map(|(_, epoch)| epoch)
-}
-
 /// Lowers the log's entries in the log start offset and cleaner checkpoints to `offset`. After a crash, higher entries
 /// would hide the records that follow a truncation, or declare them compacted.
 fn lower_checkpoints(log: &Log, offset: Offset) -> Result<(), ChangeError> {

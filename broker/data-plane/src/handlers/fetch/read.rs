@@ -16,7 +16,7 @@ use broker_security::context::RequestContext;
 use node_common::principal::Principal;
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
-use storage::{Log, repair, tiering, truncation};
+use storage::{Log, repair, retention, tiering};
 
 use super::reader::{FetchReader, Follower};
 use super::replica_selector::RackAwareSelector;
@@ -354,7 +354,7 @@ pub(super) fn diverging_epoch(
     // A deletion must not make a diverged position valid, because the follower may have truncated it already.
     if reader.follower().is_some()
         && (end.epoch, end.end_offset) == (last_epoch, wanted.fetch_offset)
-        && truncation::epoch_before_start(log, wanted.fetch_offset)
+        && retention::epoch_before_start(log, wanted.fetch_offset)
             .is_some_and(|epoch| epoch != last_epoch)
     {
         // An offset below the log start offset makes the follower restart its log.
