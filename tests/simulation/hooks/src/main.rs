@@ -91,6 +91,12 @@ fn write(root: &Path, files: &Files) -> io::Result<()> {
     let existing = read(root)?;
     for path in existing.keys().filter(|path| !files.contains_key(*path)) {
         fs::remove_file(root.join(path))?;
+        // Cargo would look for a crate in the empty folder of one that has moved.
+        for folder in path.ancestors().skip(1) {
+            if fs::remove_dir(root.join(folder)).is_err() {
+                break;
+            }
+        }
     }
     for (path, content) in files {
         if existing.get(path) != Some(content) {
