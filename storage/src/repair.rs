@@ -28,7 +28,7 @@ use protocol_codec::Offset;
 use crate::clock_reading::ClockReading;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
-use crate::files::sealed_checksums::{FileChecksum, SealedChecksums, checksum_file};
+use crate::files::sealed_checksums::SealedChecksums;
 use crate::files::{damaged, names};
 use crate::log::{Log, LogJob, Maintenance};
 use crate::log_segments::with_next_base;
@@ -97,10 +97,7 @@ fn inspect_segment(
     }
     let truncations = segment.truncations();
     let checksums = SealedChecksums::read(log.fs(), log.path()).unwrap_or_default();
-    let matches = |suffix: &str| {
-        let recorded = recorded_checksum(&checksums, segment, suffix)?;
-        Some(checksum_file(log.fs(), &segment.path(suffix)).is_ok_and(|it| it == recorded))
-    };
+    let matches = |suffix| segment.matches_checksum(log.fs(), &checksums, suffix, &|_| true);
     let log_matches = matches(LOG_SUFFIX);
     let recorded_bytes = checksums.log_bytes(segment.base_offset());
     let damage = check::find_damage(log, segment, recorded_bytes, log_matches == Some(false));
@@ -252,14 +249,6 @@ pub(crate) fn is_sealed(log: &Log, segment: &Arc<Segment>) -> bool {
     sealed_segments(log).iter().any(|(sealed, _)| Arc::ptr_eq(sealed, segment))
 }
 
-pub(crate) fn recorded_checksum(
-    checksums: &SealedChecksums,
-    segment: &Segment,
-    suffix: &str,
-) -> Option<FileChecksum> {
-    checksums.get(&format!("{:020}{suffix}", segment.base_offset()))
-}
-
 /// Marks the sealed segments of a log that is being opened whose files are missing or have the wrong size. `names` are
 /// the sorted names in its directory.
 pub(crate) fn compare_with_checksums(
@@ -270,9 +259,9 @@ pub(crate) fn compare_with_checksums(
     for (segment, next_base) in with_next_base(segments, 0) {
         // Recovery has already dealt with the corruption that it found.
         segment.set_damage(None);
-        let recorded = recorded_checksum(checksums, segment, LOG_SUFFIX);
+        let recorded = segment.recorded_checksum(checksums, LOG_SUFFIX);
         let Some((recorded, next_base)) = recorded.zip(next_base) else { continue };
-        segment.expect_aborted(recorded_checksum(checksums, segment, TXN_INDEX_SUFFIX));
+        segment.expect_aborted(segment.recorded_checksum(checksums, TXN_INDEX_SUFFIX));
         let lacks_file = SEGMENT_SUFFIXES.into_iter().any(|suffix| {
             let name = format!("{:020}{suffix}", segment.base_offset());
             checksums.get(&name).is_some() && names.binary_search(&name).is_err()

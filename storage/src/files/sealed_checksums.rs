@@ -190,7 +190,7 @@ pub(crate) fn segment_of(name: &str) -> Option<Offset> {
 
 /// Computes the current checksum of a file.
 pub(crate) fn checksum_file(fs: &dyn Fs, path: &Path) -> io::Result<FileChecksum> {
-    let (bytes, crc) = size_and_crc(&*fs.open(path, OpenMode::Read)?)?;
+    let (bytes, crc) = size_and_crc(&*fs.open(path, OpenMode::Read)?, &|_| true)?;
     Ok(FileChecksum { bytes, crc })
 }
 

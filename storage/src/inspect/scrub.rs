@@ -13,7 +13,6 @@
 //! Between passes the thread checks for newly sealed segments once per second.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -23,9 +22,8 @@ use protocol_codec::Offset;
 
 use crate::files::names::{SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{
-    FileChecksum, SealedChecksums, checksum_file, checksum_segment, checksum_segment_with,
+    FileChecksum, SealedChecksums, checksum_segment, checksum_segment_with,
 };
-use crate::fs::ThrottledFs;
 use crate::inspect::verify::{Corruption, check_sealed};
 use crate::isolate::catch_panic;
 use crate::log::Log;
@@ -35,7 +33,7 @@ use crate::threads::{StopSignal, ThreadGroup};
 use crate::{TopicPartition, repair};
 
 const TICK: Duration = Duration::from_secs(1);
-/// The verification of batches sleeps after this many bytes.
+/// The scrubber sleeps after this many bytes.
 const PACED_BYTES: usize = 256 << 10;
 /// Delays the first pass until well after startup.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(3600);
@@ -87,6 +85,9 @@ impl LogManager {
     }
 }
 
+/// Receives the size of each read, sleeps, and returns whether to continue.
+type Pace<'a> = &'a dyn Fn(usize) -> bool;
+
 struct ScrubWorker {
     manager: Weak<LogManager>,
     stop: Arc<StopSignal>,
@@ -136,7 +137,7 @@ impl ScrubWorker {
     /// Verifies all sealed segments once.
     fn pass(&self) {
         let Some(manager) = self.manager() else { return };
-        let logs: VecDeque<TopicPartition> =
+        let logs: Vec<TopicPartition> =
             manager.logs().iter().map(|log| log.topic_partition().clone()).collect();
         tracing::debug!(logs = logs.len(), "Starting scrub of sealed files");
         manager.prune_corrupt_files();
@@ -169,7 +170,9 @@ impl ScrubWorker {
             .filter_map(|segment| {
                 let truncations = segment.truncations();
                 let known = segment.crc().map(|crc| FileChecksum { bytes: segment.size(), crc });
-                (known.is_some() || self.has_valid_batches(log, &segment)).then_some(())?;
+                let has_valid_batches =
+                    |pace: Pace<'_>| repair::scrub_batches(log, &segment, pace).unwrap_or(false);
+                (known.is_some() || self.paced(has_valid_batches)).then_some(())?;
                 let base = segment.base_offset();
                 let checksums = checksum_segment_with(log.fs(), log.path(), base, known);
                 Some((segment, truncations, checksums))
@@ -178,13 +181,8 @@ impl ScrubWorker {
         store_checksums(log, &computed);
     }
 
-    /// Reads a sealed segment at the rate of a pass. A segment with an invalid batch becomes suspect.
-    fn has_valid_batches(&self, log: &Log, segment: &Segment) -> bool {
-        self.paced(|pace| repair::scrub_batches(log, segment, pace)).unwrap_or(false)
-    }
-
-    /// Runs `scrub` with a function that receives the size of each read, sleeps, and returns whether to continue.
-    fn paced<T>(&self, scrub: impl FnOnce(&dyn Fn(usize) -> bool) -> T) -> T {
+    /// Runs `scrub` at the configured read rate.
+    fn paced<T>(&self, scrub: impl FnOnce(Pace<'_>) -> T) -> T {
         let unpaced = Cell::new(0);
         let result = scrub(&|bytes| {
             unpaced.update(|unpaced| unpaced + bytes);
@@ -194,21 +192,10 @@ impl ScrubWorker {
         result
     }
 
-    fn throttled(&self, log: &Log) -> ThrottledFs {
-        let stop = Arc::clone(&self.stop);
-        let config = self.config;
-        ThrottledFs::new(Arc::clone(&log.context().fs), move |bytes| {
-            if !stop.wait(config.delay_after(bytes)) {
-                return Err(io::Error::other("the scrubber was stopped"));
-            }
-            Ok(())
-        })
-    }
-
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
         repair::scrub_snapshot(log, next_base);
         let truncations = segment.truncations();
-        let found = self.find_corruptions(log, segment, next_base);
+        let found = self.paced(|pace| self.find_corruptions(log, segment, next_base, pace));
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
         // replacing the files until it has updated the segment list.
         drop(log.dir().sealed().lock());
@@ -228,24 +215,23 @@ impl ScrubWorker {
         log: &Arc<Log>,
         segment: &Arc<Segment>,
         next_base: Offset,
+        pace: Pace<'_>,
     ) -> Vec<Corruption> {
-        let fs = &self.throttled(log);
+        let fs = log.fs();
         let base = segment.base_offset();
         let truncations = segment.truncations();
         let checksums = SealedChecksums::read(fs, log.path()).unwrap_or_default();
         let has_checksums = checksums.log_bytes(base).is_some();
-        let matches = |suffix: &str| {
-            checksums.get(&format!("{base:020}{suffix}")).is_none_or(|recorded| {
-                checksum_file(fs, &segment.path(suffix)).is_ok_and(|found| found == recorded)
-            })
-        };
+        let matches =
+            |suffix| segment.matches_checksum(fs, &checksums, suffix, pace) != Some(false);
         if has_checksums && SEGMENT_SUFFIXES.into_iter().all(matches) {
             return Vec::new();
         }
-        let found = check_sealed(fs, log.path(), base, next_base);
+        let found = check_sealed(fs, log.path(), base, next_base, pace);
         // Only the log knows which leader epochs the batches must have.
-        if !has_checksums && found.is_empty() && self.has_valid_batches(log, segment) {
-            let checksums = checksum_segment(log.fs(), log.path(), base);
+        let has_valid_batches = || repair::scrub_batches(log, segment, pace).unwrap_or(false);
+        if !has_checksums && found.is_empty() && !self.stop.is_set() && has_valid_batches() {
+            let checksums = checksum_segment(fs, log.path(), base);
             store_checksums(log, &[(Arc::clone(segment), truncations, checksums)]);
         }
         found
@@ -296,8 +282,7 @@ fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
         match files {
             Ok(files) => {
                 files.iter().for_each(|(name, checksum)| checksums.set(name.clone(), *checksum));
-                let txn_index = format!("{:020}{TXN_INDEX_SUFFIX}", segment.base_offset());
-                segment.expect_aborted(checksums.get(&txn_index));
+                segment.expect_aborted(segment.recorded_checksum(&checksums, TXN_INDEX_SUFFIX));
             }
             Err(error) => {
                 tracing::warn!(%segment, %error, "Failed to checksum the files of a sealed segment");

@@ -13,9 +13,7 @@ use protocol_codec::Offset;
 use super::{OpenLogError, OpenLogParams, leftovers};
 use crate::files::damaged::{CUT_INFIX, JOURNAL_LOST_FILE};
 use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::files::sealed_checksums::{
-    SEALED_CHECKSUMS_FILE, SealedChecksums, checksum_file, segment_of,
-};
+use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums, segment_of};
 use crate::files::{damaged, names};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::log::Log;
@@ -23,7 +21,6 @@ use crate::log_segments::with_next_base;
 use crate::partition_dir::location::LogContext;
 use crate::partition_dir::saved_tail::SavedTail;
 use crate::producers;
-use crate::repair::recorded_checksum;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 use crate::segment::overlap::find_leftovers;
 use crate::segment::{Segment, SegmentError};
@@ -242,9 +239,7 @@ fn remove_untrusted_tail(
     }
     if let Some(last) = segments.last() {
         // The gaps of a segment that matches its checksum are those of compaction.
-        let is_intact = recorded_checksum(&checksums, last, LOG_SUFFIX).is_some_and(|recorded| {
-            checksum_file(fs, &last.path(LOG_SUFFIX)).is_ok_and(|found| found == recorded)
-        });
+        let is_intact = last.matches_checksum(fs, &checksums, LOG_SUFFIX, &|_| true) == Some(true);
         let truncated = if is_intact { Ok(()) } else { truncate_at_gap(fs, last) };
         last.retire();
         truncated?;

@@ -12,6 +12,8 @@ use protocol_codec::Offset;
 
 use super::{Segment, SegmentError};
 use crate::files::names::LOG_SUFFIX;
+use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
+use crate::fs::{Fs, OpenMode, size_and_crc};
 
 /// A part of a segment that must not be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +124,29 @@ impl Segment {
     pub(crate) fn note_rewritten(&self, end: u64) {
         self.truncations.fetch_add(1, Ordering::AcqRel);
         self.size.fetch_max(end, Ordering::AcqRel);
+    }
+
+    /// Returns the entry of `checksums` for the file with `suffix`.
+    pub(crate) fn recorded_checksum(
+        &self,
+        checksums: &SealedChecksums,
+        suffix: &str,
+    ) -> Option<FileChecksum> {
+        checksums.get(&format!("{:020}{suffix}", self.base_offset))
+    }
+
+    /// Returns whether the file with `suffix` is readable and matches its entry in `checksums`, or `None` if it has no
+    /// entry. `pace` receives the size of each read, and returns whether to continue.
+    pub(crate) fn matches_checksum(
+        &self,
+        fs: &dyn Fs,
+        checksums: &SealedChecksums,
+        suffix: &str,
+        pace: &dyn Fn(usize) -> bool,
+    ) -> Option<bool> {
+        let FileChecksum { bytes, crc } = self.recorded_checksum(checksums, suffix)?;
+        let file = fs.open(&self.path(suffix), OpenMode::Read);
+        Some(file.and_then(|file| size_and_crc(&*file, pace)).is_ok_and(|it| it == (bytes, crc)))
     }
 
     /// Closes the `.log` file, so that the next use opens the file that has its name now.

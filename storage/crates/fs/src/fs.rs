@@ -31,7 +31,6 @@ mod pacing;
 mod real;
 mod region;
 mod rewrite;
-mod throttled;
 pub mod watch;
 mod watched;
 
@@ -44,7 +43,6 @@ pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
 pub use real::RealFs;
 pub use region::FileRegion;
 pub use rewrite::{Rewriter, rewrite_at};
-pub use throttled::ThrottledFs;
 pub use watched::WatchedFs;
 
 /// The smallest unit in which the page cache reads a disk.

@@ -8,6 +8,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use super::*;
 use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
+use crate::files::sealed_checksums::checksum_file;
 use crate::fs::{Fs, MemFs, read_file, replace_file};
 use crate::inspect::verify::{VerifyOptions, verify};
 use crate::{CleanupPolicy, LogConfig, LogManagerConfig, Placement, repair, retention};

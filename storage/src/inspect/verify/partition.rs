@@ -112,7 +112,10 @@ impl Pass<'_> {
             checkpointed,
             checksums: &checksums,
             epochs: Some(&epochs),
-            progress: &mut |bytes| meter.add(dir, bytes),
+            progress: &mut |bytes| {
+                meter.add(dir, bytes as u64);
+                true
+            },
             report: &mut self.report,
             open: OpenTransactions::complete_from(complete_from),
         };

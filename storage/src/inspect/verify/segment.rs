@@ -28,8 +28,8 @@ pub(super) struct LogVerifier<'a> {
     pub(super) checksums: &'a SealedChecksums,
     /// `None` once the checkpoint is known to be wrong.
     pub(super) epochs: Option<&'a LeaderEpochCache>,
-    /// Receives the size of each batch.
-    pub(super) progress: &'a mut dyn FnMut(u64),
+    /// Receives the size of each batch, and returns whether to continue.
+    pub(super) progress: &'a mut dyn FnMut(usize) -> bool,
     pub(super) report: &'a mut VerifyReport,
     pub(super) open: OpenTransactions,
 }
@@ -86,8 +86,7 @@ impl LogVerifier<'_> {
             self.report.batches += 1;
             self.report.records += u64::try_from(batch.header.records_count).unwrap_or(0);
             self.report.bytes += batch.header.size() as u64;
-            (self.progress)(batch.header.size() as u64);
-            Ok(true)
+            Ok((self.progress)(batch.header.size()))
         })?;
         // The indexes cannot be checked against a corrupt segment.
         if let Some(Finding { position, reason, .. }) = verified.find(DamageKind::Invalid) {
@@ -187,12 +186,14 @@ fn remedy(index: &Path) -> Remedy {
     if is_txn_index { Remedy::DeleteIndexes } else { Remedy::DeleteIndex }
 }
 
-/// Verifies one sealed segment in isolation, using its batch CRCs, its indexes and its recorded checksums.
+/// Verifies one sealed segment in isolation, using its batch CRCs, its indexes and its recorded checksums. `pace`
+/// receives the size of each batch. If it returns `false`, the verification ends, and its result is meaningless.
 pub(crate) fn check_sealed(
     fs: &dyn Fs,
     dir: &Path,
     base: Offset,
     next_base: Offset,
+    mut pace: &dyn Fn(usize) -> bool,
 ) -> Vec<Corruption> {
     let mut report = VerifyReport::default();
     let mut verifier = LogVerifier {
@@ -204,7 +205,7 @@ pub(crate) fn check_sealed(
         },
         checksums: &SealedChecksums::read(fs, dir).unwrap_or_default(),
         epochs: None,
-        progress: &mut |_| {},
+        progress: &mut pace,
         report: &mut report,
         open: OpenTransactions::complete_from(Offset::MAX),
     };

@@ -9,9 +9,11 @@ pub const WINDOW_BYTES: usize = 256 << 10;
 
 /// Returns the size and the CRC-32C of a file. Bytes that are appended during the call are not read.
 ///
+/// `pace` receives the size of each read. If it returns `false`, the result covers only the bytes that were read so far.
+///
 /// # Errors
 /// Returns the errors of [`read_at_most`].
-pub fn size_and_crc(file: &dyn File) -> io::Result<(u64, u32)> {
+pub fn size_and_crc(file: &dyn File, pace: &dyn Fn(usize) -> bool) -> io::Result<(u64, u32)> {
     let end = file.len()?;
     let mut window = vec![0; end.min(WINDOW_BYTES as u64) as usize];
     let mut crc = Crc::new();
@@ -22,6 +24,9 @@ pub fn size_and_crc(file: &dyn File) -> io::Result<(u64, u32)> {
         window.truncate(read);
         crc.update(&window);
         size += read as u64;
+        if !pace(read) {
+            break;
+        }
     }
     Ok((size, crc.value()))
 }
@@ -68,7 +73,7 @@ mod tests {
         let path = Path::new("/file");
         let bytes: Vec<u8> = (0..WINDOW_BYTES * 2 + 100).map(|at| (at % 251) as u8).collect();
         replace_file(&fs, path, &bytes).unwrap();
-        let checksum = size_and_crc(&*fs.open(path, OpenMode::Read).unwrap()).unwrap();
+        let checksum = size_and_crc(&*fs.open(path, OpenMode::Read).unwrap(), &|_| true).unwrap();
         assert_eq!(checksum, (bytes.len() as u64, crc32c::crc32c(&bytes)));
     }
 }

@@ -37,7 +37,12 @@ fn cleans_records_numbered_from_one() {
     assert!(after.len() < 33, "{after:?}");
     assert_eq!(state(&after), before);
     let segments = log.segment_offsets();
-    let corruptions =
-        crate::inspect::verify::check_sealed(&disk.mem, TestDisk::path(), segments[0], segments[1]);
+    let corruptions = crate::inspect::verify::check_sealed(
+        &disk.mem,
+        TestDisk::path(),
+        segments[0],
+        segments[1],
+        &|_| true,
+    );
     assert!(corruptions.is_empty(), "{corruptions:?}");
 }
