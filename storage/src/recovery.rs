@@ -156,6 +156,11 @@ pub enum OpenLogError {
     UnfinishedCompaction { path: PathBuf },
 }
 
+/// Returns a function that adds `path` to an I/O error.
+fn io_error(path: &Path) -> impl Fn(io::Error) -> OpenLogError + Copy {
+    move |source| OpenLogError::Io { path: path.to_owned(), source }
+}
+
 /// The state of loading a log, like Kafka's `LogLoader`.
 #[derive(Debug)]
 struct LogLoader<'a> {
@@ -163,7 +168,7 @@ struct LogLoader<'a> {
     log_dir: &'a LogDir,
     open: &'a OpenLogParams,
     segment_dir: Arc<SegmentDir>,
-    path: Arc<Path>,
+    path: &'a Path,
     segments: Vec<Arc<Segment>>,
     epochs: LeaderEpochCache,
     /// The contents of the leader epoch checkpoint.
@@ -187,14 +192,13 @@ pub fn open(
     open: &OpenLogParams,
 ) -> Result<(Arc<Log>, LogRecovery), OpenLogError> {
     let context: Arc<LogContext> = context.into();
-    let path: Arc<Path> = Arc::from(open.path.as_path());
-    let fs = Arc::clone(&context.fs);
-    let log_dir = Arc::clone(&context.dir);
-    let mut loader = LogLoader::new(&*fs, &log_dir, open, context.segment_dir(&path));
-    let names = leftovers::file_names(&*fs, &path)?;
+    let path = &*open.path;
+    let fs = &*context.fs;
+    let mut loader = LogLoader::new(&context, open);
+    let names = file_names(fs, path).map_err(io_error(path))?;
     // This rejects a newer format, so it precedes every change.
-    let (stored_offsets, needs_rewrite) = load_stored_offsets(&*fs, open, &names)?;
-    let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
+    let (stored_offsets, needs_rewrite) = load_stored_offsets(fs, open, &names)?;
+    let names = loader.clean_up(names)?;
     let checksums = loader.read_checksums(&names);
     loader.find_segments(&names, &checksums)?;
     loader.check_no_file_is_lost(&names, &checksums)?;
@@ -208,12 +212,12 @@ pub fn open(
     let start_offset = loader.segments.first().map_or(Offset::ZERO, |it| it.base_offset());
 
     let snapshots = producers::snapshot_offsets(&names);
-    let mut producers = producers::load(&*fs, &path, snapshots, &loader.segments, next_offset)?;
+    let mut producers = producers::load(fs, path, snapshots, &loader.segments, next_offset)?;
     loader.add_lost_start(&checksums, start_offset)?;
     let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
     repair::compare_with_checksums(&segments, &checksums, &names);
     if recovery.bytes_saved > 0 || names.iter().any(|name| is_set_aside(name)) {
-        log_dir.report_suspect(open.topic_partition.clone());
+        context.dir.report_suspect(open.topic_partition.clone());
     }
     if context.producer_count.exceeds_max(producers.len()) {
         producers.evict_stale(open.now_ms.into(), &context.producer_count);
@@ -273,6 +277,16 @@ fn start(loaded: LoadedLog, open: &OpenLogParams) -> Result<Arc<Log>, OpenLogErr
     Ok(log)
 }
 
+/// Returns the sorted names of the files in `dir`.
+fn file_names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
+    Ok(fs.list(dir)?.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
+}
+
+/// Returns the base offsets of the segments among the file `names`.
+fn segment_bases(names: &[String]) -> Vec<Offset> {
+    names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect()
+}
+
 /// Returns the offsets of a log that is being opened, and whose directory has the files `names`. The second value is
 /// true if one of the two files is missing, corrupt or outdated.
 fn load_stored_offsets(
@@ -295,9 +309,7 @@ fn load_stored_offsets(
             Err(FileError::Newer { version, supported }) => {
                 return Err(OpenLogError::NewerFormat { path, version, supported });
             }
-            Err(FileError::Io(source)) => {
-                return Err(OpenLogError::Io { path, source });
-            }
+            Err(FileError::Io(source)) => return Err(OpenLogError::Io { path, source }),
         }
     }
     let highest = valid.iter().copied().reduce(|first, second| StoredOffsets {
@@ -311,18 +323,13 @@ fn load_stored_offsets(
 }
 
 impl<'a> LogLoader<'a> {
-    fn new(
-        fs: &'a dyn Fs,
-        log_dir: &'a LogDir,
-        open: &'a OpenLogParams,
-        segment_dir: Arc<SegmentDir>,
-    ) -> Self {
+    fn new(context: &'a LogContext, open: &'a OpenLogParams) -> Self {
         Self {
-            fs,
-            log_dir,
+            fs: &*context.fs,
+            log_dir: &context.dir,
             open,
-            path: Arc::clone(segment_dir.path()),
-            segment_dir,
+            path: &open.path,
+            segment_dir: context.segment_dir(&Arc::from(&*open.path)),
             segments: Vec::new(),
             epochs: LeaderEpochCache::new(),
             epoch_file: Vec::new(),
@@ -334,18 +341,13 @@ impl<'a> LogLoader<'a> {
         }
     }
 
-    fn io_error(&self, path: &Path, source: io::Error) -> OpenLogError {
-        OpenLogError::Io { path: path.to_owned(), source }
-    }
-
     /// Returns the checksums of the sealed files, or none if their file is unreadable. `sealed_checksums::invalidate` logs
     /// that error.
     fn read_checksums(&self, names: &[String]) -> SealedChecksums {
-        let exists = names.iter().any(|name| name == SEALED_CHECKSUMS_FILE);
-        exists
-            .then(|| SealedChecksums::read(self.fs, &self.path).ok())
-            .flatten()
-            .unwrap_or_default()
+        if !names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
+            return SealedChecksums::default();
+        }
+        SealedChecksums::read(self.fs, self.path).unwrap_or_default()
     }
 
     /// Opens the segments among the sorted `names`, except the empty files of [`Self::add_lost_start`].
@@ -354,7 +356,7 @@ impl<'a> LogLoader<'a> {
         names: &[String],
         checksums: &SealedChecksums,
     ) -> Result<(), OpenLogError> {
-        for base in names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)) {
+        for base in segment_bases(names) {
             if let [first] = &self.segments[..]
                 && first.size() == 0
                 && checksums.log_bytes(first.base_offset()) > Some(0)
@@ -369,7 +371,7 @@ impl<'a> LogLoader<'a> {
 
     fn existing_segment(&self, base: Offset) -> Result<Arc<Segment>, OpenLogError> {
         let segment = Segment::existing(self.fs, Arc::clone(&self.segment_dir), base);
-        segment.map(Arc::new).map_err(|error| self.io_error(&self.path, error))
+        segment.map(Arc::new).map_err(io_error(self.path))
     }
 
     /// Creates an empty file for each recorded segment before `start`, which makes these segments damaged. The log would
@@ -381,10 +383,9 @@ impl<'a> LogLoader<'a> {
     ) -> Result<(), OpenLogError> {
         let lost: Vec<_> = checksums.segments().take_while(|base| *base < start).collect();
         for base in lost.into_iter().rev() {
-            let path = names::path(&self.path, base, LOG_SUFFIX);
+            let path = names::path(self.path, base, LOG_SUFFIX);
             let create = || self.fs.open(&path, OpenMode::Create);
-            retry_with_reserve(self.fs, self.log_dir, create)
-                .map_err(|it| self.io_error(&path, it))?;
+            retry_with_reserve(self.fs, self.log_dir, create).map_err(io_error(&path))?;
             self.segments.insert(0, self.existing_segment(base)?);
         }
         Ok(())
@@ -402,8 +403,7 @@ impl<'a> LogLoader<'a> {
         }
         self.check_no_segment_is_lost(names, checksums)?;
         if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
-            // The last segment becomes active, even if it was sealed.
-            self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
+            self.invalidate_last_checksums()?;
         }
         Ok(())
     }
@@ -417,7 +417,7 @@ impl<'a> LogLoader<'a> {
 
     /// Fails if the producer state depends on lost batches.
     fn check_no_state_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
-        let short = salvage::first_lost_state(self.fs, &self.path, &self.segments, checksums);
+        let short = salvage::first_lost_state(self.fs, self.path, &self.segments, checksums);
         let Some(short) = short.and_then(|index| self.segments.get(index)) else { return Ok(()) };
         let reason =
             "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
@@ -438,7 +438,7 @@ impl<'a> LogLoader<'a> {
             return Ok(());
         };
         Err(self.durable_data_error(SegmentError::Corrupt {
-            path: names::path(&self.path, lost.previous, LOG_SUFFIX),
+            path: names::path(self.path, lost.previous, LOG_SUFFIX),
             position: lost.previous_bytes,
             reason: lost.to_string(),
         }))
@@ -473,7 +473,7 @@ impl<'a> LogLoader<'a> {
                 return Ok(());
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error.to_string()),
-            Err(error) => return Err(self.io_error(&path, error)),
+            Err(error) => return Err(io_error(&path)(error)),
         };
         match decoded {
             Ok(epochs) if self.covers_start(&epochs) => self.epochs = epochs,
@@ -498,26 +498,25 @@ impl<'a> LogLoader<'a> {
         is_empty || entry.start_offset <= start
     }
 
-    /// Invalidates the checksums of the segments from index `number` on, before they change.
-    fn invalidate_checksums_from(&self, number: usize) -> Result<(), OpenLogError> {
-        let from = self.segments.get(number).map_or(Offset::ZERO, |segment| segment.base_offset());
-        let invalidated = sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from);
-        invalidated.map_err(|error| self.io_error(&self.path.join(SEALED_CHECKSUMS_FILE), error))
+    /// Invalidates the checksums of the last segment, which becomes active even if it was sealed, and of any later ones.
+    fn invalidate_last_checksums(&self) -> Result<(), OpenLogError> {
+        let from = self.segments.last().map_or(Offset::ZERO, |segment| segment.base_offset());
+        let invalidated = sealed_checksums::invalidate(self.fs, self.path, |base| base >= from);
+        invalidated.map_err(io_error(&self.path.join(SEALED_CHECKSUMS_FILE)))
     }
 
     /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.
     fn next_offset(&mut self, compacted: Offset) -> Result<Offset, OpenLogError> {
-        if self.segments.is_empty() {
+        let Some(last) = self.segments.last() else {
             return self.check_end(Offset::ZERO).map(|()| Offset::ZERO);
-        }
+        };
         if self.open.clean_shutdown && !self.epochs_lost {
-            let Some(last) = self.segments.last() else { return Ok(Offset::ZERO) };
             // After a clean shutdown, the whole log was durable.
             let failed = |error| self.durable_data_error(error);
             // Once the rebuilt indexes are written, a missing transaction index would count as an empty one.
             if last.has_rebuilt_indexes(self.fs).map_err(failed)? {
                 let number = self.segments.len() - 1;
-                producers::ensure_txn_index(self.fs, &self.path, &self.segments, number)
+                producers::ensure_txn_index(self.fs, self.path, &self.segments, number)
                     .map_err(failed)?;
             }
             let next_offset = last.activate(self.fs).map_err(failed)?;
@@ -530,14 +529,11 @@ impl<'a> LogLoader<'a> {
             self.discard_epochs(&path, "it lacks the epoch of the last batch");
             self.epochs.clear();
         }
-        let scan = self.scan(compacted)?;
-        if let Some(corruption) = scan.corruption {
-            self.truncate(corruption, scan.next_offset)?;
-        }
-        self.check_end(scan.next_offset)?;
-        producers::rebuild_stale(self.fs, &self.path, &self.segments)?;
-        self.sync(scan.first)?;
-        Ok(scan.next_offset)
+        let (first, next_offset) = self.scan(compacted)?;
+        self.check_end(next_offset)?;
+        producers::rebuild_stale(self.fs, self.path, &self.segments)?;
+        self.sync(first)?;
+        Ok(next_offset)
     }
 
     /// Fails if a damaged base offset has moved the end of a cleanly closed log beyond its recovery point.
@@ -564,13 +560,16 @@ impl<'a> LogLoader<'a> {
         if next_offset >= durable_end {
             return Ok(());
         }
-        let log_dir = self.open.log_dir();
         let Some(last) = self.segments.last() else {
             let path = self.open.path.clone();
-            return Err(OpenLogError::NoSegments { path, durable_end, log_dir });
+            return Err(OpenLogError::NoSegments {
+                path,
+                durable_end,
+                log_dir: self.open.log_dir(),
+            });
         };
         let corruption = last.corrupt(last.size(), format!("the log ends at offset {next_offset}"));
-        Err(OpenLogError::DurableDataCorrupt { corruption, durable_end, log_dir })
+        Err(self.durable_data_error(corruption))
     }
 
     /// Converts a corruption into `DurableDataCorrupt` and passes other errors through.

@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use protocol_codec::Offset;
 
-use super::{EPOCHS_BYTES_MAX, OpenLogParams};
+use super::{EPOCHS_BYTES_MAX, OpenLogParams, file_names, segment_bases};
 use crate::files::damaged::{JOURNAL_LOST_FILE, remove_bad_blocks};
-use crate::files::names;
-use crate::files::names::{LOG_SUFFIX, base_offset};
+use crate::files::names::{self, LOG_SUFFIX};
 use crate::fs::{Fs, OpenMode, read_file};
 use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::partition_dir::rewrite::overwrite_file;
@@ -32,12 +31,12 @@ impl Hole {
 
     /// Returns the first hole in the segments that recovery reads.
     pub(crate) fn find(fs: &dyn Fs, open: &OpenLogParams) -> io::Result<Option<Self>> {
-        let names = file_names(fs, &open.path)?;
+        let names = if fs.exists(&open.path)? { file_names(fs, &open.path)? } else { Vec::new() };
         // No patch can make such a log open, and every log in its directory would be read.
         if names.iter().any(|name| name == JOURNAL_LOST_FILE) {
             return Ok(None);
         }
-        let bases: Vec<_> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
+        let bases = segment_bases(&names);
         let first = bases.partition_point(|base| *base < open.recovery_point).saturating_sub(1);
         for (index, base) in bases.iter().enumerate().skip(first) {
             let path = names::path(&open.path, *base, LOG_SUFFIX);
@@ -114,12 +113,4 @@ fn find_damage(
         has_bad_block: false,
         reason: "the bytes are not valid batches".to_owned(),
     }))
-}
-
-/// Returns the sorted names in `dir`, or none if it is missing.
-fn file_names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
-    let entries = if fs.exists(dir)? { fs.list(dir)? } else { Vec::new() };
-    let mut names: Vec<_> = entries.into_iter().map(|entry| entry.name).collect();
-    names.sort_unstable();
-    Ok(names)
 }

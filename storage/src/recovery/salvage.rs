@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::{OpenLogError, OpenLogParams, leftovers};
+use super::leftovers::is_orphan;
+use super::{OpenLogError, OpenLogParams, file_names, io_error, segment_bases};
 use crate::files::damaged::{CUT_INFIX, JOURNAL_LOST_FILE};
-use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums, segment_of};
+use crate::files::names::LOG_SUFFIX;
+use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::files::{damaged, names};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::log::Log;
@@ -43,8 +44,8 @@ impl OpenLogError {
 /// Creates an empty file for each sealed segment that is missing from the middle of the log in `dir`. The log then opens
 /// with these segments marked as damaged. Returns whether there were any.
 pub(crate) fn replace_lost_segments(fs: &dyn Fs, dir: &Path) -> Result<bool, OpenLogError> {
-    let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
-    let bases = segment_bases(&leftovers::file_names(fs, dir)?);
+    let failed = io_error(dir);
+    let bases = segment_bases(&file_names(fs, dir).map_err(failed)?);
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
     // Outdated checksums can list a segment that compaction has merged into the previous one.
     let is_unchanged = |base: &Offset| {
@@ -71,18 +72,15 @@ pub(crate) fn open_copied(
     open: &OpenLogParams,
     is_last_copy: bool,
 ) -> Result<Arc<Log>, OpenLogError> {
-    let names = leftovers::file_names(&*context.fs, &open.path)?;
+    let failed = io_error(&open.path);
+    let names = file_names(&*context.fs, &open.path).map_err(failed)?;
     let bases = segment_bases(&names);
     if is_last_copy {
-        let is_outdated = |name: &&String| {
-            *name == SEALED_CHECKSUMS_FILE
-                || segment_of(name).is_some_and(|base| bases.binary_search(&base).is_err())
-        };
-        let mut outdated = names.iter().filter(is_outdated).map(|name| open.path.join(name));
-        outdated
-            .try_for_each(|path| context.fs.remove_file(&path))
-            .and_then(|()| remove_leftovers(context, &open.path, &bases))
-            .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;
+        for name in names.iter().filter(|it| *it == SEALED_CHECKSUMS_FILE || is_orphan(it, &bases))
+        {
+            context.fs.remove_file(&open.path.join(name)).map_err(failed)?;
+        }
+        remove_leftovers(context, &open.path).map_err(failed)?;
     }
     let recovery_point = open.recovery_point.min(*bases.last().unwrap_or(&Offset::MAX));
     let open = OpenLogParams { recovery_point, durable_end: Offset::ZERO, ..open.clone() };
@@ -102,12 +100,11 @@ pub(crate) fn open_truncated(
     is_last_copy: bool,
 ) -> Result<Arc<Log>, OpenLogError> {
     let fs = &*context.fs;
-    let failed = |source| OpenLogError::Io { path: open.path.clone(), source };
+    let failed = io_error(&open.path);
     if is_last_copy {
-        let bases = segment_bases(&leftovers::file_names(fs, &open.path)?);
-        remove_leftovers(context, &open.path, &bases).map_err(failed)?;
+        remove_leftovers(context, &open.path).map_err(failed)?;
     }
-    let before = leftovers::file_names(fs, &open.path)?;
+    let before = file_names(fs, &open.path).map_err(failed)?;
     for name in [JOURNAL_LOST_FILE, INDEX_CHECKPOINT_FILE] {
         remove_if_exists(fs, &open.path.join(name)).map_err(failed)?;
     }
@@ -119,36 +116,37 @@ pub(crate) fn open_truncated(
         }
     }
     let bases = remove_untrusted_tail(context, &open.path, &before)?;
-    let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
+    let mut params = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
     if (open.log_start_offset > open.recovery_point && !is_last_copy) || bases.is_empty() {
         // The checkpoint may be the damaged file. A log without segments has lost its producer state, and gets it from
         // tiered storage only if it starts like a new replica. The leader sends its log start offset again.
-        open.log_start_offset = Offset::ZERO;
+        params.log_start_offset = Offset::ZERO;
     }
-    // Recovery truncates only after the recovery point, and reads the whole log from there on.
-    let mut log = None;
+    let log = open_from_latest_point(context, params, &bases)?;
+    set_aside_tails(fs, &open.path, &before).map_err(failed)?;
+    Ok(log)
+}
+
+/// Lowers the recovery point until the log with the segments `bases` opens. Recovery truncates only after that point, and
+/// reads the whole log from there on.
+fn open_from_latest_point(
+    context: &Arc<LogContext>,
+    mut open: OpenLogParams,
+    bases: &[Offset],
+) -> Result<Arc<Log>, OpenLogError> {
     for limit in bases.iter().rev().take(2) {
         open.recovery_point = open.recovery_point.min(*limit);
         match super::open(Arc::clone(context), &open) {
-            Err(error) if error.is_damage() => continue,
-            opened => log = Some(opened?.0),
+            Err(error) if error.is_damage() => {}
+            opened => return Ok(opened?.0),
         }
-        break;
+    }
+    for base in bases {
+        let path = names::path(&open.path, *base, LOG_SUFFIX);
+        damaged::remove_bad_blocks(&*context.fs, &path).map_err(io_error(&path))?;
     }
     open.recovery_point = Offset::ZERO;
-    let log = match log {
-        Some(log) => log,
-        None => {
-            for base in bases {
-                damaged::remove_bad_blocks(fs, &names::path(&open.path, base, LOG_SUFFIX))
-                    .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;
-            }
-            super::open(Arc::clone(context), &open)?.0
-        }
-    };
-    set_aside_tails(fs, &open.path, &before)
-        .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;
-    Ok(log)
+    Ok(super::open(Arc::clone(context), &open)?.0)
 }
 
 /// Returns the index of the first sealed segment that has lost batches, unless a producer snapshot has the state after
@@ -187,11 +185,11 @@ fn leftover_indexes(
     indexes
 }
 
-/// Removes the segments among `bases` that start inside their predecessor, and saves their records.
-fn remove_leftovers(context: &LogContext, dir: &Path, bases: &[Offset]) -> io::Result<()> {
+/// Removes the segments in `dir` that start inside their predecessor, and saves their records.
+fn remove_leftovers(context: &LogContext, dir: &Path) -> io::Result<()> {
     let fs = &*context.fs;
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
-    let segments = existing_segments(context, dir, bases)?;
+    let segments = existing_segments(context, dir, &segment_bases(&file_names(fs, dir)?))?;
     for index in leftover_indexes(fs, &segments, &checksums) {
         let path = segments[index].path(LOG_SUFFIX);
         tracing::warn!(path = %path.display(), "Setting aside a segment that starts inside the previous one");
@@ -219,7 +217,7 @@ fn remove_untrusted_tail(
 ) -> Result<Vec<Offset>, OpenLogError> {
     let mut bases = segment_bases(names);
     let fs = &*context.fs;
-    let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
+    let failed = io_error(dir);
     let mut segments = existing_segments(context, dir, &bases).map_err(failed)?;
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
     let size_of = |index: usize| segments.get(index).map(|segment| segment.size());
@@ -245,10 +243,6 @@ fn remove_untrusted_tail(
         truncated?;
     }
     Ok(bases)
-}
-
-fn segment_bases(names: &[String]) -> Vec<Offset> {
-    names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect()
 }
 
 /// Returns the position of the first batch after a gap for which `matches(previous_end, end)` is true.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use protocol_codec::Offset;
 
-use super::{LogLoader, OpenLogError};
+use super::{LogLoader, OpenLogError, io_error};
 use crate::checkpoint::SAVE_BYTES_MIN;
 use crate::files::checkpoint::epochs;
 use crate::files::partition_metadata;
@@ -25,11 +25,10 @@ impl LogLoader<'_> {
                 segment.sync_whole(self.fs).map_err(|error| segment.io_error(error))?;
             }
             // Without it, the log could be mistaken for that of a recreated topic.
-            partition_metadata::sync(self.fs, &self.path, None)
-                .map_err(|error| self.io_error(&self.path, error))?;
+            partition_metadata::sync(self.fs, self.path, None).map_err(io_error(self.path))?;
             // The directory entries may have been created just before the crash.
-            for dir in [Some(&*self.path), self.path.parent()].into_iter().flatten() {
-                self.fs.sync_dir(dir).map_err(|error| self.io_error(dir, error))?;
+            for dir in [Some(self.path), self.path.parent()].into_iter().flatten() {
+                self.fs.sync_dir(dir).map_err(io_error(dir))?;
             }
         }
         for (at, segment) in recovered.iter().enumerate() {
@@ -41,11 +40,11 @@ impl LogLoader<'_> {
                 self.seal(segment).map_err(failed)?;
             }
         }
-        if count > 1 && sync_now {
-            let path = &self.path;
-            self.fs.sync_dir(path).map_err(|error| self.io_error(path, error))?;
-        }
-        Ok(())
+        if count > 1 && sync_now { self.sync_names() } else { Ok(()) }
+    }
+
+    pub(super) fn sync_names(&self) -> Result<(), OpenLogError> {
+        self.fs.sync_dir(self.path).map_err(io_error(self.path))
     }
 
     /// Writes a segment's indexes. On a full disk they stay in memory and are rebuilt when next needed.
@@ -73,11 +72,10 @@ impl LogLoader<'_> {
             // A shutdown or a recovery that failed may have replaced the file without an fsync.
             let is_unsure = !self.open.clean_shutdown && next_offset > self.open.recovery_point;
             if is_unsure && !self.epochs_lost {
-                self.rewrite_epochs(&path).map_err(|error| self.io_error(&path, error))?;
+                self.rewrite_epochs(&path).map_err(io_error(&path))?;
             }
             if self.lacks_epochs_copy && !self.epochs_changed {
-                epochs::write_copy(self.fs, &path, &self.epoch_file)
-                    .map_err(|error| self.io_error(&path, error))?;
+                epochs::write_copy(self.fs, &path, &self.epoch_file).map_err(io_error(&path))?;
             }
             return Ok(!self.epochs_changed);
         }

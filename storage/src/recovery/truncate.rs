@@ -3,113 +3,59 @@
 //! The removed bytes are saved durably first. If a crash loses the truncation, the next startup finds the same
 //! corruption, reuses the saved file and truncates again.
 
-use std::io;
-
 use protocol_codec::Offset;
 
-use super::scan::LogCorruption;
-use super::{LogLoader, OpenLogError};
+use super::{LogLoader, OpenLogError, io_error};
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::LOG_SUFFIX;
+use crate::fs::remove_if_exists;
 use crate::partition_dir::saved_tail::SavedTail;
-use crate::segment::SegmentError;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
+use crate::segment::{Segment, SegmentError};
 
 impl LogLoader<'_> {
-    /// Truncates the log at `corruption`, which starts at `next_offset`. Fails if that offset was durable.
-    pub(crate) fn truncate(
+    /// Truncates the log after the first `valid_bytes` of `segment`, which end at `next_offset`. Fails if that offset was
+    /// durable.
+    pub(super) fn truncate(
         &mut self,
-        corruption: LogCorruption,
-        next_offset: Offset,
-    ) -> Result<(), OpenLogError> {
-        let LogCorruption { segment: number, valid_bytes, error } = corruption;
-        let durable_end = self.open.durable_end();
-        if next_offset < durable_end {
-            let log_dir = self.open.log_dir();
-            return Err(OpenLogError::DurableDataCorrupt {
-                corruption: error,
-                durable_end,
-                log_dir,
-            });
-        }
-        let follows = self.next_valid_batch(number, valid_bytes, next_offset)?;
-        let tail = self.save_tail(number, valid_bytes)?;
-        self.remove(number, valid_bytes)?;
-        let bytes_truncated = self.recovery.bytes_truncated;
-        let saved_in = tail.to_string();
-        let summary = match &follows {
-            None => "Truncating an incomplete write",
-            Some(_) => {
-                "Truncating the log at a hole: the data after it was written but never fsynced"
-            }
-        };
-        let follows = follows.as_deref().unwrap_or("nothing");
-        tracing::warn!(
-            log = %self.open.topic_partition, corruption = %error, next_offset = next_offset.0,
-            bytes_truncated, follows, saved_in, "{summary}"
-        );
-        Ok(())
-    }
-
-    /// Describes the location of the first valid batch after the corruption, if any.
-    fn next_valid_batch(
-        &self,
-        number: usize,
+        segment: &Segment,
         valid_bytes: u64,
         next_offset: Offset,
-    ) -> Result<Option<String>, OpenLogError> {
-        let later = &self.segments[number..];
-        for (at, segment) in later.iter().enumerate() {
-            let position = if at == 0 { valid_bytes } else { 0 };
-            if let Some(position) = segment.find_valid_batch(self.fs, position, next_offset)? {
-                return Ok(Some(format!("{segment} at position {position}")));
-            }
+        corruption: SegmentError,
+    ) -> Result<(), OpenLogError> {
+        if next_offset < self.open.durable_end() {
+            return Err(self.durable_data_error(corruption));
         }
-        Ok(None)
-    }
-
-    /// Saves the bytes to be truncated in separate files.
-    fn save_tail(&mut self, number: usize, valid_bytes: u64) -> Result<SavedTail, OpenLogError> {
-        let mut tail = SavedTail::default();
-        let Some(segment) = self.segments.get(number) else { return Ok(tail) };
+        let kept = self.segments.partition_point(|it| it.base_offset() <= segment.base_offset());
+        let removed = self.segments.split_off(kept);
         let file = segment.file(self.fs)?;
+        let mut tail = SavedTail::default();
         tail.copy(self.fs, &segment.path(LOG_SUFFIX), &*file, valid_bytes, segment.size())
             .map_err(|error| segment.io_error(error))?;
-        for later in &self.segments[number + 1..] {
+        for later in &removed {
             let path = later.path(LOG_SUFFIX);
-            let moved = retry_with_reserve(self.fs, self.log_dir, || {
-                tail.move_file(self.fs, &path, later.size())
-            });
-            moved.map_err(|source| OpenLogError::Io { path, source })?;
+            let move_file = || tail.move_file(self.fs, &path, later.size());
+            retry_with_reserve(self.fs, self.log_dir, move_file).map_err(io_error(&path))?;
         }
-        self.fs.sync_dir(&self.path).map_err(|error| self.io_error(&self.path, error))?;
-        self.recovery.bytes_saved = tail.bytes();
-        Ok(tail)
-    }
+        self.sync_names()?;
 
-    /// Truncates the corrupt segment and drops the later ones.
-    fn remove(&mut self, number: usize, valid_bytes: u64) -> Result<(), OpenLogError> {
-        let Some(segment) = self.segments.get(number) else { return Ok(()) };
-        self.invalidate_checksums_from(number)?;
-        let saved = self.path.join(INDEX_CHECKPOINT_FILE);
-        match self.fs.remove_file(&saved) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(self.io_error(&saved, error));
-            }
-            _ => {}
-        }
-        self.recovery.bytes_truncated = segment.size() - valid_bytes;
-        let file = segment.file(self.fs)?;
+        self.invalidate_last_checksums()?;
+        let checkpoint = self.path.join(INDEX_CHECKPOINT_FILE);
+        remove_if_exists(self.fs, &checkpoint).map_err(io_error(&checkpoint))?;
+        let mut bytes_truncated = segment.size() - valid_bytes;
         file.set_len(valid_bytes).map_err(|error| segment.io_error(error))?;
         segment.set_size(valid_bytes);
-        for later in self.segments.drain(number + 1..) {
-            self.recovery.bytes_truncated += later.size();
-            let removed = later.remove_index_files(self.fs);
-            removed.map_err(|error| SegmentError::Io {
-                path: later.path(LOG_SUFFIX),
-                source: error,
-            })?;
+        for later in removed {
+            bytes_truncated += later.size();
+            later.remove_index_files(self.fs).map_err(|error| later.io_error(error))?;
         }
+        self.recovery.bytes_truncated = bytes_truncated;
+        self.recovery.bytes_saved = tail.bytes();
+        tracing::warn!(
+            log = %self.open.topic_partition, %corruption, next_offset = next_offset.0,
+            bytes_truncated, saved_in = %tail,
+            "Truncated the log at an incomplete write or a hole"
+        );
         Ok(())
     }
 }
