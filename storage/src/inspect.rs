@@ -26,4 +26,4 @@ pub use crate::segment::index::time::TimeEntry;
 pub use crate::segment::index::{IndexEntry, IndexFile};
 pub use crate::segment::reader::{BatchAt, BatchReadError, BatchReader};
 pub use file_kind::FileKind;
-pub(crate) use file_kind::{OFFSET_CHECKPOINTS, list_log_dir, list_logs};
+pub(crate) use file_kind::{list_log_dir, list_logs};

@@ -30,6 +30,8 @@ pub(crate) mod search;
 mod tests;
 pub(crate) mod verify;
 
+pub(crate) use indexes::remove_indexes;
+
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};

@@ -7,7 +7,7 @@ use protocol_codec::Offset;
 
 use crate::TopicPartition;
 use crate::data_dirs::format_version;
-pub(crate) use crate::files::checkpoint::offsets::OFFSET_CHECKPOINTS;
+use crate::files::checkpoint::offsets::OFFSET_CHECKPOINTS;
 use crate::files::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::files::names::{

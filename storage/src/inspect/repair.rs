@@ -34,13 +34,11 @@ use thiserror::Error;
 
 use crate::TopicPartition;
 use crate::data_dirs::format_version::{self, FormatVersionError};
-use crate::data_dirs::log_dir::LogDir;
-use crate::files::clean_shutdown;
 use crate::files::dir_lock::{DirLock, LockError};
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::fs::Fs;
 use crate::inspect::verify::Corruption;
-use crate::journal::{Journal, JournalError};
+use crate::journal::JournalError;
 
 /// An error planning or applying a repair.
 #[derive(Debug, Error)]
@@ -57,6 +55,11 @@ pub enum RepairError {
     Journal(#[from] JournalError),
     #[error("cannot truncate {}: not enough disk space to save the removed bytes", .0.display())]
     NoSpace(PathBuf),
+}
+
+/// Returns a function that adds `path` to an I/O error.
+fn io_error(path: &Path) -> impl Fn(io::Error) -> RepairError + Copy {
+    move |source| RepairError::Io { path: path.to_owned(), source }
 }
 
 /// A repair plan for a locked log directory.
@@ -127,7 +130,7 @@ impl Repair {
     /// # Errors
     /// Fails if `dir` is not a log directory, is in use, unreadable or in another format, or has an unusable journal.
     pub fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, RepairError> {
-        let failed = |source| RepairError::Io { path: dir.to_owned(), source };
+        let failed = io_error(dir);
         if !fs.exists(&dir.join(META_PROPERTIES_FILE)).map_err(failed)? {
             return Err(RepairError::NoLogDir(dir.to_owned()));
         }
@@ -136,36 +139,20 @@ impl Repair {
             LockError::Io(source) => failed(source),
             LockError::Held { dir } => RepairError::InUse(dir),
         })?;
-        let plan::RepairPlan { partitions, files, unrepaired } = plan::plan(fs, dir)?;
-        Ok(Self {
+        let mut repair = Self {
             fs: Arc::clone(fs),
             dir: dir.to_owned(),
-            partitions,
-            files,
-            unrepaired,
+            partitions: Vec::new(),
+            files: Vec::new(),
+            unrepaired: Vec::new(),
             _lock: lock,
-        })
+        };
+        plan::add_steps(fs, dir, &mut repair)?;
+        Ok(repair)
     }
 
     /// Returns whether there is nothing to repair.
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty() && self.files.is_empty()
-    }
-
-    /// Applies the plan. Calls `on_repaired` for each partition, with the files that hold the removed bytes.
-    ///
-    /// The plan assumes that the journal is first replayed and closed, so that it cannot restore truncated data later.
-    ///
-    /// # Errors
-    /// Fails on an I/O or journal error, or if there is no space to save the removed bytes.
-    pub fn apply(
-        &self,
-        on_repaired: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
-    ) -> Result<(), RepairError> {
-        let failed = |source| RepairError::Io { path: self.dir.clone(), source };
-        let was_clean = clean_shutdown::read(&*self.fs, &self.dir).map_err(failed)?.is_some();
-        let log_dir = Arc::new(LogDir::new(self.dir.clone()));
-        Journal::start(&self.fs, &log_dir, was_clean, None)?;
-        apply::apply(&*self.fs, &self.dir, &self.partitions, &self.files, on_repaired)
     }
 }

@@ -10,6 +10,7 @@ use std::{fmt, io};
 use crate::fs::{
     File, Fs, OpenMode, is_out_of_space, read_at_most, remove_if_exists, rewrite_at, write_all_at,
 };
+use crate::segment::remove_indexes;
 
 /// The maximum number of bytes copied from one segment. Unit tests scale it down.
 const TAIL_BYTES_MAX: u64 = if cfg!(test) { 2 << 20 } else { 64 << 20 };
@@ -87,9 +88,7 @@ impl SavedTail {
     /// Removes the segment with the `.log` file `path` from its log, and saves that file. The caller fsyncs the directory.
     pub(crate) fn move_segment(&mut self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
         // An index without its log would look like a lost segment.
-        for extension in ["index", "timeindex", "txnindex"] {
-            remove_if_exists(fs, &path.with_extension(extension))?;
-        }
+        remove_indexes(fs, path)?;
         self.move_file(fs, path, fs.metadata(path)?.len)
     }
 

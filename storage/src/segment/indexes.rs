@@ -1,6 +1,7 @@
 //! The offset index and time index of a segment: updating, loading, validating and writing them.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
@@ -306,10 +307,7 @@ impl Segment {
 
     /// Removes the index files of a segment that becomes active again. They are rewritten later.
     pub(crate) fn remove_index_files(&self, fs: &dyn Fs) -> io::Result<()> {
-        for suffix in [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX] {
-            remove_if_exists(fs, &self.path(suffix))?;
-        }
-        Ok(())
+        remove_indexes(fs, &self.path(LOG_SUFFIX))
     }
 
     /// Empties the index files of a segment that becomes active again. Removing them would be slow: ext4 does not reuse
@@ -326,4 +324,10 @@ impl Segment {
         }
         remove_if_exists(fs, &self.path(TXN_INDEX_SUFFIX))
     }
+}
+
+/// Removes the index files of the segment with the `.log` file `log`.
+pub(crate) fn remove_indexes(fs: &dyn Fs, log: &Path) -> io::Result<()> {
+    let remove = |extension| remove_if_exists(fs, &log.with_extension(extension));
+    ["index", "timeindex", "txnindex"].into_iter().try_for_each(remove)
 }

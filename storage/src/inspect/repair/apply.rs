@@ -2,159 +2,121 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
-use crate::TopicPartition;
-use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
-use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES};
+use super::{LogRepair, PartitionRepair, PlannedTruncation, Repair, RepairError, io_error};
+use crate::data_dirs::log_dir::LogDir;
+use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS, RECOVERY_POINT_CHECKPOINT};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::files::{clean_shutdown, damaged};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
-use crate::inspect::OFFSET_CHECKPOINTS;
+use crate::journal::Journal;
 use crate::partition_dir::saved_tail::SavedTail;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
+use crate::segment::remove_indexes;
 
-pub(super) fn apply(
-    fs: &dyn Fs,
-    dir: &Path,
-    partitions: &[PartitionRepair],
-    files: &[FileRemoval],
-    on_repaired: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
-) -> Result<(), RepairError> {
-    let failed = |source| RepairError::Io { path: dir.to_owned(), source };
-    if partitions.is_empty() && files.is_empty() {
-        return Ok(());
-    }
-    // Force a recovery at the next startup.
-    clean_shutdown::remove(fs, dir).map_err(failed)?;
-    // A repair can remove records, so the last shutdown must not count as clean.
-    let marker = dir.join(RUNNING_MARKER_FILE);
-    if fs.exists(&marker).map_err(failed)? {
-        remove(fs, &marker)?;
-    }
-    for removal in files {
-        remove(fs, &removal.path)?;
-    }
-    fs.sync_dir(dir).map_err(failed)?;
-    lower_recovery_points(fs, dir, partitions).map_err(failed)?;
-    remove_missing_from_checkpoints(fs, dir, partitions).map_err(failed)?;
-    for repair in partitions {
-        let saved = repair_partition(fs, repair)?;
-        on_repaired(repair, &saved);
-    }
-    Ok(())
-}
-
-/// Lowers the recovery points to the new log end offsets.
-fn lower_recovery_points(
-    fs: &dyn Fs,
-    dir: &Path,
-    partitions: &[PartitionRepair],
-) -> io::Result<()> {
-    let mut recovery_points =
-        offsets::read_entries(fs, dir, RECOVERY_POINT_CHECKPOINT).unwrap_or_default();
-    let before = recovery_points.clone();
-    for repair in partitions {
-        let end = match &repair.log {
-            Some(LogRepair::Truncate(truncation)) => truncation.offset,
-            Some(LogRepair::AcceptLoss { end, .. }) => *end,
-            Some(LogRepair::RemoveFromCheckpoints { .. } | LogRepair::RemoveLeftovers(_))
-            | None => continue,
-        };
-        if let Some(recovery_point) = recovery_points.get_mut(&repair.partition) {
-            recovery_point.offset = end.min(recovery_point.offset);
+impl Repair {
+    /// Applies the plan. Calls `on_repaired` for each partition, with the files that hold the removed bytes.
+    ///
+    /// The plan assumes that the journal is first replayed and closed, so that it cannot restore truncated data later.
+    ///
+    /// # Errors
+    /// Fails on an I/O or journal error, or if there is no space to save the removed bytes.
+    pub fn apply(
+        &self,
+        on_repaired: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
+    ) -> Result<(), RepairError> {
+        let fs = &*self.fs;
+        let failed = io_error(&self.dir);
+        let was_clean = clean_shutdown::read(fs, &self.dir).map_err(failed)?.is_some();
+        Journal::start(&self.fs, &Arc::new(LogDir::new(self.dir.clone())), was_clean, None)?;
+        if self.is_empty() {
+            return Ok(());
         }
+        // Force a recovery at the next startup.
+        clean_shutdown::remove(fs, &self.dir).map_err(failed)?;
+        // A repair can remove records, so the last shutdown must not count as clean.
+        remove(fs, &self.dir.join(RUNNING_MARKER_FILE))?;
+        self.files.iter().try_for_each(|removal| remove(fs, &removal.path))?;
+        fs.sync_dir(&self.dir).map_err(failed)?;
+        for name in OFFSET_CHECKPOINTS {
+            self.update_checkpoint(name).map_err(failed)?;
+        }
+        for repair in &self.partitions {
+            on_repaired(repair, &repair_partition(fs, repair)?);
+        }
+        Ok(())
     }
-    recovery_points.retain(|_, recovery_point| recovery_point.offset > Offset::ZERO);
-    if recovery_points == before {
-        return Ok(());
-    }
-    offsets::write(fs, dir, RECOVERY_POINT_CHECKPOINT, &recovery_points)
-}
 
-/// Removes the partitions whose directory is missing from all checkpoints.
-fn remove_missing_from_checkpoints(
-    fs: &dyn Fs,
-    dir: &Path,
-    partitions: &[PartitionRepair],
-) -> io::Result<()> {
-    let is_missing = |partition: &TopicPartition| {
-        partitions.iter().any(|repair| {
-            repair.partition == *partition
-                && matches!(repair.log, Some(LogRepair::RemoveFromCheckpoints { .. }))
-        })
-    };
-    for name in OFFSET_CHECKPOINTS {
-        let before = offsets::read_entries(fs, dir, name).unwrap_or_default();
+    /// Removes the partitions whose directory is missing from the checkpoint `name`, and lowers recovery points to the new
+    /// log end offsets.
+    fn update_checkpoint(&self, name: &'static str) -> io::Result<()> {
+        let before = offsets::read_entries(&*self.fs, &self.dir, name).unwrap_or_default();
         let mut after = before.clone();
-        after.retain(|partition, _| !is_missing(partition));
-        if after.len() < before.len() {
-            offsets::write(fs, dir, name, &after)?;
+        for PartitionRepair { partition, log, .. } in &self.partitions {
+            let end = match log {
+                Some(LogRepair::RemoveFromCheckpoints { .. }) => Offset::ZERO,
+                _ if name != RECOVERY_POINT_CHECKPOINT => continue,
+                Some(LogRepair::Truncate(truncation)) => truncation.offset,
+                Some(LogRepair::AcceptLoss { end, .. }) => *end,
+                Some(LogRepair::RemoveLeftovers(_)) | None => continue,
+            };
+            if end == Offset::ZERO {
+                after.remove(partition);
+            } else if let Some(entry) = after.get_mut(partition) {
+                entry.offset = end.min(entry.offset);
+            }
         }
+        if after == before { Ok(()) } else { offsets::write(&*self.fs, &self.dir, name, &after) }
     }
-    Ok(())
 }
 
+/// Returns the files that hold the removed bytes.
 fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf>, RepairError> {
-    let failed = |source| RepairError::Io { path: repair.path.clone(), source };
-    let mut saved = Vec::new();
+    let failed = io_error(&repair.path);
+    let mut saved = SavedTail::unlimited();
     match &repair.log {
-        Some(LogRepair::Truncate(truncation)) => saved = truncate(fs, &repair.path, truncation)?,
-        Some(LogRepair::RemoveLeftovers(logs)) => {
-            let mut tail = SavedTail::unlimited();
-            logs.iter().try_for_each(|log| tail.move_segment(fs, log)).map_err(failed)?;
-            saved = tail.into_files();
+        Some(LogRepair::Truncate(truncation)) => {
+            truncate(fs, &repair.path, truncation, &mut saved)?
         }
-        Some(LogRepair::RemoveFromCheckpoints { .. }) => return Ok(saved),
+        Some(LogRepair::RemoveLeftovers(logs)) => {
+            logs.iter().try_for_each(|log| saved.move_segment(fs, log)).map_err(failed)?;
+        }
+        Some(LogRepair::RemoveFromCheckpoints { .. }) => return Ok(Vec::new()),
         Some(LogRepair::AcceptLoss { .. }) | None => {}
     }
-    for removal in &repair.files {
-        remove(fs, &removal.path)?;
-    }
+    repair.files.iter().try_for_each(|removal| remove(fs, &removal.path))?;
     fs.sync_dir(&repair.path).map_err(failed)?;
-    Ok(saved)
+    Ok(saved.into_files())
 }
 
 fn truncate(
     fs: &dyn Fs,
     dir: &Path,
-    truncation: &PlannedTruncation,
-) -> Result<Vec<PathBuf>, RepairError> {
-    let at = |path: &Path| {
-        let path = path.to_owned();
-        move |source| RepairError::Io { path, source }
-    };
-    damaged::remove_bad_blocks(fs, &truncation.segment).map_err(at(&truncation.segment))?;
-    let file =
-        fs.open(&truncation.segment, OpenMode::ReadWrite).map_err(at(&truncation.segment))?;
-    let end = file.len().map_err(at(&truncation.segment))?;
-    let mut saved = SavedTail::unlimited();
-    let copied = saved.copy(fs, &truncation.segment, &*file, truncation.position, end);
-    copied.map_err(at(&truncation.segment))?;
+    PlannedTruncation { segment, position, later, .. }: &PlannedTruncation,
+    saved: &mut SavedTail,
+) -> Result<(), RepairError> {
+    let failed = io_error(segment);
+    damaged::remove_bad_blocks(fs, segment).map_err(failed)?;
+    let file = fs.open(segment, OpenMode::ReadWrite).map_err(failed)?;
+    file.len().and_then(|end| saved.copy(fs, segment, &*file, *position, end)).map_err(failed)?;
     if saved.is_incomplete() {
-        return Err(RepairError::NoSpace(truncation.segment.clone()));
+        return Err(RepairError::NoSpace(segment.clone()));
     }
-    for later in &truncation.later {
-        let size = fs.metadata(later).map_err(at(later))?.len;
-        saved.move_file(fs, later, size).map_err(at(later))?;
+    for log in later {
+        fs.metadata(log).and_then(|it| saved.move_file(fs, log, it.len)).map_err(io_error(log))?;
     }
-    fs.sync_dir(dir).map_err(at(dir))?;
-    let truncated = file.set_len(truncation.position).and_then(|()| file.sync_data());
-    truncated.map_err(at(&truncation.segment))?;
+    fs.sync_dir(dir).map_err(io_error(dir))?;
+    file.set_len(*position).and_then(|()| file.sync_data()).map_err(failed)?;
     // Delete the files that describe the removed bytes. They are rebuilt at startup.
     remove(fs, &dir.join(SEALED_CHECKSUMS_FILE))?;
     remove(fs, &dir.join(INDEX_CHECKPOINT_FILE))?;
-    for log in truncation.later.iter().chain([&truncation.segment]) {
-        for suffix in SEGMENT_SUFFIXES.iter().filter(|suffix| **suffix != LOG_SUFFIX) {
-            remove(fs, &log.with_extension(suffix.trim_start_matches('.')))?;
-        }
-    }
-    Ok(saved.into_files())
+    later.iter().chain([segment]).try_for_each(|log| remove_indexes(fs, log).map_err(io_error(log)))
 }
 
 fn remove(fs: &dyn Fs, path: &Path) -> Result<(), RepairError> {
-    remove_if_exists(fs, path).map_err(|source| RepairError::Io { path: path.to_owned(), source })
+    remove_if_exists(fs, path).map_err(io_error(path))
 }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
+use super::{
+    FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, Repair, RepairError, io_error,
+};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -22,31 +24,28 @@ use crate::journal::pending::ReplayView;
 use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
 use crate::segment::overlap::find_leftovers;
 
-#[derive(Debug, Default)]
-pub(super) struct RepairPlan {
-    pub(super) partitions: Vec<PartitionRepair>,
-    pub(super) files: Vec<FileRemoval>,
-    pub(super) unrepaired: Vec<Corruption>,
-}
-
 /// The problems found in one partition.
 #[derive(Debug, Default)]
 struct PartitionFindings {
-    /// The segment base offset, position and description of the log's first corruption.
-    corruption: Option<(Offset, u64, String)>,
+    /// The segment base offset, position and description of each corruption of the log.
+    corruptions: Vec<(Offset, u64, String)>,
     files: Vec<FileRemoval>,
 }
 
-pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairError> {
-    let failed = |source| RepairError::Io { path: dir.to_owned(), source };
+/// Adds the steps that repair the log directory `dir` to `plan`.
+pub(super) fn add_steps(
+    fs: &Arc<dyn Fs>,
+    dir: &Path,
+    plan: &mut Repair,
+) -> Result<(), RepairError> {
+    let failed = io_error(dir);
     // View the files as they will be after journal replay.
     let ReplayView { fs: restored, durable_ends, .. } = ReplayView::open(fs, dir)?;
     let entries = fs.list(dir).map_err(failed)?;
     let report = verify::verify(fs, dir, VerifyOptions::default(), &mut |_| {}).map_err(failed)?;
-    let mut plan = RepairPlan::default();
     let mut findings: BTreeMap<PathBuf, PartitionFindings> = BTreeMap::new();
     for corruption in report.corruptions {
-        add_to_plan(dir, corruption, &mut findings, &mut plan);
+        add_to_plan(dir, corruption, &mut findings, plan);
     }
     let fs = &*restored;
     let read = |name| offsets::read(fs, dir, name).unwrap_or_default();
@@ -76,20 +75,19 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairErr
         let start = offset_in(&log_starts).unwrap_or_default();
         let durable = start..offset_in(&recovery_points).unwrap_or_default();
         let findings = findings.remove(&path).unwrap_or_default();
-        let planned = plan.add_partition(fs, partition, &path, findings, durable);
-        planned.map_err(|source| RepairError::Io { path, source })?;
+        plan.add_partition(fs, partition, &path, findings, durable).map_err(io_error(&path))?;
     }
-    Ok(plan)
+    Ok(())
 }
 
-impl RepairPlan {
+impl Repair {
     /// Adds the repair of the partition in `dir`, if it needs one. Its log should have the `durable` offsets.
     fn add_partition(
         &mut self,
         fs: &dyn Fs,
         partition: TopicPartition,
         dir: &Path,
-        PartitionFindings { corruption, files }: PartitionFindings,
+        PartitionFindings { corruptions, files }: PartitionFindings,
         durable: Range<Offset>,
     ) -> io::Result<()> {
         let entries = fs.list(dir)?;
@@ -105,7 +103,8 @@ impl RepairPlan {
         }
         let bases: Vec<Offset> =
             entries.iter().filter_map(|entry| base_offset(&entry.name, LOG_SUFFIX)).collect();
-        let log = plan_log(fs, dir, &bases, corruption, durable)?;
+        let first = corruptions.into_iter().min_by_key(|(base, position, _)| (*base, *position));
+        let log = plan_log(fs, dir, &bases, first, durable)?;
         if let Some(LogRepair::Truncate(PlannedTruncation { segment, .. })) = &log {
             // The truncation also resolves the segments that are missing after it.
             self.unrepaired.retain(|Corruption { file, .. }| {
@@ -126,7 +125,7 @@ fn add_to_plan(
     dir: &Path,
     corruption: Corruption,
     findings: &mut BTreeMap<PathBuf, PartitionFindings>,
-    plan: &mut RepairPlan,
+    plan: &mut Repair,
 ) {
     let Corruption { file, position, description: reason, remedy } = &corruption;
     let parent = file.parent().unwrap_or(dir).to_owned();
@@ -136,11 +135,11 @@ fn add_to_plan(
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             match (base_offset(&name, LOG_SUFFIX), position) {
                 (Some(base), Some(position)) => {
-                    let known = &mut findings.entry(parent).or_default().corruption;
-                    let here = (base, *position, reason.clone());
-                    if known.as_ref().is_none_or(|known| (here.0, here.1) < (known.0, known.1)) {
-                        *known = Some(here);
-                    }
+                    findings.entry(parent).or_default().corruptions.push((
+                        base,
+                        *position,
+                        reason.clone(),
+                    ));
                 }
                 // `plan_log` checks the recovery point.
                 (None, _) if parent == dir => {}

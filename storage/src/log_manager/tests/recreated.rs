@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::files::checkpoint::offsets;
+use crate::files::checkpoint::offsets::OFFSET_CHECKPOINTS;
 use crate::files::damaged::JOURNAL_LOST_FILE;
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::{read_file, replace_file};
-use crate::inspect::OFFSET_CHECKPOINTS;
 use crate::inspect::verify::{VerifyOptions, verify};
 use crate::log_manager::repair::{AllowedLoss, Reopening};
 
