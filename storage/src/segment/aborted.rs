@@ -17,8 +17,8 @@ use super::{Segment, SegmentError};
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::FileChecksum;
 use crate::fs::watch::{Latency, lock_shared, run_blocking};
-use crate::fs::{File, Fs, OpenMode, read_exact_at, write_whole};
-use crate::segment::index::{IndexEntry, decode_all, encode_all};
+use crate::fs::{File, Fs, read_exact_at};
+use crate::segment::index::{IndexEntry, decode_all, encode_all, write_entries};
 
 /// The number of entries that one read returns, which is about a page.
 const BLOCK_ENTRIES: usize = 120;
@@ -108,7 +108,7 @@ impl TxnIndexFile {
 }
 
 /// Returns whether `error` shows that a file is missing, too short or on a bad block.
-pub(super) fn is_unreadable(error: &io::Error) -> bool {
+fn is_unreadable(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), NotFound | UnexpectedEof | InvalidData)
 }
@@ -309,9 +309,7 @@ impl Segment {
     pub(super) fn write_aborted(&self, fs: &dyn Fs) -> io::Result<Option<Arc<dyn File>>> {
         match &*self.aborted.read() {
             TxnIndexState::Memory(entries) if !entries.is_empty() => {
-                let file = fs.open(&self.path(TXN_INDEX_SUFFIX), OpenMode::Create)?;
-                write_whole(&*file, &encode_all(entries))?;
-                Ok(Some(file))
+                write_entries(fs, &self.path(TXN_INDEX_SUFFIX), entries).map(Some)
             }
             _ => Ok(None),
         }

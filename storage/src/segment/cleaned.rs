@@ -18,7 +18,7 @@ use crate::files::names::{
 };
 use crate::files::names::{TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::{File, Fs, OpenMode, remove_if_exists, write_all_at};
-use crate::segment::index::IndexEntry;
+use crate::segment::index::write_entries;
 
 /// A compacted segment that is not yet part of the log. [`CleanedSegment::write`] writes `pending` once it is large.
 #[derive(Debug)]
@@ -34,8 +34,7 @@ pub(crate) struct CleanedSegment {
     indexed: u64,
     indexes: Indexes,
     index_interval_bytes: u64,
-    /// The encoded transaction index.
-    transactions: Vec<u8>,
+    transactions: Vec<AbortedTxn>,
     /// Batches that are not in the file yet.
     pub(crate) pending: Vec<u8>,
     /// The end of the last batch that may have lost a tombstone or a transaction marker.
@@ -144,7 +143,7 @@ impl CleanedSegment {
 
     /// Adds an entry to the transaction index.
     pub(crate) fn add_aborted(&mut self, entry: &AbortedTxn) {
-        entry.encode(&mut self.transactions);
+        self.transactions.push(*entry);
     }
 
     /// Writes the pending batches.
@@ -169,10 +168,7 @@ impl CleanedSegment {
             file.sync_data()?;
         }
         if !self.transactions.is_empty() {
-            let file = fs.open(&path(TXN_INDEX_SUFFIX), OpenMode::Create)?;
-            file.set_len(0)?;
-            write_all_at(&*file, &mut [IoSlice::new(&self.transactions)], 0)?;
-            file.sync_data()?;
+            write_entries(fs, &path(TXN_INDEX_SUFFIX), &self.transactions)?.sync_data()?;
         }
         Ok(())
     }

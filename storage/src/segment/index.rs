@@ -80,6 +80,16 @@ pub(super) fn encode_all<E: IndexEntry>(entries: &[E]) -> Vec<u8> {
     bytes
 }
 
+/// Overwrites the file at `path` with `entries`, without an fsync.
+pub(super) fn write_entries<E: IndexEntry>(
+    fs: &dyn Fs,
+    path: &Path,
+    entries: &[E],
+) -> io::Result<Arc<dyn File>> {
+    let file = fs.open(path, OpenMode::Create)?;
+    write_whole(&*file, &encode_all(entries)).map(|()| file)
+}
+
 /// The place in an index where a predicate stops being true.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Boundary<E> {
@@ -140,9 +150,7 @@ impl<E: IndexEntry> Index<E> {
     /// disk.
     pub(crate) fn write_out(&self, fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
         let Self::Memory(entries) = self else { return Ok(None) };
-        let file = fs.open(path, OpenMode::Create)?;
-        write_whole(&*file, &encode_all(entries))?;
-        Ok(Some(file))
+        write_entries(fs, path, entries).map(Some)
     }
 
     /// Drops the in-memory entries after [`Index::write_out`], and reads them from `file` from now on.

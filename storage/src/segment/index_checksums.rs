@@ -28,9 +28,11 @@ impl Segment {
             return Ok(files);
         }
         let mut checksums = SealedChecksums::default();
-        for (name, path) in self.index_files() {
-            match checksum_file(fs, &path) {
-                Ok(checksum) => checksums.set(name, checksum),
+        for suffix in SEGMENT_SUFFIXES.into_iter().filter(|suffix| *suffix != LOG_SUFFIX) {
+            match checksum_file(fs, &self.path(suffix)) {
+                Ok(checksum) => {
+                    checksums.set(format!("{:020}{suffix}", self.base_offset), checksum)
+                }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -54,29 +56,16 @@ impl Segment {
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
             read => read.ok().and_then(|it| SealedChecksums::decode(&it).ok()).unwrap_or_default(),
         };
-        for (name, path) in self.index_files() {
-            let Some(expected) = checksums.get(&name) else { continue };
-            match checksum_file(fs, &path) {
-                // The next shutdown must checksum these entries, and not a file that has changed meanwhile.
-                Ok(found) if found == expected && name.ends_with(TXN_INDEX_SUFFIX) => {
-                    self.pin_aborted(fs)?;
-                }
-                Ok(found) if found == expected => {}
-                Err(error) if !super::aborted::is_unreadable(&error) => return Err(error),
-                _ => {
-                    tracing::warn!(path = %path.display(), "An index is missing or differs from its checksum");
-                    self.remove_index_files(fs)?;
-                    return fs.remove_file(&self.checksums_path());
-                }
-            }
+        let differs =
+            |suffix: &&str| self.matches_checksum(fs, &checksums, suffix, &|_| true) == Some(false);
+        if let Some(path) = SEGMENT_SUFFIXES.into_iter().find(differs).map(|it| self.path(it)) {
+            tracing::warn!(path = %path.display(), "An index is missing or differs from its checksum");
+            self.remove_index_files(fs)?;
+            return fs.remove_file(&self.checksums_path());
         }
-        Ok(())
-    }
-
-    /// Returns the names and paths of the three indexes.
-    fn index_files(&self) -> impl Iterator<Item = (String, PathBuf)> {
-        let suffixes = SEGMENT_SUFFIXES.into_iter().filter(|suffix| *suffix != LOG_SUFFIX);
-        suffixes.map(|suffix| (format!("{:020}{suffix}", self.base_offset), self.path(suffix)))
+        // The next shutdown must checksum these entries, and not a file that has changed meanwhile.
+        self.recorded_checksum(&checksums, TXN_INDEX_SUFFIX)
+            .map_or(Ok(()), |_| self.pin_aborted(fs))
     }
 
     fn checksums_path(&self) -> PathBuf {
