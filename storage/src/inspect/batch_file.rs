@@ -49,15 +49,19 @@ pub(super) fn end_offset(
 /// # Errors
 /// `Io` if the directory cannot be listed.
 pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, SegmentError> {
-    let io = |source| SegmentError::Io { path: dir.to_owned(), source };
-    let mut segments = Vec::new();
-    for entry in fs.list(dir).map_err(io)? {
-        if let Some(base) = base_offset(&entry.name, LOG_SUFFIX).filter(|_| !entry.is_dir) {
-            segments.push((base, dir.join(&entry.name)));
-        }
-    }
-    segments.sort_unstable();
-    Ok(segments)
+    files_by(fs, dir, |name| base_offset(name, LOG_SUFFIX))
+}
+
+/// Returns the files in `dir` whose names `parse` accepts, with its results, in the order of their names.
+pub(super) fn files_by<T>(
+    fs: &dyn Fs,
+    dir: &Path,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Vec<(T, PathBuf)>, SegmentError> {
+    let entries =
+        fs.list(dir).map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?;
+    let files = entries.iter().filter(|entry| !entry.is_dir);
+    Ok(files.filter_map(|entry| Some((parse(&entry.name)?, dir.join(&entry.name)))).collect())
 }
 
 /// Calls `visit` for every batch in a partition directory, in order.

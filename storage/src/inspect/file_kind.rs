@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use protocol_codec::Offset;
+use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::TopicPartition;
 use crate::data_dirs::format_version;
@@ -18,9 +18,8 @@ use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{DirEntry, Fs};
 use crate::journal::JOURNAL_FILE;
 use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
-
-const SNAPSHOT_SUFFIX: &str = ".snapshot";
 
 /// The type of a file in a log or partition directory. Segment files carry their base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +59,7 @@ impl FileKind {
             SEALED_CHECKSUMS_FILE | INDEX_CHECKSUMS_FILE => Some(Self::SealedChecksums),
             JOURNAL_FILE => Some(Self::Journal),
             name if OFFSET_CHECKPOINTS.contains(&name) => Some(Self::OffsetCheckpoint),
-            name if is_metadata_snapshot(name) => Some(Self::MetadataSnapshot),
-            _ => None,
+            name => metadata_snapshot_id(name).map(|_| Self::MetadataSnapshot),
         };
         by_suffix.or_else(by_name)
     }
@@ -103,12 +101,11 @@ fn list_with(
     Err(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
-/// Matches Kafka's snapshot names: `<20-digit offset>-<10-digit epoch>.checkpoint`.
-fn is_metadata_snapshot(name: &str) -> bool {
-    let digits = |text: &str, len| text.len() == len && text.bytes().all(|b| b.is_ascii_digit());
-    name.strip_suffix(".checkpoint")
-        .and_then(|name| name.split_once('-'))
-        .is_some_and(|(offset, epoch)| digits(offset, 20) && digits(epoch, 10))
+/// Parses the end offset and the epoch from Kafka's snapshot names: `<20-digit offset>-<10-digit epoch>.checkpoint`.
+pub(super) fn metadata_snapshot_id(name: &str) -> Option<(Offset, LeaderEpoch)> {
+    let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
+    let epoch = epoch.parse().ok().filter(|_| epoch.len() == 10)?;
+    Some((base_offset(offset, "")?, epoch))
 }
 
 #[cfg(test)]

@@ -23,13 +23,10 @@ use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use crate::data_dirs::KAFKA_METADATA_FOLDER;
-use crate::files::names::base_offset;
 use crate::fs::Fs;
-use crate::inspect::batch_file::{scan_file, segments};
+use crate::inspect::batch_file::{files_by, scan_file, segments};
+use crate::inspect::file_kind::metadata_snapshot_id;
 use crate::segment::SegmentError;
-
-const SNAPSHOT_SUFFIX: &str = ".checkpoint";
-const EPOCH_DIGITS: usize = 10;
 
 /// A file in `metadata.log.dir` whose records the first leader copies into the log.
 pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
@@ -75,11 +72,11 @@ impl KafkaMetadataLog {
     /// # Errors
     /// Fails if the log is empty, unreadable or corrupt, or has a gap.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, KafkaMetadataError> {
-        let snapshots = snapshots(fs, dir)?;
+        let snapshots = files_by(fs, dir, metadata_snapshot_id)?;
         let segments = segments(fs, dir)?;
         let mut log = Self::default();
         let mut has_snapshot = false;
-        for (end_offset, epoch, path) in snapshots.into_iter().rev() {
+        for ((end_offset, epoch), path) in snapshots.into_iter().rev() {
             match read_snapshot(fs, &path) {
                 Ok(records) => {
                     has_snapshot = true;
@@ -153,24 +150,6 @@ impl KafkaMetadataLog {
         })
         .map(drop)
     }
-}
-
-/// Returns the end offset, epoch and path of each snapshot, in order. Partial (`.checkpoint.part`) and deleted
-/// snapshots do not match.
-fn snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<(Offset, LeaderEpoch, PathBuf)>, SegmentError> {
-    let io = |source| SegmentError::Io { path: dir.to_owned(), source };
-    let mut snapshots = Vec::new();
-    for entry in fs.list(dir).map_err(io)? {
-        let id = entry.name.strip_suffix(SNAPSHOT_SUFFIX).and_then(|id| id.split_once('-'));
-        let Some((offset, epoch)) = id.filter(|(_, epoch)| epoch.len() == EPOCH_DIGITS) else {
-            continue;
-        };
-        if let (Some(offset), Ok(epoch)) = (base_offset(offset, ""), epoch.parse()) {
-            snapshots.push((offset, epoch, dir.join(&entry.name)));
-        }
-    }
-    snapshots.sort_unstable();
-    Ok(snapshots)
 }
 
 /// Reads the records of a snapshot, which must be complete.

@@ -8,11 +8,9 @@ use protocol_codec::{Offset, ProducerId, Uuid};
 use crate::TopicPartition;
 use crate::files::names::base_offset;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
-use crate::fs::{Fs, read_file};
+use crate::fs::Fs;
 use crate::log_manager::dir_names::{SubdirKind, classify};
-use crate::producer_state::snapshot;
-
-const PRODUCER_SNAPSHOT_SUFFIX: &str = ".snapshot";
+use crate::producers::{self, SNAPSHOT_SUFFIX};
 
 /// The subdirectories of one log directory.
 #[derive(Debug, Default)]
@@ -71,13 +69,11 @@ pub fn survey(fs: &dyn Fs, dir: &Path) -> io::Result<LogDirSurvey> {
 pub fn open_transactions(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<OpenTransaction>> {
     let names = fs.list(dir)?;
     let offsets = names.iter().filter(|entry| !entry.is_dir);
-    let offsets = offsets.filter_map(|entry| base_offset(&entry.name, PRODUCER_SNAPSHOT_SUFFIX));
+    let offsets = offsets.filter_map(|entry| base_offset(&entry.name, SNAPSHOT_SUFFIX));
     let Some(newest) = offsets.max() else { return Ok(Vec::new()) };
-    let path = dir.join(format!("{newest:020}{PRODUCER_SNAPSHOT_SUFFIX}"));
-    let bytes = read_file(fs, &path, snapshot::SNAPSHOT_BYTES_MAX)?;
-    let entries = snapshot::decode(&bytes).map_err(|error| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("{}: {error}", path.display()))
-    })?;
+    let path = dir.join(format!("{newest:020}{SNAPSHOT_SUFFIX}"));
+    let entries = producers::read(fs, &path)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
     let open = entries.iter().filter_map(|entry| {
         let first_offset = entry.current_txn_first_offset()?;
         Some(OpenTransaction { producer_id: entry.producer_id(), first_offset })

@@ -78,21 +78,6 @@ impl Locations {
         self.all.get(index)
     }
 
-    /// Treats a hang of the directory `peer` as a hang of the log. The caller holds the writer lock.
-    fn set_peer(&self, peer: usize) {
-        self.peer.store(peer, Ordering::SeqCst);
-    }
-
-    /// Undoes [`Locations::set_peer`]. Returns `false` and does nothing while `peer` is hung.
-    fn release_peer(&self, peer: usize) -> bool {
-        if self.get(peer).is_some_and(|location| location.context.dir.is_hung()) {
-            return false;
-        }
-        // A later move may have set another directory.
-        let _ = self.peer.compare_exchange(peer, NO_DIR, Ordering::SeqCst, Ordering::SeqCst);
-        true
-    }
-
     /// Marks the start or the end of a switch. The caller holds the writer lock for the whole switch.
     pub(crate) fn toggle_switch(&self) {
         self.switches.fetch_add(1, Ordering::SeqCst);
@@ -123,13 +108,19 @@ pub(crate) struct Peer {
 impl Peer {
     /// Treats a hang of the log directory at `index` as a hang of the log. The caller holds the writer lock.
     pub(crate) fn new(locations: &Arc<Locations>, index: usize) -> Self {
-        locations.set_peer(index);
+        locations.peer.store(index, Ordering::SeqCst);
         Self { locations: Arc::clone(locations), index }
     }
 
     /// Stops treating a hang of the directory as a hang of the log. Returns `false` and does nothing while it is hung.
     pub(crate) fn release(&self) -> bool {
-        self.locations.release_peer(self.index)
+        let Self { locations, index } = self;
+        if locations.get(*index).is_some_and(|location| location.context.dir.is_hung()) {
+            return false;
+        }
+        // A later move may have set another directory.
+        let _ = locations.peer.compare_exchange(*index, NO_DIR, Ordering::SeqCst, Ordering::SeqCst);
+        true
     }
 }
 

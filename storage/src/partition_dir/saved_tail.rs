@@ -10,6 +10,7 @@ use std::{fmt, io};
 use crate::fs::{
     File, Fs, OpenMode, is_out_of_space, read_at_most, remove_if_exists, rewrite_at, write_all_at,
 };
+use crate::segment::cleaned::suffixed;
 use crate::segment::remove_indexes;
 
 /// The maximum number of bytes copied from one segment. Unit tests scale it down.
@@ -98,13 +99,10 @@ impl SavedTail {
             return fs.remove_file(path);
         }
         let mut number = 1;
-        let to = loop {
-            let to = name(path, 0, number);
-            if !fs.exists(&to)? {
-                break to;
-            }
+        while fs.exists(&name(path, 0, number))? {
             number += 1;
-        };
+        }
+        let to = name(path, 0, number);
         fs.rename(path, &to)?;
         self.bytes += size;
         self.files.push(to);
@@ -130,12 +128,8 @@ impl fmt::Display for SavedTail {
 
 /// Returns `<segment>.log.cut-<position>`, with a `-<number>` suffix from the second file on.
 fn name(log: &Path, position: u64, number: u32) -> PathBuf {
-    let mut name = log.as_os_str().to_owned();
-    name.push(format!(".cut-{position}"));
-    if number > 1 {
-        name.push(format!("-{number}"));
-    }
-    PathBuf::from(name)
+    let number = if number > 1 { format!("-{number}") } else { String::new() };
+    suffixed(log, &format!(".cut-{position}{number}"))
 }
 
 /// Returns an unused file name, or `None` if an interrupted earlier recovery has already saved these bytes.

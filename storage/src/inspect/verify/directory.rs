@@ -18,6 +18,8 @@ use crate::files::envelope::FileError;
 use crate::files::meta_properties::{META_PROPERTIES_FILE, MetaProperties};
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
 use crate::fs::{DirEntry, Fs};
+use crate::log_manager::dir_names::SubdirKind::{Deleted, StrayOrFuture};
+use crate::log_manager::dir_names::classify;
 use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
 
 /// The checkpoints of a log directory.
@@ -119,7 +121,8 @@ pub(super) fn verify(
             // The metadata directory is not a log. The command verifies it through the controller crate.
             Some(_) if entry.name == METADATA_FOLDER => {}
             Some(partition) => dirs.push((partition, dir.join(&entry.name))),
-            None => set_aside += u64::from(is_set_aside(&entry.name)),
+            None if matches!(classify(&entry.name), Deleted | StrayOrFuture) => set_aside += 1,
+            None => {}
         }
     }
     if meta.is_none() && dirs.is_empty() && report.is_ok() {
@@ -140,11 +143,6 @@ pub(super) fn verify(
         report.merge(partition::verify(fs, partition, dir, checkpoints, meter));
     }
     check_topic_ids(fs, &dirs, report);
-}
-
-fn is_set_aside(name: &str) -> bool {
-    let suffix = name.rsplit_once('.').map(|(_, suffix)| suffix).unwrap_or_default();
-    ["-delete", "-stray", "-future", "-moved"].iter().any(|end| suffix.ends_with(end))
 }
 
 /// Checks that all partitions of a topic have the same topic ID. An ID with a flipped bit is still well-formed.

@@ -22,10 +22,10 @@ use crate::files::partition_metadata;
 use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
 use crate::inspect::FileKind;
-use crate::inspect::batch_file::scan_file;
+use crate::inspect::batch_file::{scan_file, segments};
 use crate::journal::JOURNAL_FILE;
 use crate::leader_epoch_cache::{EpochEntry, LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
-use crate::producer_state::snapshot;
+use crate::producers;
 use crate::recovery::EPOCHS_BYTES_MAX;
 use crate::segment::SegmentError;
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
@@ -33,9 +33,8 @@ use crate::segment::verify::indexes::OpenTransactions;
 
 /// Returns the total size of a partition's `.log` files.
 pub(super) fn size(fs: &dyn Fs, dir: &Path) -> u64 {
-    let entries = fs.list(dir).unwrap_or_default();
-    let logs = entries.iter().filter(|entry| base_offset(&entry.name, LOG_SUFFIX).is_some());
-    logs.filter_map(|entry| fs.metadata(&dir.join(&entry.name)).ok()).map(|found| found.len).sum()
+    let logs = segments(fs, dir).unwrap_or_default();
+    logs.iter().filter_map(|(_, path)| fs.metadata(path).ok()).map(|found| found.len).sum()
 }
 
 /// Verifies the partition in `dir`. With a running broker, only problems found in two passes are reported.
@@ -295,11 +294,11 @@ fn check_index_checksums(fs: &dyn Fs, file: &Path) -> CheckResult {
 }
 
 fn check_snapshot(fs: &dyn Fs, file: &Path, offset: Offset, end: Option<Offset>) -> CheckResult {
-    let bytes = match read_file(fs, file, snapshot::SNAPSHOT_BYTES_MAX) {
+    let entries = match producers::read(fs, file) {
         Err(error) if error.kind() == NotFound => return Ok(()),
         read => read?,
     };
-    for entry in snapshot::decode(&bytes)? {
+    for entry in entries {
         if let Some(last) = entry.last_data_offset().filter(|last| *last >= offset) {
             let found = format!("producer {} has last offset {last}", entry.producer_id());
             return Err(format!("{found}, which is not below the snapshot's offset").into());
