@@ -12,5 +12,6 @@ mod policy;
 
 pub use aborted_txn::AbortedTxn;
 pub use cleaner_config::CleanerConfig;
-pub use log_config::{CleanupPolicy, CompressionType, Durability, LogConfig, TimestampType};
+pub use log_config::{CleanupPolicy, CompressionType, Durability, LogConfig};
 pub use policy::{Compaction, CompactionFilter, IsObsolete, Opaque};
+pub use protocol_codec::records::TimestampType;

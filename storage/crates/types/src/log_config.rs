@@ -3,7 +3,7 @@
 //! Fields are named after Kafka's topic configs, and `Default` has the defaults of Kafka 4.4. The code that parses
 //! configs validates their ranges.
 
-use protocol_codec::records::Compression;
+use protocol_codec::records::{Compression, TimestampType};
 
 use crate::policy::{Compaction, Opaque};
 
@@ -134,13 +134,6 @@ pub enum Durability {
 pub struct CleanupPolicy {
     pub delete: bool,
     pub compact: bool,
-}
-
-/// `message.timestamp.type`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimestampType {
-    CreateTime,
-    LogAppendTime,
 }
 
 /// `compression.type` of a topic: keep the producer's compression, or recompress.

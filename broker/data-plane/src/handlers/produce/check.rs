@@ -12,7 +12,7 @@ use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
     validate_produce_copying,
 };
-use storage::{Compaction, LogConfig, TimestampType, TopicPartition};
+use storage::{Compaction, LogConfig, TopicPartition};
 
 use super::queue::Turn;
 
@@ -219,10 +219,7 @@ fn produce_rules(config: &LogConfig, version: i16, validate: CompressedCheck) ->
     ProduceRules {
         produce_version: version,
         max_message_bytes: size(config.max_message_bytes),
-        timestamp_type: match config.message_timestamp_type {
-            TimestampType::CreateTime => protocol_codec::records::TimestampType::CreateTime,
-            TimestampType::LogAppendTime => protocol_codec::records::TimestampType::LogAppendTime,
-        },
+        timestamp_type: config.message_timestamp_type,
         timestamp_before_max_ms: config.message_timestamp_before_max_ms,
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         // A compaction filter identifies a record without a key by its offset.
