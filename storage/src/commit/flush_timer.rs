@@ -3,8 +3,7 @@
 //! A log is scheduled at most once, and only while `flush.ms` is set and it has unflushed records. The thread checks
 //! the clock at least once per second, because the wall clock can jump.
 
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -30,15 +29,10 @@ struct TimerShared {
 
 #[derive(Debug, Default)]
 struct TimerState {
-    /// Ordered by earliest deadline.
-    due: BinaryHeap<ScheduledFlush>,
+    /// The logs by their deadline, and by the value of `added` when they were scheduled.
+    due: BTreeMap<(i64, u64), Weak<dyn SyncTarget>>,
+    added: u64,
     stopped: bool,
-}
-
-#[derive(Debug)]
-struct ScheduledFlush {
-    due_ms: i64,
-    log: Weak<dyn SyncTarget>,
 }
 
 /// The timer's thread. Dropping this stops and joins it.
@@ -51,8 +45,10 @@ pub struct FlushTimerThread {
 impl FlushTimer {
     pub(crate) fn add(&self, due_ms: i64, log: Weak<dyn SyncTarget>) {
         let mut state = self.shared.state.lock();
-        let is_first = state.due.peek().is_none_or(|first| due_ms < first.due_ms);
-        state.due.push(ScheduledFlush { due_ms, log });
+        let is_first = state.due.keys().next().is_none_or(|(first_ms, _)| due_ms < *first_ms);
+        let key = (due_ms, state.added);
+        state.added += 1;
+        state.due.insert(key, log);
         if is_first {
             self.shared.wake.notify_one();
         }
@@ -70,12 +66,12 @@ impl FlushTimer {
 
     fn pop_due(&self, now_ms: i64) -> Option<Arc<dyn SyncTarget>> {
         let mut state = self.shared.state.lock();
-        while state.due.peek()?.due_ms <= now_ms {
-            if let Some(log) = state.due.pop().and_then(|due| due.log.upgrade()) {
+        loop {
+            let first = state.due.first_entry().filter(|first| first.key().0 <= now_ms)?;
+            if let Some(log) = first.remove().upgrade() {
                 return Some(log);
             }
         }
-        None
     }
 
     /// Starts the timer's thread. `clock` returns milliseconds since the Unix epoch.
@@ -97,7 +93,7 @@ impl FlushTimer {
     fn wait(&self, clock: &dyn Fn() -> i64) -> bool {
         let mut state = self.shared.state.lock();
         if !state.stopped {
-            match state.due.peek().map(|first| first.due_ms.saturating_sub(clock())) {
+            match state.due.keys().next().map(|(due_ms, _)| due_ms.saturating_sub(clock())) {
                 None => self.shared.wake.wait(&mut state),
                 Some(ms) if ms > 0 => {
                     let ms = ms.min(CHECK_INTERVAL_MS).unsigned_abs();
@@ -120,23 +116,3 @@ impl Drop for FlushTimerThread {
         }
     }
 }
-
-impl Ord for ScheduledFlush {
-    fn cmp(&self, other: &Self) -> Ordering {
-        other.due_ms.cmp(&self.due_ms)
-    }
-}
-
-impl PartialOrd for ScheduledFlush {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for ScheduledFlush {
-    fn eq(&self, other: &Self) -> bool {
-        self.due_ms == other.due_ms
-    }
-}
-
-impl Eq for ScheduledFlush {}
