@@ -23,11 +23,11 @@ use storage_types::{LogConfig, TimestampType};
 
 use self::error::AppendError;
 use crate::log_state::LogState;
-use crate::producer_state::admission::{Admission, ProducerCharge, admit};
+use crate::producer_state::admission::{Admission, Occupancy, ProducerCharge};
 use crate::producer_state::verification::Verification;
 use crate::producer_state::{
     AppendDecision, AppendOrigin, BatchMetadata, EndTxnMarker, MarkerFence, ProducerBatch,
-    ProducerStateError, TransactionVersion,
+    ProducerStateError, ProducerStateManager, TransactionVersion,
 };
 use crate::segment::BatchInfo;
 
@@ -160,7 +160,8 @@ impl LogState {
         })
     }
 
-    /// Validates the batch against the producer state. Returns the original if it is a duplicate.
+    /// Validates the batch against the producer state. Returns the original if it is a duplicate. Stores a new
+    /// charge of the producer in `charge`.
     #[inline]
     pub(crate) fn check_producer(
         &mut self,
@@ -172,12 +173,36 @@ impl LogState {
             self.check_marker(end)?;
             return Ok(None);
         }
-        let producers = &self.producers;
-        let verifications = &mut self.verifications;
-        match admit(producers, verifications, producer, origin.kind, origin.admission, charge)? {
-            AppendDecision::Append => Ok(None),
-            AppendDecision::Duplicate(original) => Ok(Some(original)),
+        let entry =
+            if producer.has_producer() { self.producers.entry(producer.producer_id) } else { None };
+        let check = |entry| ProducerStateManager::check_known(entry, producer, origin.kind);
+        let checked = match entry.map_or(Ok(AppendDecision::Append), check) {
+            Ok(AppendDecision::Duplicate(original)) => return Ok(Some(original)),
+            // Report a stale epoch before verification, because the producer can recover from it.
+            Err(error @ ProducerStateError::InvalidProducerEpoch { .. }) => {
+                return Err(error.into());
+            }
+            // A sequence error matters only after the transaction has been verified.
+            checked => checked,
+        };
+        let Admission { verification, charge_producer, .. } = origin.admission;
+        let begins = producer.is_transactional
+            && verification != Verification::Off
+            && !self.producers.has_ongoing(producer.producer_id, producer.producer_epoch);
+        if begins {
+            if !self.verifications.admits(producer, verification) {
+                return Err(AppendError::Unverified(self.verifications.begin(producer)));
+            }
+            self.verifications.check_sequence(producer)?;
         }
+        checked?;
+        if producer.has_producer()
+            && let Some(charge_producer) = charge_producer
+            && let Some(occupancy) = Occupancy::if_uncharged(&self.producers, entry)
+        {
+            *charge = Some(charge_producer(producer, occupancy).map_err(AppendError::StateLimit)?);
+        }
+        Ok(None)
     }
 
     /// Updates the in-memory state after the batch has been written.

@@ -142,8 +142,6 @@ pub enum AppendOrigin {
     Client,
     /// A local coordinator. Its batches have no sequences, so only the epoch is checked.
     Coordinator,
-    /// The partition leader, which has already checked the batch.
-    Replication,
 }
 
 /// The decision for a batch that passed the producer checks.
@@ -252,7 +250,7 @@ impl ProducerStateManager {
         batch: &ProducerBatch,
         origin: AppendOrigin,
     ) -> Result<AppendDecision, ProducerStateError> {
-        if !batch.has_producer() || origin == AppendOrigin::Replication {
+        if !batch.has_producer() {
             return Ok(AppendDecision::Append);
         }
         let entry = self.entry(batch.producer_id);
@@ -260,7 +258,7 @@ impl ProducerStateManager {
     }
 
     /// Does the work of [`Self::check`] for a producer that has an entry.
-    fn check_known(
+    pub(crate) fn check_known(
         entry: &ProducerStateEntry,
         batch: &ProducerBatch,
         origin: AppendOrigin,

@@ -10,7 +10,6 @@ use thiserror::Error;
 use crate::log_state::lifecycle::Unwritable;
 use crate::log_state::waiters::NotDurable;
 use crate::producer_state::ProducerStateError;
-use crate::producer_state::admission::AdmissionError;
 use crate::producer_state::verification::VerificationGuard;
 use crate::segment::SegmentError;
 use crate::segment_change::ChangeError;
@@ -70,16 +69,6 @@ pub enum AppendError {
     /// Reading the log to prepare for a transaction marker failed. KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     Segment(#[from] SegmentError),
-}
-
-impl From<AdmissionError> for AppendError {
-    fn from(rejected: AdmissionError) -> Self {
-        match rejected {
-            AdmissionError::Producer(error) => Self::Producer(error),
-            AdmissionError::Unverified(guard) => Self::Unverified(guard),
-            AdmissionError::StateLimit(message) => Self::StateLimit(message),
-        }
-    }
 }
 
 /// An error appending as follower. Batches before the failing one may have been appended.

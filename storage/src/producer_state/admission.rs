@@ -1,12 +1,11 @@
-//! Admission of a producer's batch: producer state, transaction verification and the limit on recent producers.
+//! The broker's part in admitting a producer's batch: transaction verification and the limit on recent producers.
 
 use std::fmt;
 use std::sync::Arc;
 
-use super::verification::{Verification, VerificationGuard, Verifications};
+use super::verification::Verification;
 use super::{
-    AppendDecision, AppendOrigin, EVICTED_AT_ONCE, PRODUCERS_MAX, ProducerBatch,
-    ProducerStateEntry, ProducerStateError, ProducerStateManager,
+    EVICTED_AT_ONCE, PRODUCERS_MAX, ProducerBatch, ProducerStateEntry, ProducerStateManager,
 };
 
 /// Charges a producer that becomes [recent](super::eviction) on this leader, or rejects its batch with a message for the
@@ -82,61 +81,4 @@ impl From<Verification> for Admission<'_> {
     fn from(verification: Verification) -> Self {
         Self { verification, charge_producer: None, allows_oversize: false }
     }
-}
-
-/// The reason why a batch is not admitted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AdmissionError {
-    Producer(ProducerStateError),
-    /// The batch would start a transaction that the coordinator has not verified yet.
-    Unverified(VerificationGuard),
-    /// The error of [`Admission::charge_producer`].
-    StateLimit(String),
-}
-
-impl From<ProducerStateError> for AdmissionError {
-    fn from(error: ProducerStateError) -> Self {
-        Self::Producer(error)
-    }
-}
-
-/// Decides whether to append a batch or treat it as a duplicate. Stores a new charge of its producer in `charge`.
-///
-/// # Errors
-/// See [`AdmissionError`].
-pub fn admit(
-    producers: &ProducerStateManager,
-    verifications: &mut Verifications,
-    batch: &ProducerBatch,
-    origin: AppendOrigin,
-    Admission { verification, charge_producer, .. }: Admission<'_>,
-    charge: &mut Option<ProducerCharge>,
-) -> Result<AppendDecision, AdmissionError> {
-    let entry = if batch.has_producer() { producers.entry(batch.producer_id) } else { None };
-    let check = |entry| ProducerStateManager::check_known(entry, batch, origin);
-    let checked = entry.map_or(Ok(AppendDecision::Append), check);
-    match checked {
-        Ok(AppendDecision::Duplicate(_)) => return Ok(checked?),
-        // Report a stale epoch before verification, because the producer can recover from it.
-        Err(ProducerStateError::InvalidProducerEpoch { .. }) => return Ok(checked?),
-        // A sequence error matters only after the transaction has been verified.
-        Ok(AppendDecision::Append) | Err(_) => {}
-    }
-    let begins = batch.is_transactional
-        && verification != Verification::Off
-        && !producers.has_ongoing(batch.producer_id, batch.producer_epoch);
-    if begins {
-        if !verifications.admits(batch, verification) {
-            return Err(AdmissionError::Unverified(verifications.begin(batch)));
-        }
-        verifications.check_sequence(batch)?;
-    }
-    let decision = checked?;
-    if batch.has_producer()
-        && let Some(charge_producer) = charge_producer
-        && let Some(occupancy) = Occupancy::if_uncharged(producers, entry)
-    {
-        *charge = Some(charge_producer(batch, occupancy).map_err(AdmissionError::StateLimit)?);
-    }
-    Ok(decision)
 }

@@ -151,7 +151,6 @@ fn coordinator_appends_check_only_the_epoch() {
     assert_eq!(state.entry(PID).unwrap().last_sequence(), NO_SEQUENCE);
     let zombie = ProducerBatch { producer_epoch: 1, ..commit };
     assert!(state.check(&zombie, origin).is_err());
-    assert_eq!(state.check(&zombie, AppendOrigin::Replication), Ok(AppendDecision::Append));
 }
 
 #[test]
