@@ -86,6 +86,15 @@ pub(crate) fn snapshot_offsets(names: &[String]) -> Vec<Offset> {
     names.iter().filter_map(|name| names::base_offset(name, SNAPSHOT_SUFFIX)).collect()
 }
 
+/// Returns the offsets of the snapshots in `dir`, in ascending order.
+fn list_snapshots(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<Offset>> {
+    Ok(fs
+        .list(dir)?
+        .iter()
+        .filter_map(|entry| names::base_offset(&entry.name, SNAPSHOT_SUFFIX))
+        .collect())
+}
+
 /// Loads the state at `end` from the newest valid snapshot and the log after it. Deletes snapshots that are beyond
 /// `end`, corrupt or obsolete.
 pub(crate) fn load(
@@ -139,22 +148,14 @@ pub(crate) fn state_before(
     segments: &[Arc<Segment>],
     base_offset: Offset,
 ) -> Result<ProducerStateManager, SegmentError> {
-    let list = fs.list(dir).map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?;
-    let names: Vec<String> = list.into_iter().map(|entry| entry.name).collect();
+    let offsets = list_snapshots(fs, dir)
+        .map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?;
     let start = segments.first().map_or(base_offset, |segment| segment.base_offset());
-    let usable = snapshot_offsets(&names)
-        .into_iter()
-        .rev()
-        .filter(|offset| (start..=base_offset).contains(offset));
-    let mut producers = ProducerStateManager::starting_at(start);
-    let mut from = start;
-    for offset in usable {
-        if let Ok(entries) = read(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX)) {
-            producers = ProducerStateManager::from_entries(entries);
-            from = offset;
-            break;
-        }
-    }
+    let mut usable =
+        offsets.into_iter().rev().filter(|offset| (start..=base_offset).contains(offset));
+    let newest = usable.find_map(|offset| Some((offset, state_at(fs, dir, offset)?)));
+    let (from, mut producers) =
+        newest.unwrap_or_else(|| (start, ProducerStateManager::starting_at(start)));
     replay(fs, segments, from..base_offset, &mut producers, &mut |_| {})?;
     Ok(producers)
 }
@@ -260,12 +261,9 @@ pub(crate) fn remove_beyond(
     dir: &Path,
     end: Option<Offset>,
 ) -> io::Result<Vec<Offset>> {
-    let names: Vec<String> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
-    let (kept, beyond) =
-        snapshot_offsets(&names).into_iter().partition(|offset| Some(*offset) <= end);
-    let beyond: Vec<Offset> = beyond;
-    for path in beyond.iter().map(|offset| names::path(dir, *offset, SNAPSHOT_SUFFIX)) {
-        fs.remove_file(&path)?;
+    let mut kept = list_snapshots(fs, dir)?;
+    for offset in kept.extract_if(.., |offset| Some(*offset) > end) {
+        fs.remove_file(&names::path(dir, offset, SNAPSHOT_SUFFIX))?;
     }
     Ok(kept)
 }
@@ -300,18 +298,9 @@ pub(crate) fn ensure_txn_index(
     segment.load_aborted(fs, || {
         let (before, from) = segments.split_at(number);
         let mut producers = state_before(fs, dir, before, segment.base_offset())?;
-        aborted_in(fs, &from[..1], &mut producers)
+        let mut aborted = Vec::new();
+        let offsets = segment.base_offset()..Offset::MAX;
+        replay(fs, &from[..1], offsets, &mut producers, &mut |txn| aborted.push(txn))?;
+        Ok(aborted)
     })
-}
-
-/// Returns the transactions aborted in `segments`, given the producer state before them.
-fn aborted_in(
-    fs: &dyn Fs,
-    segments: &[Arc<Segment>],
-    producers: &mut ProducerStateManager,
-) -> Result<Vec<AbortedTxn>, SegmentError> {
-    let mut aborted = Vec::new();
-    let from = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-    replay(fs, segments, from..Offset::MAX, producers, &mut |txn| aborted.push(txn))?;
-    Ok(aborted)
 }
