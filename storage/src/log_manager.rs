@@ -181,6 +181,8 @@ pub struct LogManager {
 /// The manager's state for one log directory.
 #[derive(Debug)]
 struct ManagedDir {
+    /// The position in [`LogManager::dirs`]. The tables refer to a directory by this index, which is always valid.
+    index: usize,
     context: Arc<LogContext>,
     directory_id: Option<Uuid>,
     /// `None` once the manager is closed.
@@ -191,10 +193,11 @@ struct ManagedDir {
     /// The logs that have changed since the last periodic checkpoint of the high watermarks. `None` before the first
     /// one, which covers all logs.
     stale_high_watermarks: Mutex<Option<HashSet<TopicPartition>>>,
-    low_space: AtomicBool,
     /// The result of the last periodic disk space check.
     last_space: Mutex<Option<DiskSpace>>,
     offline_reported: AtomicBool,
+    /// Its logs needed no recovery at startup.
+    is_clean: bool,
     /// Startup has set a corrupt journal aside.
     has_lost_journal: bool,
     /// The files were copied from a node that had not shut down.
@@ -210,6 +213,19 @@ impl ManagedDir {
 
     fn fs(&self) -> &dyn Fs {
         &*self.context.fs
+    }
+
+    fn path(&self) -> &Path {
+        self.context.dir.path()
+    }
+
+    fn path_of(&self, partition: &TopicPartition) -> PathBuf {
+        self.path().join(partition.dir_name())
+    }
+
+    /// Returns whether the directory is neither offline nor hung.
+    fn is_working(&self) -> bool {
+        self.is_online() && !self.log_dir().is_hung()
     }
 
     fn is_online(&self) -> bool {
@@ -231,7 +247,7 @@ impl ManagedDir {
 
     /// Makes the whole log directory durable and returns whether that succeeded. See [`LogDir::sync_all`].
     fn sync_filesystem(&self) -> bool {
-        let sync = || self.log_dir().sync_all(|| self.fs().sync_all(self.log_dir().path()));
+        let sync = || self.log_dir().sync_all(|| self.fs().sync_all(self.path()));
         let synced = self.context.open_files.with_descriptor(sync);
         if let Err(error) = &synced {
             self.log_dir().handle_write_error(error, "cannot sync");
@@ -274,13 +290,15 @@ impl LogTable {
         self.by_partition.values().filter(move |entry| entry.dir == index).map(|entry| &entry.log)
     }
 
-    fn insert(&mut self, partition: TopicPartition, entry: LogEntry) {
-        let dir = entry.dir;
-        let replaced = self.by_partition.insert(partition, entry);
+    /// Returns whether `partition` has an open or a failed log.
+    fn contains(&self, partition: &TopicPartition) -> bool {
+        self.by_partition.contains_key(partition) || self.failed.contains_key(partition)
+    }
+
+    fn insert(&mut self, entry: LogEntry) {
+        self.counts[entry.dir] += 1;
+        let replaced = self.by_partition.insert(entry.log.topic_partition().clone(), entry);
         assert!(replaced.is_none(), "a partition has one log");
-        if let Some(count) = self.counts.get_mut(dir) {
-            *count += 1;
-        }
     }
 
     fn remove(&mut self, partition: &TopicPartition) -> Option<LogEntry> {
@@ -288,21 +306,16 @@ impl LogTable {
         let entry = self.by_partition.remove(partition)?;
         // The next checkpoint of the high watermarks must drop its entry.
         entry.log.set_changed(true);
-        if let Some(count) = self.counts.get_mut(entry.dir) {
-            *count -= 1;
-        }
+        self.counts[entry.dir] -= 1;
         Some(entry)
     }
 
     /// Records that the log of `partition` has moved to the log directory at `dir`.
     fn set_dir(&mut self, partition: &TopicPartition, dir: usize) {
         let Some(entry) = self.by_partition.get_mut(partition) else { return };
-        if let Some(count) = self.counts.get_mut(std::mem::replace(&mut entry.dir, dir)) {
-            *count -= 1;
-        }
-        if let Some(count) = self.counts.get_mut(dir) {
-            *count += 1;
-        }
+        self.counts[entry.dir] -= 1;
+        self.counts[dir] += 1;
+        entry.dir = dir;
     }
 }
 
@@ -332,8 +345,7 @@ impl LogManager {
 
     /// Returns the ID of the log directory that holds `partition`.
     pub fn directory_id(&self, partition: &TopicPartition) -> Option<Uuid> {
-        let dir = self.logs.read().by_partition.get(partition)?.dir;
-        self.dirs.get(dir)?.directory_id
+        self.dirs[self.logs.read().by_partition.get(partition)?.dir].directory_id
     }
 
     /// Returns the cache of open segment files.
@@ -386,10 +398,9 @@ impl LogManager {
         }
     }
 
-    /// Returns the log directory of `log` and its index.
-    fn dir_of(&self, log: &Log) -> Option<(usize, &ManagedDir)> {
-        let path = log.dir().path();
-        self.dirs.iter().enumerate().find(|(_, dir)| dir.log_dir().path() == path)
+    /// Returns the current log directory of `log`.
+    fn dir_of(&self, log: &Log) -> Option<&ManagedDir> {
+        self.dirs.iter().find(|dir| dir.path() == log.dir().path())
     }
 
     fn online_directory_ids_where(&self, matches: impl Fn(&LogDir) -> bool) -> Vec<Uuid> {

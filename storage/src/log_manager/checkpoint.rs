@@ -16,36 +16,30 @@ use crate::recovery::OpenLogParams;
 use crate::{Log, TopicPartition, tiering};
 
 impl LogManager {
-    /// Returns whether a checkpoint file is being written.
-    #[cfg(test)]
-    pub(crate) fn is_checkpointing(&self) -> bool {
-        self.dirs.iter().any(ManagedDir::is_checkpointing)
-    }
-
     /// Writes the recovery points of all logs.
     pub fn checkpoint_recovery_points(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
-            self.write_recovery_points(index, dir);
+        for dir in &self.dirs {
+            self.write_recovery_points(dir);
         }
     }
 
     /// Writes the log start offsets that lie inside the first segment of their log.
     pub fn checkpoint_log_start_offsets(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
-            self.write_log_start_offsets(index, dir);
+        for dir in &self.dirs {
+            self.write_log_start_offsets(dir);
         }
     }
 
     /// Removes the local start offsets that the last shutdown has listed for tiered logs. After a crash during a full
     /// truncation, such an entry would restart the log there without its producer state.
     pub(super) fn remove_redundant_start_offsets(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
+        for dir in &self.dirs {
             dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
                 let mut offsets = previous.clone();
                 let logs = self.logs.read();
                 offsets.retain(|partition, _| {
-                    let entry = logs.by_partition.get(partition).filter(|it| it.dir == index);
-                    entry.is_none_or(|entry| entry.log.start_offsets().needs_checkpoint())
+                    let log = logs.log_in(partition, dir.index);
+                    log.is_none_or(|log| log.start_offsets().needs_checkpoint())
                 });
                 offsets
             });
@@ -53,21 +47,36 @@ impl LogManager {
     }
 
     /// Writes all checkpoint files of `dir`. Returns whether that succeeded.
-    pub(super) fn write_checkpoints(&self, index: usize, dir: &ManagedDir) -> bool {
+    pub(super) fn write_checkpoints(&self, dir: &ManagedDir) -> bool {
         // The start offsets go first, so that a crash cannot restart a repaired, empty log at its former start offset.
-        self.write_log_start_offsets(index, dir)
-            && self.write_recovery_points(index, dir)
-            && self.write_cleaner_offsets(index, dir)
-            && self.write_high_watermarks(index, dir)
+        self.write_log_start_offsets(dir)
+            && self.write_recovery_points(dir)
+            && self.write_cleaner_offsets(dir)
+            && self.write_high_watermarks(dir, None)
     }
 
-    /// Writes the high watermarks in `dir` that startup cannot derive from the log end offset.
-    fn write_high_watermarks(&self, index: usize, dir: &ManagedDir) -> bool {
+    /// Writes the high watermarks in `dir` that startup cannot derive from the log end offset. With `changed`, the
+    /// other partitions keep their entries, so that idle logs are not locked.
+    fn write_high_watermarks(
+        &self,
+        dir: &ManagedDir,
+        changed: Option<&HashSet<TopicPartition>>,
+    ) -> bool {
         dir.write_checkpoint(REPLICATION_CHECKPOINT, |previous| {
-            // Release the map lock before calling a log, which may be blocked on its disk.
+            let mut offsets = previous.clone();
             let table = self.logs.read();
-            let mut offsets = table.kept_entries(index, previous);
-            let logs: Vec<_> = table.logs_in(index).cloned().collect();
+            let logs: Vec<_> = match changed {
+                Some(changed) => {
+                    let stale = changed.iter().filter(|it| !table.keeps_entry(it, dir.index));
+                    stale.for_each(|partition| _ = offsets.remove(partition));
+                    changed.iter().filter_map(|it| table.log_in(it, dir.index)).cloned().collect()
+                }
+                None => {
+                    offsets.retain(|partition, _| table.keeps_entry(partition, dir.index));
+                    table.logs_in(dir.index).cloned().collect()
+                }
+            };
+            // A log may be blocked on its disk.
             drop(table);
             for log in logs {
                 if let Some(entry) = high_watermark_entry(&log, previous) {
@@ -81,67 +90,54 @@ impl LogManager {
     /// Checkpoints the high watermarks of the logs that have changed since the last call. A failed write is retried by
     /// the next call.
     pub(super) fn update_high_watermarks(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
+        for dir in &self.dirs {
             let mut stale = dir.stale_high_watermarks.lock();
-            let is_written = match &*stale {
-                None => self.write_high_watermarks(index, dir),
-                Some(changed) if changed.is_empty() => true,
-                Some(changed) => dir.write_checkpoint(REPLICATION_CHECKPOINT, |previous| {
-                    self.updated_high_watermarks(index, previous, changed)
-                }),
-            };
-            if is_written {
+            let is_current = stale.as_ref().is_some_and(HashSet::is_empty);
+            if is_current || self.write_high_watermarks(dir, stale.as_ref()) {
                 *stale = Some(HashSet::new());
             }
         }
     }
 
-    /// Returns `previous` with the current values of the `changed` logs in the log directory at `index`.
-    fn updated_high_watermarks(
+    /// Writes the checkpoint `name` with the `offset` of each log in `dir`. `offset` runs under the lock of the map, so
+    /// it must not block.
+    fn write_offsets(
         &self,
-        index: usize,
-        previous: &Offsets,
-        changed: &HashSet<TopicPartition>,
-    ) -> Offsets {
-        let mut offsets = previous.clone();
-        for partition in changed {
+        dir: &ManagedDir,
+        name: &'static str,
+        mut offset: impl FnMut(&Arc<Log>) -> Option<Offset>,
+    ) -> bool {
+        dir.write_checkpoint(name, |previous| {
             let logs = self.logs.read();
-            if logs.keeps_entry(partition, index) {
-                continue;
-            }
-            let entry = logs.by_partition.get(partition).filter(|entry| entry.dir == index);
-            let log = entry.map(|entry| Arc::clone(&entry.log));
-            // The log may be blocked on its disk.
-            drop(logs);
-            match log.and_then(|log| high_watermark_entry(&log, previous)) {
-                Some(entry) => offsets.insert(partition.clone(), entry),
-                None => offsets.remove(partition),
+            let kept =
+                previous.iter().filter(|(partition, _)| logs.keeps_entry(partition, dir.index));
+            let kept = kept.map(|(partition, entry)| (partition.clone(), *entry));
+            let entry = |log: &Arc<Log>| {
+                offset(log).map(|it| (log.topic_partition().clone(), entry_of(log, it)))
             };
-        }
-        offsets
-    }
-
-    pub(super) fn write_recovery_points(&self, index: usize, dir: &ManagedDir) -> bool {
-        dir.write_checkpoint(RECOVERY_POINT_CHECKPOINT, |previous| {
-            // A missing entry means 0.
-            let recovery_point =
-                |log: &Log| Some(log.recovery_point()).filter(|it| *it > Offset::ZERO);
-            self.logs.read().entries(index, previous, recovery_point)
+            kept.chain(logs.logs_in(dir.index).filter_map(entry)).collect()
         })
     }
 
-    fn write_log_start_offsets(&self, index: usize, dir: &ManagedDir) -> bool {
+    pub(super) fn write_recovery_points(&self, dir: &ManagedDir) -> bool {
+        // A missing entry means 0.
+        self.write_offsets(dir, RECOVERY_POINT_CHECKPOINT, |log| {
+            Some(log.recovery_point()).filter(|it| *it > Offset::ZERO)
+        })
+    }
+
+    /// Writes the log start offsets in `dir` that the names of the segments do not durably record.
+    ///
+    /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `log verify`
+    /// would conclude from those epochs that the first segment is missing.
+    fn write_log_start_offsets(&self, dir: &ManagedDir) -> bool {
         let mut listed = Vec::new();
-        let is_written = dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
-            let logs = self.logs.read();
-            listed = logs.log_start_offsets(index, self.is_closed());
-            let mut offsets = logs.kept_entries(index, previous);
-            offsets.extend(
-                listed
-                    .iter()
-                    .map(|(log, start)| (log.topic_partition().clone(), entry_of(log, *start))),
-            );
-            offsets
+        let is_written = self.write_offsets(dir, LOG_START_CHECKPOINT, |log| {
+            let is_needed = log.start_offsets().needs_checkpoint()
+                || self.is_closed() && tiering::has_remote_epochs(log);
+            let start = is_needed.then(|| log.stored_start_offset())?;
+            listed.push((Arc::clone(log), start));
+            Some(start)
         });
         if is_written {
             listed.iter().for_each(|(log, start)| log.on_start_checkpointed(*start));
@@ -150,18 +146,9 @@ impl LogManager {
     }
 
     /// Writes the first dirty offsets in `dir`. The log start offsets are written first; see `cleaning.rs`.
-    pub(super) fn write_cleaner_offsets(&self, index: usize, dir: &ManagedDir) -> bool {
-        self.write_log_start_offsets(index, dir)
-            && dir.write_checkpoint(CLEANER_CHECKPOINT, |previous| {
-                self.logs.read().entries(index, previous, Log::first_dirty_offset)
-            })
-    }
-
-    /// Checkpoints the high watermarks as the tick does, but leaves the other work for the next tick.
-    #[cfg(test)]
-    pub(crate) fn checkpoint_high_watermarks(&self) {
-        self.take_changed_logs().iter().for_each(|log| log.set_changed(true));
-        self.update_high_watermarks();
+    pub(super) fn write_cleaner_offsets(&self, dir: &ManagedDir) -> bool {
+        self.write_log_start_offsets(dir)
+            && self.write_offsets(dir, CLEANER_CHECKPOINT, |log| log.first_dirty_offset())
     }
 }
 
@@ -184,12 +171,6 @@ impl ManagedDir {
     pub(super) fn checkpoints_may_contain(&self, partition: &TopicPartition) -> bool {
         let written = self.log_dir().checkpoints().try_lock();
         written.is_none_or(|written| written.values().any(|it| it.contains_key(partition)))
-    }
-
-    /// Returns whether a checkpoint file is being written.
-    #[cfg(test)]
-    pub(super) fn is_checkpointing(&self) -> bool {
-        self.log_dir().checkpoints().try_lock().is_none()
     }
 
     /// Returns the entry of `partition` in the checkpoint `name`. The entries of failed logs are kept.
@@ -215,7 +196,7 @@ impl ManagedDir {
         let durable_end = key.and_then(|key| self.durable_ends.get(&key).copied());
         OpenLogParams {
             topic_partition: partition.clone(),
-            path: self.log_dir().path().join(partition.dir_name()),
+            path: self.path_of(partition),
             config: Arc::clone(config),
             log_start_offset: offset(LOG_START_CHECKPOINT).unwrap_or_default(),
             recovery_point: offset(RECOVERY_POINT_CHECKPOINT).unwrap_or_default(),
@@ -242,49 +223,15 @@ fn high_watermark_entry(log: &Log, previous: &Offsets) -> Option<OffsetEntry> {
 }
 
 impl LogTable {
-    /// Returns the new contents of a checkpoint in the log directory at `index`, with the `offset` of each log.
-    fn entries(
-        &self,
-        index: usize,
-        previous: &Offsets,
-        offset: impl Fn(&Log) -> Option<Offset>,
-    ) -> Offsets {
-        let entry =
-            |log: &Arc<Log>| Some((log.topic_partition().clone(), entry_of(log, offset(log)?)));
-        let mut offsets = self.kept_entries(index, previous);
-        offsets.extend(self.logs_in(index).filter_map(entry));
-        offsets
+    /// Returns the open log of `partition` if it is in the log directory at `index`.
+    fn log_in(&self, partition: &TopicPartition, index: usize) -> Option<&Arc<Log>> {
+        self.by_partition.get(partition).filter(|entry| entry.dir == index).map(|entry| &entry.log)
     }
 
-    /// Returns the log start offsets in the log directory at `index` that the names of the segments do not durably record.
-    ///
-    /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `log verify`
-    /// would conclude from those epochs that the first segment is missing.
-    fn log_start_offsets(&self, index: usize, is_closed: bool) -> Vec<(Arc<Log>, Offset)> {
-        self.logs_in(index)
-            .filter(|log| {
-                log.start_offsets().needs_checkpoint()
-                    || is_closed && tiering::has_remote_epochs(log)
-            })
-            .map(|log| (Arc::clone(log), log.stored_start_offset()))
-            .collect()
-    }
-
-    /// Returns the entries that belong to no open log in the log directory at `index`, but must stay: those of logs that
-    /// failed to open, which are needed after a repair, and those of moves.
-    fn kept_entries(&self, index: usize, previous: &Offsets) -> Offsets {
-        if self.failed.is_empty() && !self.moves.has_copies() {
-            return Offsets::new();
-        }
-        let kept = previous.iter().filter(|(partition, _)| {
-            self.failed.contains_key(*partition) || self.keeps_entry(partition, index)
-        });
-        kept.map(|(partition, entry)| (partition.clone(), *entry)).collect()
-    }
-
-    /// Returns whether the log directory at `index` has only a `-future` or `-moved` directory of `partition`.
-    pub(super) fn keeps_entry(&self, partition: &TopicPartition, index: usize) -> bool {
-        self.moves.has_copy_in(partition, index)
-            && self.by_partition.get(partition).is_none_or(|entry| entry.dir != index)
+    /// Returns whether the checkpoint entries of `partition` must stay in the log directory at `index`, although it has
+    /// no open log there. A failed log needs them after its repair, and so does a `-future` or `-moved` directory.
+    fn keeps_entry(&self, partition: &TopicPartition, index: usize) -> bool {
+        self.failed.contains_key(partition)
+            || self.moves.has_copy_in(partition, index) && self.log_in(partition, index).is_none()
     }
 }

@@ -136,8 +136,8 @@ impl LogManager {
         }
         log_summary::store_compacted_offset(log, offset);
         log.set_first_dirty_offset(offset);
-        if let Some((index, dir)) = self.dir_of(log) {
-            self.write_cleaner_offsets(index, dir);
+        if let Some(dir) = self.dir_of(log) {
+            self.write_cleaner_offsets(dir);
         }
     }
 
@@ -285,8 +285,7 @@ impl LogManager {
 
     /// Ensures that recovery at the next startup does not begin before `offset`.
     fn checkpoint_recovery_point(&self, log: &Log, offset: Offset) -> bool {
-        let written =
-            self.dir_of(log).is_some_and(|(index, dir)| self.write_recovery_points(index, dir));
+        let written = self.dir_of(log).is_some_and(|dir| self.write_recovery_points(dir));
         written && log.recovery_point() >= offset
     }
 
@@ -336,7 +335,7 @@ impl LogManager {
         let since = state.last_run_ms.map_or(0, |last| now_ms.saturating_sub(last));
         status.time_since_last_run_ms = since;
         for dir in &self.dirs {
-            let path = dir.log_dir().path();
+            let path = dir.path();
             let in_dir = state.uncleanable.values().filter(|(_, dir)| dir == path);
             let logs: Vec<Arc<Log>> = in_dir.filter_map(|(log, _)| log.upgrade()).collect();
             let bytes = logs.iter().filter_map(|log| {

@@ -56,41 +56,8 @@ pub enum CreateLogError {
     Closed,
 }
 
-impl FailedLog {
-    /// Returns the error for a request for this log. A topic ID mismatch takes precedence over the load failure.
-    fn to_error(&self, partition: &TopicPartition, topic_id: Uuid) -> CreateLogError {
-        let partition = partition.clone();
-        match self.topic_id {
-            Some(found) if found != topic_id => {
-                CreateLogError::InconsistentTopicId { partition, found, expected: topic_id }
-            }
-            _ => {
-                let Self { path, reason, .. } = self.clone();
-                CreateLogError::Failed { partition, path, reason }
-            }
-        }
-    }
-}
-
-impl LogEntry {
-    /// Returns the log if it belongs to `topic_id`, and marks it as claimed.
-    fn claim(
-        &mut self,
-        topic_id: Uuid,
-        config: Arc<LogConfig>,
-    ) -> Result<Arc<Log>, CreateLogError> {
-        if let Some(found) = self.topic_id.filter(|found| *found != topic_id) {
-            let partition = self.log.topic_partition().clone();
-            return Err(CreateLogError::InconsistentTopicId {
-                partition,
-                found,
-                expected: topic_id,
-            });
-        }
-        self.is_claimed = true;
-        self.log.update_config(config);
-        Ok(Arc::clone(&self.log))
-    }
+fn inconsistent(partition: &TopicPartition, found: Uuid, expected: Uuid) -> CreateLogError {
+    CreateLogError::InconsistentTopicId { partition: partition.clone(), found, expected }
 }
 
 impl LogManager {
@@ -108,24 +75,18 @@ impl LogManager {
         config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
-        let is_new = !self.contains(partition);
-        if is_new {
+        if self.logs.read().contains(partition) {
+            self.adopt_topic_id(partition, topic_id);
+        } else {
             self.discard_leftovers(partition, topic_id, placement)?;
-        }
-        let key = PartitionKey { topic_id, partition: partition.partition };
-        for (index, dir) in self.dirs.iter().enumerate().filter(|_| is_new) {
-            if dir.checkpoints_may_contain(partition)
-                || dir.has_unsynced_rename.load(Ordering::SeqCst)
-                || dir.journal_may_contain(key)
-            {
+            let key = PartitionKey { topic_id, partition: partition.partition };
+            for dir in self.dirs.iter().filter(|dir| dir.may_need_purge(partition, key)) {
                 let manager = Arc::clone(self);
                 let partition = partition.clone();
+                let index = dir.index;
                 let purge = move || manager.purge_earlier_log(&partition, topic_id, index);
                 dir.log_dir().io().run_job(purge).transpose()?;
             }
-        }
-        if !is_new {
-            self.adopt_topic_id(partition, topic_id);
         }
         self.get_or_insert(partition, topic_id, config.into(), placement)
     }
@@ -160,10 +121,20 @@ impl LogManager {
             return Err(CreateLogError::Closed);
         }
         if let Some(entry) = logs.by_partition.get_mut(partition) {
-            return entry.claim(topic_id, config);
+            if let Some(found) = entry.topic_id.filter(|found| *found != topic_id) {
+                return Err(inconsistent(partition, found, topic_id));
+            }
+            entry.is_claimed = true;
+            entry.log.update_config(config);
+            return Ok(Arc::clone(&entry.log));
         }
-        if let Some(failed) = logs.failed.get(partition) {
-            return Err(failed.to_error(partition, topic_id));
+        if let Some(FailedLog { path, reason, topic_id: found, .. }) =
+            logs.failed.get(partition).cloned()
+        {
+            return Err(match found {
+                Some(found) if found != topic_id => inconsistent(partition, found, topic_id),
+                _ => CreateLogError::Failed { partition: partition.clone(), path, reason },
+            });
         }
         if crate::platform::is_portable() {
             let name = partition.dir_name();
@@ -175,19 +146,17 @@ impl LogManager {
             }
         }
         let dir = self.choose_dir(&logs, partition, placement)?;
-        let (dir, index) = (self.dirs.get(dir).ok_or(CreateLogError::AllOffline)?, dir);
-        let path = dir.log_dir().path().join(partition.dir_name());
-        let context = dir.context.clone();
+        let context = Arc::clone(&self.dirs[dir].context);
+        let path = self.dirs[dir].path_of(partition);
         let log = Log::create(context, partition.clone(), topic_id, &path, config);
         logs.lost.remove(partition);
         logs.moves.preferred.remove(partition);
-        let entry = LogEntry {
+        logs.insert(LogEntry {
             log: Arc::clone(&log),
             topic_id: Some(topic_id),
-            dir: index,
+            dir,
             is_claimed: true,
-        };
-        logs.insert(partition.clone(), entry);
+        });
         Ok(log)
     }
 
@@ -227,15 +196,13 @@ impl LogManager {
                 return Ok(());
             }
         }
-        if dir.checkpoints_contain(partition) && !self.write_checkpoints(index, dir) {
+        if dir.checkpoints_contain(partition) && !self.write_checkpoints(dir) {
             // The replica would stay offline until a restart.
             if dir.log_dir().is_full() {
                 reserve::release(dir.fs(), dir.log_dir());
             }
-            if !self.write_checkpoints(index, dir) {
-                return Err(CreateLogError::NotCheckpointed {
-                    dir: dir.log_dir().path().to_owned(),
-                });
+            if !self.write_checkpoints(dir) {
+                return Err(CreateLogError::NotCheckpointed { dir: dir.path().to_owned() });
             }
         }
         let key = PartitionKey { topic_id, partition: partition.partition };
@@ -245,14 +212,9 @@ impl LogManager {
         if is_stale()
             && let Err(CommitError::Full) = dir.invalidate_journal(key, &partition.topic, &is_stale)
         {
-            return Err(CreateLogError::JournalFull { dir: dir.log_dir().path().to_owned() });
+            return Err(CreateLogError::JournalFull { dir: dir.path().to_owned() });
         }
         Ok(())
-    }
-
-    fn contains(&self, partition: &TopicPartition) -> bool {
-        let logs = self.logs.read();
-        logs.by_partition.contains_key(partition) || logs.failed.contains_key(partition)
     }
 
     /// Returns the index of the log directory for a new log.
@@ -262,38 +224,36 @@ impl LogManager {
         partition: &TopicPartition,
         placement: Placement,
     ) -> Result<usize, CreateLogError> {
-        let mut online = self.dirs.iter().enumerate().filter(|(_, dir)| dir.is_online());
-        match placement {
-            Placement::In(directory_id) => online
-                .find(|(_, dir)| dir.directory_id == Some(directory_id))
-                .map(|(index, _)| index)
-                .ok_or_else(|| CreateLogError::DirectoryOffline {
-                    partition: partition.clone(),
-                    directory_id,
-                }),
-            // The old directory with this name still exists, and a partition must not be in two log directories.
-            Placement::Any if logs.deleting.contains_key(partition) => {
-                logs.deleting.get(partition).copied().ok_or(CreateLogError::AllOffline)
-            }
-            Placement::Any => {
-                let preferred = logs.moves.preferred.get(partition).copied();
-                let candidate = |(index, dir): (usize, &ManagedDir)| Candidate {
-                    index,
-                    is_cordoned: dir.log_dir().is_cordoned(),
-                    rejects_appends: dir.log_dir().rejects_appends(),
-                    is_preferred: preferred == Some(index),
-                    usable_bytes: dir.last_space.lock().map_or(0, |space| space.usable),
-                    logs: logs.counts.get(index).map_or(0, |count| *count as u64),
-                };
-                best_dir(online.map(candidate).collect()).ok_or(CreateLogError::AllOffline)
-            }
+        let mut online = self.dirs.iter().filter(|dir| dir.is_online());
+        if let Placement::In(directory_id) = placement {
+            let assigned = online.find(|dir| dir.directory_id == Some(directory_id));
+            let partition = partition.clone();
+            return Ok(assigned
+                .ok_or(CreateLogError::DirectoryOffline { partition, directory_id })?
+                .index);
         }
+        // The old directory with this name still exists, and a partition must not be in two log directories.
+        if let Some(index) = logs.deleting.get(partition) {
+            return Ok(*index);
+        }
+        let candidate = |dir: &ManagedDir| Candidate {
+            index: dir.index,
+            is_cordoned: dir.log_dir().is_cordoned(),
+            rejects_appends: dir.log_dir().rejects_appends(),
+            is_preferred: logs.moves.preferred.get(partition) == Some(&dir.index),
+            usable_bytes: dir.last_space.lock().map_or(0, |space| space.usable),
+            logs: logs.counts[dir.index] as u64,
+        };
+        best_dir(online.map(candidate).collect()).ok_or(CreateLogError::AllOffline)
     }
 }
 
 impl ManagedDir {
-    fn journal_may_contain(&self, key: PartitionKey) -> bool {
-        self.context.sync_queue.journal().is_some_and(|journal| journal.may_contain(key))
+    /// Returns whether [`LogManager::purge_earlier_log`] may have work here. This does not wait for the disk.
+    fn may_need_purge(&self, partition: &TopicPartition, key: PartitionKey) -> bool {
+        self.checkpoints_may_contain(partition)
+            || self.has_unsynced_rename.load(Ordering::SeqCst)
+            || self.context.sync_queue.journal().is_some_and(|journal| journal.may_contain(key))
     }
 
     /// Invalidates the journal entries of an earlier log of a partition, unless `is_needed` has become false. An I/O

@@ -27,8 +27,8 @@ use crate::random_id::random_uuid;
 /// A renamed partition directory that is scheduled for removal.
 #[derive(Debug)]
 pub(super) struct PendingRemoval {
-    pub(super) path: PathBuf,
-    pub(super) delay: Delay,
+    path: PathBuf,
+    delay: Delay,
 }
 
 /// A log on disk whose partition is not in the cluster metadata.
@@ -68,27 +68,14 @@ impl LogManager {
         partition: &TopicPartition,
         now_ms: i64,
     ) -> Result<bool, DeleteLogError> {
-        let locations = self.locate(&self.logs.read(), partition);
+        let locations = self.locate(partition);
         if locations.is_empty() {
             self.logs.write().discard_orphans(partition);
             return Ok(false);
         }
-        self.dispose_all(partition, locations, Disposal::Delete { now_ms }).map(|_| true)
-    }
-
-    /// Disposes of every copy of a partition, even if one fails. Returns the first error, or else one of the new paths.
-    fn dispose_all(
-        self: &Arc<Self>,
-        partition: &TopicPartition,
-        locations: Vec<LogLocation>,
-        disposal: Disposal,
-    ) -> Result<Option<PathBuf>, DeleteLogError> {
-        let mut result = Ok(None);
-        for location in locations {
-            let disposed = self.dispose(partition, location, disposal);
-            result = result.and(disposed);
-        }
-        result
+        // Every copy is disposed of, even if one fails.
+        let dispose = |location| self.dispose(partition, location, Disposal::Delete { now_ms });
+        locations.into_iter().map(dispose).fold(Ok(None), Result::and).map(|_| true)
     }
 
     /// Frees the name of a log, and renames its directory in a job. Returns the new path, unless the log directory is
@@ -102,7 +89,7 @@ impl LogManager {
         // During a switch to another log directory, either disk can block the log.
         let hung = location.log.as_ref().filter(|log| log.is_hung()).map(|log| log.job_dir());
         let is_hung = |dir: &ManagedDir| hung.is_some_and(|hung| Arc::ptr_eq(hung, dir.log_dir()));
-        let index = self.dirs.iter().position(is_hung).or(location.dir);
+        let index = self.dirs.iter().position(is_hung).unwrap_or(location.dir);
         let manager = Arc::clone(self);
         let name = partition.clone();
         let job = move || {
@@ -110,11 +97,7 @@ impl LogManager {
                 tracing::error!(partition = %name, %error, "Cannot rename the directory of a log that is no longer needed");
             })
         };
-        let Some((index, dir)) = index.and_then(|index| Some((index, self.dirs.get(index)?)))
-        else {
-            return job();
-        };
-        dir.log_dir().io().run_job(job).unwrap_or_else(|| {
+        self.dirs[index].log_dir().io().run_job(job).unwrap_or_else(|| {
             let mut logs = self.logs.write();
             if logs.unregister(partition) {
                 logs.deleting.insert(partition.clone(), index);
@@ -132,12 +115,12 @@ impl LogManager {
     ) -> Result<Option<PathBuf>, DeleteLogError> {
         let mut is_unsynced = !location.has_topic_id;
         let mut delay_ms = self.config.default_log_config.file_delete_delay_ms;
-        let mut dir = location.dir.and_then(|index| self.dirs.get(index));
+        let mut dir = &self.dirs[location.dir];
         let mut path = location.path.as_path();
         if let Some(log) = &location.log {
             log.mark_deleted();
             // The log may have moved to another log directory since it was located.
-            dir = self.dir_of(log).map(|(_, dir)| dir);
+            dir = self.dir_of(log).unwrap_or(dir);
             path = log.path();
             is_unsynced |= log.with_state(|state| {
                 state.durability.dir() == DirState::Unsynced
@@ -145,10 +128,10 @@ impl LogManager {
             });
             delay_ms = log.config().file_delete_delay_ms;
         }
-        let renamed = dir.map(|dir| match disposal {
+        let renamed = match disposal {
             Disposal::Delete { .. } => dir.rename_to_deleted(path, partition),
             Disposal::Stray => dir.rename(path, |id| stray_name(partition, id)),
-        });
+        };
         let mut logs = self.logs.write();
         logs.deleting.remove(partition);
         // After a hang, the name may belong to a new log already.
@@ -157,12 +140,11 @@ impl LogManager {
             logs.unregister(partition);
         }
         drop(logs);
-        let Some((dir, path)) = dir.zip(renamed.transpose()?.flatten()) else { return Ok(None) };
+        let Some(path) = renamed? else { return Ok(None) };
         match disposal {
             Disposal::Delete { now_ms } => {
                 tracing::info!(%partition, path = %path.display(), "Scheduled the files of a deleted log for removal");
-                let delay = Delay::new(now_ms, delay_ms);
-                dir.removals.lock().push(PendingRemoval { path: path.clone(), delay });
+                dir.schedule_removal(path.clone(), now_ms, delay_ms);
             }
             Disposal::Stray => {
                 tracing::warn!(%partition, path = %path.display(), "Renamed a log as a stray, which is deleted after seven days unless its topic is unknown");
@@ -205,37 +187,36 @@ impl LogManager {
         self: &Arc<Self>,
         partition: &TopicPartition,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
-        let locations = self.locate(&self.logs.read(), partition);
-        self.dispose_all(partition, locations, Disposal::Stray)
+        let dispose = |location| self.dispose(partition, location, Disposal::Stray);
+        self.locate(partition).into_iter().map(dispose).fold(Ok(None), Result::and)
     }
 
     /// Returns the directories that have the name of `partition`. Returns none if they belong to different topics,
     /// because the name then does not identify a log.
-    fn locate(&self, logs: &LogTable, partition: &TopicPartition) -> Vec<LogLocation> {
+    fn locate(&self, partition: &TopicPartition) -> Vec<LogLocation> {
+        let logs = self.logs.read();
         if let Some(entry) = logs.by_partition.get(partition) {
             let path = entry.log.path().to_owned();
             let log = Some(Arc::clone(&entry.log));
             let has_topic_id = entry.topic_id.is_some();
-            return vec![LogLocation { path, dir: Some(entry.dir), log, has_topic_id }];
+            return vec![LogLocation { path, dir: entry.dir, log, has_topic_id }];
         }
-        let copies: Vec<_> = match logs.duplicates.get(partition) {
-            Some(copies) => copies.iter().map(duplicates::location).collect(),
-            None => Vec::from_iter(logs.failed.get(partition).map(|it| (&*it.path, it.topic_id))),
+        let unopened = |dir, path| LogLocation { path, dir, log: None, has_topic_id: false };
+        let Some(copies) = logs.duplicates.get(partition) else {
+            let failed = logs.failed.get(partition);
+            return Vec::from_iter(failed.map(|failed| unopened(failed.dir, failed.path.clone())));
         };
-        if !copies.is_sorted_by(|(_, a), (_, b)| a == b) {
+        let copies = copies.iter().map(duplicates::location);
+        if !copies.clone().is_sorted_by(|(_, a), (_, b)| a == b) {
             return Vec::new();
         }
-        let unopened = |(path, _): (&Path, _)| {
-            let dir = self.dirs.iter().position(|dir| path.starts_with(dir.log_dir().path()));
-            LogLocation { path: path.to_owned(), dir, log: None, has_topic_id: false }
-        };
-        copies.into_iter().map(unopened).collect()
+        copies.map(|(dir, _)| unopened(dir, self.dirs[dir].path_of(partition))).collect()
     }
 
     /// Removes the deleted partition directories whose delay has expired.
     pub(super) fn remove_due(&self, now_ms: i64) {
         self.expire_leftovers(Some(now_ms));
-        for (index, dir) in self.dirs.iter().enumerate() {
+        for dir in &self.dirs {
             let is_full = dir.log_dir().is_full();
             let is_due =
                 |removal: &mut PendingRemoval| removal.delay.has_elapsed(now_ms) || is_full;
@@ -251,7 +232,7 @@ impl LogManager {
                 due.iter().for_each(|removal| dir.remove_files(&removal.path, None));
             }
             // Write the checkpoints first, or startup would report a checkpointed partition as missing.
-            if self.write_checkpoints(index, dir) {
+            if self.write_checkpoints(dir) {
                 due.iter().for_each(|removal| dir.remove(&removal.path));
             } else {
                 dir.removals.lock().extend(due);
@@ -263,7 +244,7 @@ impl LogManager {
 impl LogTable {
     /// Forgets all copies of a partition. Returns whether there were any.
     fn unregister(&mut self, partition: &TopicPartition) -> bool {
-        if !self.by_partition.contains_key(partition) && !self.failed.contains_key(partition) {
+        if !self.contains(partition) {
             return false;
         }
         self.remove(partition);
@@ -276,7 +257,7 @@ impl LogTable {
 /// The location of a partition's log.
 struct LogLocation {
     path: PathBuf,
-    dir: Option<usize>,
+    dir: usize,
     /// `None` if the log could not be opened.
     log: Option<Arc<Log>>,
     has_topic_id: bool,
@@ -286,7 +267,7 @@ impl ManagedDir {
     /// Fsyncs the log directory. This must precede reusing the name of a partition directory that may lack
     /// `partition.metadata`: if a power failure restored it, it would be mistaken for the new topic's.
     pub(super) fn sync_entries(&self) {
-        let path = self.log_dir().path();
+        let path = self.path();
         let synced = self.context.open_files.with_descriptor(|| self.fs().sync_dir(path));
         if let Err(error) = synced {
             self.log_dir().take_offline(&format!("cannot sync {}: {error}", path.display()));
@@ -314,11 +295,14 @@ impl ManagedDir {
                 "Renamed a log without a topic id as a stray, which is deleted after seven days: a power failure occurred before its first fsync"
             );
         } else {
-            self.removals
-                .lock()
-                .push(PendingRemoval { path: renamed, delay: Delay::new(now_ms, 0) });
+            self.schedule_removal(renamed, now_ms, 0);
         }
         Ok(())
+    }
+
+    /// Removes the renamed directory at `path` in a tick, `delay_ms` after `now_ms`.
+    pub(super) fn schedule_removal(&self, path: PathBuf, now_ms: i64, delay_ms: i64) {
+        self.removals.lock().push(PendingRemoval { path, delay: Delay::new(now_ms, delay_ms) });
     }
 
     fn has_records(&self, path: &Path) -> io::Result<bool> {
@@ -342,7 +326,7 @@ impl ManagedDir {
             if !self.is_online() || !self.fs().exists(path)? {
                 return Ok(None);
             }
-            let renamed = self.log_dir().path().join(name(random_uuid()?));
+            let renamed = self.path().join(name(random_uuid()?));
             retry_with_reserve(self.fs(), self.log_dir(), || self.fs().rename(path, &renamed))?;
             self.has_unsynced_rename.store(true, Ordering::SeqCst);
             Ok(Some(renamed))

@@ -1,5 +1,6 @@
 //! Describes log directories for DescribeLogDirs, and monitors their free space and responsiveness.
 
+use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -53,37 +54,29 @@ impl LogManager {
     /// Describes all log directories, in configuration order.
     pub fn describe_dirs(&self) -> Vec<LogDirDescription> {
         let mut described: Vec<_> = self.dirs.iter().map(ManagedDir::describe).collect();
-        {
-            let logs = self.logs.read();
-            for (partition, entry) in &logs.by_partition {
-                if let Some(dir) = described.get_mut(entry.dir)
-                    && dir.offline_reason.is_none()
-                {
-                    dir.logs.push(LogDescription {
-                        partition: partition.clone(),
-                        topic_id: entry.topic_id,
-                        size: entry.log.size(),
-                        log_end_offset: entry.log.log_end_offset(),
-                        future_lag: None,
-                    });
-                }
-            }
-            for (partition, log_move) in &logs.moves.by_partition {
-                if let Some(dir) = described.get_mut(log_move.destination)
-                    && dir.offline_reason.is_none()
-                {
-                    let end_offset = Offset(log_move.end_offset.load(Ordering::Relaxed));
-                    dir.logs.push(LogDescription {
-                        partition: partition.clone(),
-                        topic_id: Some(log_move.topic_id),
-                        size: log_move.copied_bytes.load(Ordering::Relaxed),
-                        log_end_offset: end_offset,
-                        future_lag: Some((log_move.log.log_end_offset() - end_offset).max(0)),
-                    });
-                }
-            }
+        let logs = self.logs.read();
+        for (partition, entry) in &logs.by_partition {
+            described[entry.dir].logs.push(LogDescription {
+                partition: partition.clone(),
+                topic_id: entry.topic_id,
+                size: entry.log.size(),
+                log_end_offset: entry.log.log_end_offset(),
+                future_lag: None,
+            });
         }
+        for (partition, log_move) in &logs.moves.by_partition {
+            let end_offset = Offset(log_move.end_offset.load(Ordering::Relaxed));
+            described[log_move.destination].logs.push(LogDescription {
+                partition: partition.clone(),
+                topic_id: Some(log_move.topic_id),
+                size: log_move.copied_bytes.load(Ordering::Relaxed),
+                log_end_offset: end_offset,
+                future_lag: Some((log_move.log.log_end_offset() - end_offset).max(0)),
+            });
+        }
+        drop(logs);
         for dir in &mut described {
+            dir.logs.retain(|_| dir.offline_reason.is_none());
             dir.logs.sort_unstable_by(|a, b| a.partition.cmp(&b.partition));
         }
         described
@@ -92,8 +85,8 @@ impl LogManager {
     /// Returns the disk space of each log directory as of the last periodic check, without accessing a disk. Offline
     /// and hung directories are omitted.
     pub fn last_known_space(&self) -> impl Iterator<Item = (&Path, DiskSpace)> {
-        let working = self.dirs.iter().filter(|dir| dir.is_online() && !dir.log_dir().is_hung());
-        working.filter_map(|dir| Some((dir.log_dir().path(), (*dir.last_space.lock())?)))
+        let working = self.dirs.iter().filter(|dir| dir.is_working());
+        working.filter_map(|dir| Some((dir.path(), (*dir.last_space.lock())?)))
     }
 
     /// Returns the monitor that marks a log directory as hung after `timeout` without progress. Its probe writes and
@@ -108,7 +101,7 @@ impl LogManager {
                     log_dir.handle_write_error(&error, "probe write");
                 }
             });
-            monitor.add(dir.log_dir().path(), Arc::clone(dir.log_dir().io()), timeout, probe);
+            monitor.add(dir.path(), Arc::clone(dir.log_dir().io()), timeout, probe);
         }
         monitor
     }
@@ -124,18 +117,12 @@ impl LogManager {
 impl ManagedDir {
     fn describe(&self) -> LogDirDescription {
         let bytes = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-        let offline_reason = self.log_dir().offline_reason();
-        let is_hung = self.log_dir().is_hung();
-        let space = if offline_reason.is_none() && !is_hung {
-            self.fs().space(self.log_dir().path()).ok()
-        } else {
-            None
-        };
+        let space = self.is_working().then(|| self.fs().space(self.path()).ok()).flatten();
         LogDirDescription {
-            path: self.log_dir().path().to_owned(),
+            path: self.path().to_owned(),
             directory_id: self.directory_id,
-            offline_reason,
-            is_hung,
+            offline_reason: self.log_dir().offline_reason(),
+            is_hung: self.log_dir().is_hung(),
             is_full: self.log_dir().is_full(),
             is_cordoned: self.log_dir().is_cordoned(),
             total_bytes: space.map_or(-1, |space| bytes(space.total)),
@@ -148,19 +135,16 @@ impl ManagedDir {
         if let Err(error) = reserve::maintain(self.fs(), self.log_dir()) {
             tracing::debug!(%error, "Failed to check or recreate barnabas-reserve, which reserves disk space");
         }
-        let space = self.fs().space(self.log_dir().path()).ok();
-        *self.last_space.lock() = space;
-        let Some(space) = space else { return };
-        let low = is_low(space);
-        if low && !self.low_space.swap(low, Ordering::Relaxed) {
+        let space = self.fs().space(self.path()).ok();
+        let was_low = mem::replace(&mut *self.last_space.lock(), space).is_some_and(is_low);
+        if let Some(space) = space.filter(|space| is_low(*space) && !was_low) {
             tracing::warn!(
-                dir = %self.log_dir().path().display(),
+                dir = %self.path().display(),
                 usable_bytes = space.usable,
                 total_bytes = space.total,
                 "Log directory is low on space: appends will be rejected when it is full"
             );
         }
-        self.low_space.store(low, Ordering::Relaxed);
     }
 }
 

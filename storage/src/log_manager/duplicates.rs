@@ -3,13 +3,12 @@
 //! A log in an offline directory cannot be deleted. If the broker receives a replica with the same name in the meantime,
 //! it finds both logs after the disk is repaired.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use protocol_codec::{Offset, Uuid};
 
 use super::dir_names::stray_name;
-use super::{FailedLog, LogEntry, LogManager, ManagedDir, Placement};
+use super::{FailedLog, LogEntry, LogManager, Placement};
 use crate::TopicPartition;
 use crate::log::Log;
 
@@ -28,15 +27,17 @@ impl LogManager {
         let copies = self.logs.read().duplicates.get(partition).cloned();
         let Some([Ok(first), Ok(second)]) = copies.as_deref() else { return };
         let is_assigned = |entry: &LogEntry| {
-            let directory_id = self.working_dir(entry).and_then(|dir| dir.directory_id);
-            entry.topic_id == Some(topic_id) && directory_id.map(Placement::In) == Some(placement)
+            let dir = &self.dirs[entry.dir];
+            entry.topic_id == Some(topic_id)
+                && dir.is_working()
+                && dir.directory_id.map(Placement::In) == Some(placement)
         };
         let (kept, other) = if is_assigned(first) { (first, second) } else { (second, first) };
         let is_obsolete = match other.topic_id {
             Some(id) if id == topic_id => !is_ahead(&other.log, &kept.log),
             id => id.is_some_and(was_deleted),
         };
-        if is_assigned(kept) && is_obsolete && self.working_dir(other).is_some() {
+        if is_assigned(kept) && is_obsolete && self.dirs[other.dir].is_working() {
             let manager = Arc::clone(self);
             let pair = [kept.clone(), other.clone()];
             other.log.run_job(move |_| manager.discard_duplicate(topic_id, pair));
@@ -51,9 +52,13 @@ impl LogManager {
     /// Renames `other` as a stray, and registers `kept` if that succeeds.
     fn discard_duplicate(&self, topic_id: Uuid, [kept, other]: [LogEntry; 2]) {
         let partition = other.log.topic_partition();
-        if !self.rename_duplicate(&other) {
-            return;
-        }
+        let renamed = self.dirs[other.dir].rename(other.log.path(), |id| stray_name(partition, id));
+        let renamed = renamed.inspect_err(|error| tracing::error!(%partition, "{error}"));
+        let Ok(Some(path)) = renamed else { return };
+        tracing::warn!(
+            %partition, path = %path.display(),
+            "Renamed the older of two logs as a stray, which is deleted after seven days"
+        );
         other.log.mark_deleted();
         let mut logs = self.logs.write();
         // The topic may have been deleted during a hang.
@@ -61,7 +66,7 @@ impl LogManager {
             logs.failed.remove(partition);
             // A tick may have dropped the unregistered log from the changed logs. Claiming it adds it again.
             kept.log.set_changed(false);
-            logs.insert(partition.clone(), kept);
+            logs.insert(kept);
         }
         drop(logs);
         // The creation of a later log repeats this.
@@ -69,31 +74,13 @@ impl LogManager {
             tracing::warn!(%partition, %error, "Cannot remove the entries of a stray log");
         }
     }
-
-    fn working_dir(&self, entry: &LogEntry) -> Option<&ManagedDir> {
-        self.dirs.get(entry.dir).filter(|dir| dir.is_online() && !dir.log_dir().is_hung())
-    }
-
-    /// Renames an unregistered log as a stray, and returns whether that succeeded.
-    fn rename_duplicate(&self, entry: &LogEntry) -> bool {
-        let Some(dir) = self.dirs.get(entry.dir) else { return false };
-        let partition = entry.log.topic_partition();
-        let renamed = dir.rename(entry.log.path(), |id| stray_name(partition, id));
-        let renamed = renamed.inspect_err(|error| tracing::error!(%partition, "{error}"));
-        let Ok(Some(path)) = renamed else { return false };
-        tracing::warn!(
-            %partition, path = %path.display(),
-            "Renamed the older of two logs as a stray, which is deleted after seven days"
-        );
-        true
-    }
 }
 
-/// Returns the directory and the topic ID of one copy of a partition.
-pub(super) fn location(copy: &Result<LogEntry, FailedLog>) -> (&Path, Option<Uuid>) {
+/// Returns the index of the log directory and the topic ID of one copy of a partition.
+pub(super) fn location(copy: &Result<LogEntry, FailedLog>) -> (usize, Option<Uuid>) {
     match copy {
-        Ok(entry) => (entry.log.path(), entry.topic_id),
-        Err(failed) => (&failed.path, failed.topic_id),
+        Ok(entry) => (entry.dir, entry.topic_id),
+        Err(failed) => (failed.dir, failed.topic_id),
     }
 }
 

@@ -4,20 +4,21 @@
 //! repair` drops their checkpoint entries.
 //!
 //! A checkpoint entry can also predate the deletion of its topic. A deleted partition is therefore durably removed from
-//! the checkpoints before its renamed directory is removed ([`super::ManagedDir::remove`]) and before its name is
+//! the checkpoints before its renamed directory is removed ([`ManagedDir::remove`]) and before its name is
 //! reused. An entry with neither a directory nor a renamed one thus means data loss. Only partitions that were in the
 //! metadata before this startup are reported as lost ([`LogManager::check_not_lost`]). Other entries are dropped.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::PathBuf;
 
 use protocol_codec::{Offset, Uuid};
 
 use super::create::CreateLogError;
 use super::dir_names::{SubdirKind, classify};
-use super::{FailedLog, LogManager, LogTable, Placement};
+use super::{FailedLog, LogManager, LogTable, ManagedDir, Placement};
 use crate::TopicPartition;
-use crate::files::checkpoint::offsets::OffsetEntry;
+use crate::files::checkpoint::offsets::{
+    self, OffsetEntry, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+};
 use crate::fs::DirEntry;
 
 /// The checkpoint entry of a missing partition directory.
@@ -56,20 +57,44 @@ pub(crate) fn missing_partition_dirs(
     missing
 }
 
-/// A missing partition directory, with the index of its log directory.
+/// A missing partition directory.
 #[derive(Clone, Debug)]
 pub(super) struct LostLog {
-    pub(super) dir: usize,
-    pub(super) path: PathBuf,
-    /// The name and the entry of a checkpoint file, or `None` if the log has moved to another log directory. `path` is
-    /// then its `-moved` directory.
-    pub(super) checkpointed: Option<(&'static str, OffsetEntry)>,
+    /// The state of the log if the metadata confirms the loss.
+    pub(super) failed: FailedLog,
+    /// The checkpoint entry that shows the loss, or `None` if the log has moved to another log directory.
+    pub(super) entry: Option<OffsetEntry>,
+}
+
+impl ManagedDir {
+    /// Returns the missing partition directories, once for each checkpoint, because these may name different topic IDs.
+    pub(super) fn lost_logs(&self, entries: &[DirEntry]) -> Vec<(TopicPartition, LostLog)> {
+        let checkpoints = self.log_dir().checkpoints().lock();
+        let mut lost = Vec::new();
+        for name in [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT] {
+            let Some(offsets) = checkpoints.get(name) else { continue };
+            let ends = offsets::without_ids(offsets);
+            for (partition, missing) in missing_partition_dirs(entries, &[(name, &ends)]) {
+                let reason = format!(
+                    "the directory is missing, but {name} shows that the records before offset \
+                     {} were durable: if no other replica repairs it, restore the directory, or run \
+                     `barnabas storage repair {}` to restart the log at offset 0",
+                    missing.end,
+                    self.path().display()
+                );
+                let failed = FailedLog { is_damaged: true, ..self.failed_log(&partition, reason) };
+                let entry = offsets.get(&partition).copied();
+                lost.push((partition, LostLog { failed, entry }));
+            }
+        }
+        lost
+    }
 }
 
 impl LogTable {
     /// Records a missing partition unless another log directory has it. Call this after all logs are loaded.
     pub(super) fn add_lost(&mut self, partition: TopicPartition, lost: LostLog) {
-        if !self.by_partition.contains_key(&partition) && !self.failed.contains_key(&partition) {
+        if !self.contains(&partition) {
             self.lost.entry(partition).or_default().push(lost);
         }
     }
@@ -88,40 +113,16 @@ impl LogManager {
         placement: Placement,
     ) -> Result<(), CreateLogError> {
         let mut logs = self.logs.write();
-        let is_assigned_dir = |lost: &LostLog| match placement {
-            Placement::Any => true,
-            Placement::In(id) => {
-                self.dirs.get(lost.dir).is_some_and(|dir| dir.directory_id == Some(id))
-            }
+        let applies = |LostLog { failed, entry }: &&LostLog| {
+            let stored_in = self.dirs[failed.dir].directory_id.map(Placement::In);
+            (placement == Placement::Any || stored_in == Some(placement))
+                && entry.is_none_or(|entry| entry.offset_for(Some(topic_id)).is_some())
         };
-        let is_of_topic = |lost: &LostLog| {
-            lost.checkpointed.is_none_or(|(_, entry)| entry.offset_for(Some(topic_id)).is_some())
-        };
-        let mut candidates = logs.lost.get(partition).into_iter().flatten();
-        let found = candidates.find(|lost| is_assigned_dir(lost) && is_of_topic(lost));
-        let Some(LostLog { dir, path, checkpointed: claim }) = found.cloned() else {
-            return Ok(());
-        };
-        let log_dir = self.dirs.get(dir).map(|dir| dir.log_dir().path().display().to_string());
-        let log_dir = log_dir.unwrap_or_default();
-        let reason = match claim {
-            Some((checkpoint, OffsetEntry { offset: end, .. })) => format!(
-                "the directory is missing, but {checkpoint} shows that the records before offset \
-                 {end} were durable: if no other replica repairs it, restore the directory, or run \
-                 `barnabas storage repair {log_dir}` to restart the log at offset 0"
-            ),
-            None => "the log has moved to a log directory that is offline or not configured, and \
-                     this copy lacks later records: restore that log directory and restart the broker"
-                .to_owned(),
-        };
+        let found = logs.lost.get(partition).into_iter().flatten().find(applies);
+        let Some(LostLog { failed, .. }) = found.cloned() else { return Ok(()) };
         logs.lost.remove(partition);
-        let failed = FailedLog {
-            path: path.clone(),
-            reason: reason.clone(),
-            topic_id: None,
-            is_damaged: claim.is_some(),
-        };
-        logs.failed.insert(partition.clone(), failed);
+        logs.failed.insert(partition.clone(), failed.clone());
+        let FailedLog { path, reason, .. } = failed;
         Err(CreateLogError::Failed { partition: partition.clone(), path, reason })
     }
 }

@@ -160,11 +160,6 @@ impl MoveTable {
         self.leftovers.contains_key(partition)
     }
 
-    /// Returns whether any log directory has a `-future` or `-moved` directory that must be kept.
-    pub(super) fn has_copies(&self) -> bool {
-        !self.by_partition.is_empty() || !self.leftovers.is_empty()
-    }
-
     /// Returns whether the log directory at `dir` has such a directory of `partition`.
     pub(super) fn has_copy_in(&self, partition: &TopicPartition, dir: usize) -> bool {
         self.by_partition.get(partition).is_some_and(|log_move| log_move.destination == dir)

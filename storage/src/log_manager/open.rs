@@ -11,12 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
+use super::duplicates::location;
 use super::moves::{Mover, complete_committed_moves};
-use super::open_dir::{OpenedLog, open_logs};
+use super::open_dir::OpenedLog;
+use super::parallel::for_each;
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
-use super::{LogManager, LogManagerConfig, LogTable, ManagedDir};
+use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir};
 use crate::commit::flush_timer::FlushTimer;
 use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
@@ -56,31 +58,35 @@ impl LogManager {
         let producer_count =
             Arc::new(ProducerCount::new(config.producers_max, config.producer_id_min_idle_ms));
         let mut dirs = Vec::new();
-        let mut markers = Vec::new();
-        for data_dir in data_dirs.log_dirs {
-            markers.push(is_clean(&data_dir));
-            let dir =
-                ManagedDir::new(&config, data_dir, &fs, &open_files, &flush_timer, &producer_count);
+        for (index, dir) in data_dirs.log_dirs.into_iter().enumerate() {
+            let dir = ManagedDir::new(
+                &config,
+                index,
+                dir,
+                &fs,
+                &open_files,
+                &flush_timer,
+                &producer_count,
+            );
             dirs.push(dir.map_err(OpenError::Thread)?);
         }
         dirs.iter().for_each(ManagedDir::enable_sync_all);
-        let copies = complete_committed_moves(&dirs, &mut markers);
-        let mut loaders = Vec::new();
-        for (index, (dir, is_clean)) in dirs.iter().zip(markers).enumerate() {
-            if dir.is_online()
-                && let Some(loader) = dir.prepare_load(index, is_clean, now_ms, &mut report)
-            {
-                loaders.push(loader);
-            }
-        }
-        let opened = open_logs(&loaders, &config, now_ms, progress);
+        let copies = complete_committed_moves(&mut dirs);
+        let online = dirs.iter().filter(|dir| dir.is_online());
+        let loaders: Vec<_> =
+            online.filter_map(|dir| dir.prepare_load(now_ms, &mut report)).collect();
+        let opened =
+            for_each(loaders.iter().collect(), dirs.len(), |it| it.run(&config, now_ms, progress));
+        assert_eq!(opened.len(), loaders.len(), "a thread panicked while loading a log directory");
         report.has_lost_writes =
             loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
-        let lost: Vec<_> = loaders.into_iter().flat_map(|loader| loader.lost).collect();
 
-        let mut logs = build_log_table(opened, &dirs);
+        let mut logs = LogTable { counts: vec![0; dirs.len()], ..LogTable::default() };
+        opened.into_iter().flatten().for_each(|opened| add_opened(&mut logs, opened, &dirs));
         logs.add_copies(copies, &dirs);
-        lost.into_iter().for_each(|(partition, lost)| logs.add_lost(partition, lost));
+        for (partition, lost) in loaders.into_iter().flat_map(|loader| loader.lost) {
+            logs.add_lost(partition, lost);
+        }
         report.damaged_journals = dirs.iter().filter(|dir| dir.has_lost_journal).count();
         report.logs = logs.by_partition.len();
         report.failed = logs.failed.iter().map(|(p, f)| (p.clone(), f.clone())).collect();
@@ -88,7 +94,7 @@ impl LogManager {
             let Some(reason) = dir.log_dir().offline_reason() else { continue };
             dir.offline_reported.store(true, Ordering::Relaxed);
             report.may_miss_logs = true;
-            report.offline.push((dir.log_dir().path().to_owned(), reason));
+            report.offline.push((dir.path().to_owned(), reason));
         }
         // A node without log directories is only a controller.
         if !dirs.is_empty() && !dirs.iter().any(ManagedDir::is_online) {
@@ -124,6 +130,7 @@ impl ManagedDir {
     /// is removed.
     fn new(
         config: &LogManagerConfig,
+        index: usize,
         dir: DataDir,
         fs: &Arc<dyn Fs>,
         open_files: &OpenFiles,
@@ -170,6 +177,8 @@ impl ManagedDir {
         let sync_queue = SyncQueue::with(started.journal, flush_timer.clone());
         let threads = SyncThreads::start(&sync_queue, config.sync_threads_per_data_dir)?;
         Ok(Self {
+            index,
+            is_clean: is_clean(&dir),
             context: Arc::new(LogContext {
                 fs: Arc::clone(fs),
                 dir: dir.log_dir,
@@ -183,7 +192,6 @@ impl ManagedDir {
             removals: Mutex::default(),
             has_unsynced_rename: AtomicBool::new(false),
             stale_high_watermarks: Mutex::default(),
-            low_space: AtomicBool::new(false),
             last_space: Mutex::default(),
             offline_reported: AtomicBool::new(false),
             has_lost_journal,
@@ -195,7 +203,7 @@ impl ManagedDir {
     /// Lets the cache of open files use `syncfs`, if the file system supports it.
     fn enable_sync_all(&self) {
         let fs = Arc::clone(&self.context.fs);
-        let path = self.log_dir().path().to_owned();
+        let path = self.path().to_owned();
         if fs.can_sync_all() {
             let sync_all = Box::new(move || fs.sync_all(&path));
             self.context.open_files.enable_sync_all(self.log_dir(), sync_all);
@@ -208,47 +216,28 @@ fn is_clean(dir: &DataDir) -> bool {
     dir.clean_shutdown.is_some() || dir.is_new
 }
 
-/// Builds the table of logs. A partition that is in several log directories is marked as failed, until the metadata
+/// Adds a log to the table. A partition that is in several log directories is marked as failed, until the metadata
 /// selects one copy.
-fn build_log_table(opened: Vec<OpenedLog>, dirs: &[ManagedDir]) -> LogTable {
-    let mut logs = LogTable { counts: vec![0; dirs.len()], ..LogTable::default() };
-    for (partition, result) in opened {
-        let existing = logs.by_partition.get(&partition).map(|entry| entry.log.path().to_owned());
-        let existing =
-            existing.or_else(|| logs.failed.get(&partition).map(|failed| failed.path.clone()));
-        let result = match (existing, result) {
-            (None, Ok(entry)) if dirs.get(entry.dir).is_some_and(ManagedDir::is_online) => {
-                logs.insert(partition, entry);
-                continue;
-            }
-            (None, Ok(entry)) => FailedLog {
-                path: entry.log.path().to_owned(),
-                reason: "its log directory is offline".to_owned(),
-                topic_id: entry.topic_id,
-                is_damaged: false,
-            },
-            (None, Err(failed)) => failed,
-            (Some(other), result) => {
-                let path = super::duplicates::location(&result).0.to_owned();
-                let reason = format!(
-                    "it is also in {}; if the partition stays offline, stop the broker and move \
-                     the older copy out of its log directory",
-                    other.display()
-                );
-                let first = logs.remove(&partition).map(Ok);
-                let first = first.or_else(|| logs.failed.remove(&partition).map(Err));
-                let copies = logs.duplicates.entry(partition.clone());
-                copies.or_insert_with(|| Vec::from_iter(first)).push(result);
-                FailedLog { path, reason, topic_id: None, is_damaged: false }
-            }
-        };
-        tracing::error!(
-            %partition,
-            path = %result.path.display(),
-            reason = result.reason,
-            "Log could not be opened"
-        );
-        logs.failed.insert(partition, result);
-    }
-    logs
+fn add_opened(logs: &mut LogTable, (partition, result): OpenedLog, dirs: &[ManagedDir]) {
+    let first = logs.remove(&partition).map(Ok).or_else(|| logs.failed.remove(&partition).map(Err));
+    let failed = match (first, result) {
+        (None, Ok(entry)) if dirs[entry.dir].is_online() => return logs.insert(entry),
+        (None, Ok(LogEntry { dir, topic_id, .. })) => {
+            let reason = "its log directory is offline".to_owned();
+            FailedLog { topic_id, ..dirs[dir].failed_log(&partition, reason) }
+        }
+        (None, Err(failed)) => failed,
+        (Some(first), result) => {
+            let reason = format!(
+                "it is also in {}; if the partition stays offline, stop the broker and move \
+                 the older copy out of its log directory",
+                dirs[location(&first).0].path_of(&partition).display()
+            );
+            let failed = dirs[location(&result).0].failed_log(&partition, reason);
+            logs.duplicates.entry(partition.clone()).or_insert_with(|| vec![first]).push(result);
+            failed
+        }
+    };
+    tracing::error!(%partition, path = %failed.path.display(), reason = failed.reason, "Log could not be opened");
+    logs.failed.insert(partition, failed);
 }

@@ -11,6 +11,7 @@ use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
 use super::dir_names::{STRAY_SUFFIX, SubdirKind, classify};
+use super::open_dir::io_error;
 use super::{FailedLog, LogEntry, LogManager, ManagedDir};
 use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
@@ -61,40 +62,36 @@ impl LogManager {
 
     /// Returns whether the log of `partition` has failed to open because it is damaged or missing.
     pub fn is_damaged(&self, partition: &TopicPartition) -> bool {
-        self.damaged_log(partition).is_some()
+        self.dir_of_damaged(partition).is_some()
     }
 
     /// Returns the checkpointed high watermark of a log for which [`LogManager::is_damaged`] is true. It is `None` for
     /// other logs, and while a checkpoint is being written.
     pub fn damaged_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {
-        let (failed, index) = self.damaged_log(partition)?;
+        let dir = self.dir_of_damaged(partition)?;
+        let topic_id = self.logs.read().failed.get(partition)?.topic_id;
         // A checkpoint write holds the lock, and the disk may hang.
-        let checkpoints = self.dirs.get(index)?.log_dir().checkpoints().try_lock()?;
+        let checkpoints = dir.log_dir().checkpoints().try_lock()?;
         let entry = checkpoints.get(REPLICATION_CHECKPOINT).and_then(|it| it.get(partition));
-        Some(entry.and_then(|entry| entry.offset_for(failed.topic_id)).unwrap_or_default())
+        Some(entry.and_then(|entry| entry.offset_for(topic_id)).unwrap_or_default())
     }
 
-    /// Returns a damaged log and the index of its log directory, if that is online.
-    fn damaged_log(&self, partition: &TopicPartition) -> Option<(FailedLog, usize)> {
-        let failed = self.logs.read().failed.get(partition).filter(|it| it.is_damaged).cloned()?;
-        let is_parent = |dir: &ManagedDir| failed.path.parent() == Some(dir.log_dir().path());
-        let index = self.dirs.iter().position(|dir| is_parent(dir) && dir.is_online())?;
-        Some((failed, index))
+    /// Returns the log directory of a damaged log, if it is online.
+    fn dir_of_damaged(&self, partition: &TopicPartition) -> Option<&ManagedDir> {
+        let index = self.logs.read().failed.get(partition).filter(|it| it.is_damaged)?.dir;
+        Some(&self.dirs[index]).filter(|dir| dir.is_online())
     }
 
     /// Closes an unused log whose `partition.metadata` has a damaged topic ID, and keeps it as a damaged log.
     pub fn reject_topic_id(&self, partition: &TopicPartition, expected: Uuid) {
         let mut logs = self.logs.write();
         let Some(entry) = logs.remove(partition) else { return };
-        let path = entry.log.path().to_owned();
         let reason = format!(
             "its {PARTITION_METADATA_FILE} is corrupt, expected the topic ID {expected}: stop the \
              broker and correct the file"
         );
-        logs.failed.insert(
-            partition.clone(),
-            FailedLog { path, reason, topic_id: None, is_damaged: true },
-        );
+        let failed = self.dirs[entry.dir].failed_log(partition, reason);
+        logs.failed.insert(partition.clone(), FailedLog { is_damaged: true, ..failed });
         drop(logs);
         entry.log.mark_deleted();
     }
@@ -109,13 +106,9 @@ impl LogManager {
         if dir.log_dir().is_hung() {
             return Err(ChangeError::DiskUnavailable);
         }
-        run_blocking(Latency::Long, || Hole::find(dir.fs(), &dir.reopen_params(request))).map_err(
-            |source| ChangeError::Io {
-                action: "repair",
-                log: request.partition.to_string(),
-                source,
-            },
-        )
+        let found =
+            run_blocking(Latency::Long, || Hole::find(dir.fs(), &dir.reopen_params(request)));
+        found.map_err(|source| repair_failed(&request.partition, source))
     }
 
     /// Fills `hole` with the `records` that another replica has from [`Hole::offset`] on, and returns whether they were
@@ -130,23 +123,17 @@ impl LogManager {
         records: Bytes,
     ) -> Result<bool, ChangeError> {
         let Some(dir) = self.dir_of_damaged(&request.partition) else { return Ok(false) };
-        let log = request.partition.to_string();
         let manager = Arc::clone(self);
         let job = move || {
             let dir = manager.dir_of_damaged(&request.partition).filter(|_| !manager.is_closed());
             let Some(dir) = dir else { return Ok(false) };
             let patched = hole.patch(dir.fs(), &dir.reopen_params(&request), &records);
-            patched.inspect_err(|it| dir.log_dir().handle_write_error(it, "repair of a log"))
+            patched.map_err(|error| {
+                dir.log_dir().handle_write_error(&error, "repair of a log");
+                repair_failed(&request.partition, error)
+            })
         };
-        dir.log_dir()
-            .io()
-            .run_job(job)
-            .ok_or(ChangeError::DiskUnavailable)?
-            .map_err(|source| ChangeError::Io { action: "repair", log, source })
-    }
-
-    fn dir_of_damaged(&self, partition: &TopicPartition) -> Option<&ManagedDir> {
-        self.dirs.get(self.damaged_log(partition)?.1)
+        dir.log_dir().io().run_job(job).ok_or(ChangeError::DiskUnavailable)?
     }
 
     /// Tries to open a damaged log, and returns whether [`LogManager::get_or_create`] can now succeed. A missing
@@ -168,9 +155,9 @@ impl LogManager {
 
     fn reopen_now(&self, request: &Reopening) -> Result<bool, OpenLogError> {
         let Reopening { partition, topic_id, allowed_loss, .. } = request;
-        let damaged = self.damaged_log(partition).filter(|_| !self.is_closed());
-        let Some((FailedLog { path, .. }, index)) = damaged else { return Ok(false) };
-        let Some(dir) = self.dirs.get(index) else { return Ok(false) };
+        let dir = self.dir_of_damaged(partition).filter(|_| !self.is_closed());
+        let Some(dir) = dir else { return Ok(false) };
+        let path = dir.path_of(partition);
         let failed = |source| OpenLogError::Io { path: path.clone(), source };
         if !dir.fs().exists(&path).map_err(failed)? {
             let may_recreate = *allowed_loss == AllowedLoss::Tail;
@@ -192,7 +179,11 @@ impl LogManager {
             }
             AllowedLoss::UncopiedEnd | AllowedLoss::Nothing => return Ok(false),
         };
-        let log = opened.inspect_err(|error| dir.handle_open_error(error))?;
+        // A failed fsync must not be retried.
+        if let Some(error) = opened.as_ref().err().and_then(io_error) {
+            dir.log_dir().handle_write_error(error, "recovery of a damaged log");
+        }
+        let log = opened?;
         log.set_topic_id(*topic_id);
         if let Some(offset) = open.first_dirty_offset {
             log.set_first_dirty_offset(offset.min(log.log_end_offset()));
@@ -205,11 +196,10 @@ impl LogManager {
             return Ok(false);
         }
         log.set_changed(false);
-        let entry = LogEntry { log, topic_id: Some(*topic_id), dir: index, is_claimed: false };
-        logs.insert(partition.clone(), entry);
+        logs.insert(LogEntry { log, topic_id: Some(*topic_id), dir: dir.index, is_claimed: false });
         drop(logs);
         // With the old offsets, the next startup would report the truncation as new damage.
-        if let Err(error) = self.purge_earlier_log(partition, *topic_id, index) {
+        if let Err(error) = self.purge_earlier_log(partition, *topic_id, dir.index) {
             tracing::warn!(%partition, %error, "Cannot remove the old offsets of a damaged log");
         }
         Ok(true)
@@ -224,9 +214,7 @@ impl LogManager {
         is_known_topic: impl Fn(Uuid) -> bool + Clone + Send + 'static,
     ) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            let is_needed =
-                |it: &FailedLog| it.is_damaged && it.path.starts_with(dir.log_dir().path());
-            if self.logs.read().failed.values().any(is_needed) {
+            if self.logs.read().failed.values().any(|it| it.is_damaged && it.dir == dir.index) {
                 continue;
             }
             let context = Arc::clone(&dir.context);
@@ -247,7 +235,7 @@ impl LogManager {
                 damaged::expire(fs, path, &select, now, retention_ms)
             });
             if let Some(Err(error)) = expired {
-                tracing::warn!(dir = %dir.log_dir().path().display(), %error, "Cannot delete data that was set aside");
+                tracing::warn!(dir = %dir.path().display(), %error, "Cannot delete data that was set aside");
             }
         }
     }
@@ -258,15 +246,10 @@ impl ManagedDir {
         let Reopening { partition, topic_id, config, now_ms, .. } = request;
         self.recovery_params(partition, Some(*topic_id), config, *now_ms)
     }
+}
 
-    /// A failed fsync must not be retried.
-    fn handle_open_error(&self, error: &OpenLogError) {
-        if let OpenLogError::Io { source, .. }
-        | OpenLogError::Segment(crate::SegmentError::Io { source, .. }) = error
-        {
-            self.log_dir().handle_write_error(source, "recovery of a damaged log");
-        }
-    }
+fn repair_failed(partition: &TopicPartition, source: io::Error) -> ChangeError {
+    ChangeError::Io { action: "repair", log: partition.to_string(), source }
 }
 
 /// Sets a corrupt journal aside. If `was_needed` is set, any log of the directory may lack records that only

@@ -15,6 +15,8 @@ pub struct FailedLog {
     pub topic_id: Option<Uuid>,
     /// Its files are corrupt or missing, so another replica can repair it.
     pub is_damaged: bool,
+    /// The index of its log directory.
+    pub(super) dir: usize,
 }
 
 /// Progress that is reported after each log is opened, possibly from several threads.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
 
 use super::parallel::for_each;
 use super::{LogManager, ManagedDir};
@@ -39,13 +38,9 @@ impl LogManager {
         // A concurrent config change may have restarted the cleaner.
         self.stop_cleaner();
         let workers = self.config.recovery_threads_per_data_dir;
-        let closed: Vec<bool> = thread::scope(|scope| {
-            let close = |(index, dir)| {
-                let logs = self.logs.read().logs_in(index).cloned().collect();
-                scope.spawn(move || close_logs(dir, logs, workers))
-            };
-            let threads: Vec<_> = self.dirs.iter().enumerate().map(close).collect();
-            threads.into_iter().map(|thread| thread.join().unwrap_or(false)).collect()
+        let closed = for_each(self.dirs.iter().collect(), self.dirs.len(), |dir| {
+            let logs = self.logs.read().logs_in(dir.index).cloned().collect();
+            close_logs(dir, logs, workers).then_some(dir.index)
         });
         // Stop the fsync threads, which have no work left. The map lock is not held, because their callbacks may need
         // it.
@@ -54,11 +49,11 @@ impl LogManager {
             drop(threads);
         }
         let mut all_clean = true;
-        for (index, (dir, closed)) in self.dirs.iter().zip(closed).enumerate() {
-            let clean = closed && self.mark_clean(index, dir, broker_epoch);
+        for dir in &self.dirs {
+            let clean = closed.contains(&Some(dir.index)) && self.mark_clean(dir, broker_epoch);
             if !clean {
                 tracing::warn!(
-                    dir = %dir.log_dir().path().display(),
+                    dir = %dir.path().display(),
                     "Log directory was not shut down cleanly and will be recovered at the next startup"
                 );
             }
@@ -69,10 +64,10 @@ impl LogManager {
 
     /// Writes the checkpoints and then the clean shutdown marker, and returns whether that succeeded. A directory with
     /// a failed log gets no marker, so that the log is recovered again.
-    fn mark_clean(&self, index: usize, dir: &ManagedDir, broker_epoch: i64) -> bool {
-        let path = dir.log_dir().path();
-        let any_failed = self.logs.read().failed.values().any(|log| log.path.starts_with(path));
-        if any_failed || !self.write_checkpoints(index, dir) || !dir.close_journal() {
+    fn mark_clean(&self, dir: &ManagedDir, broker_epoch: i64) -> bool {
+        let path = dir.path();
+        let any_failed = self.logs.read().failed.values().any(|log| log.dir == dir.index);
+        if any_failed || !self.write_checkpoints(dir) || !dir.close_journal() {
             return false;
         }
         offsets::export_durably(dir.fs(), path)

@@ -34,6 +34,27 @@ use crate::fs::{FaultyFs, MemFs};
 
 const EPOCH: i64 = 17;
 
+impl LogManager {
+    /// Returns whether a checkpoint file is being written.
+    pub(crate) fn is_checkpointing(&self) -> bool {
+        self.log_dirs().any(|dir| dir.checkpoints().try_lock().is_none())
+    }
+
+    /// Checkpoints the high watermarks as the tick does, but leaves the other work for the next tick.
+    pub(crate) fn checkpoint_high_watermarks(&self) {
+        self.take_changed_logs().iter().for_each(|log| log.set_changed(true));
+        self.update_high_watermarks();
+    }
+
+    /// Runs the periodic pass of the writeback threads.
+    fn checkpoint_logs(&self) {
+        for dir in &self.dirs {
+            self.checkpoint_idle_logs(dir, &self.logs_to_checkpoint(dir.index));
+            self.write_progress(dir);
+        }
+    }
+}
+
 /// A simulated disk and the log directories configured on it.
 struct Machine {
     mem: MemFs,

@@ -212,7 +212,7 @@ impl LogManager {
             if let Some(reason) = dir.log_dir().offline_reason()
                 && !dir.offline_reported.swap(true, Ordering::Relaxed)
             {
-                newly_offline.push((dir.log_dir().path().to_owned(), reason));
+                newly_offline.push((dir.path().to_owned(), reason));
             }
         }
         TickReport { all_offline: self.all_offline(), newly_offline }

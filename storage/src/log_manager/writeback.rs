@@ -52,11 +52,11 @@ impl Writeback {
 
     /// Runs a pass if one is due, and returns the time until the next call.
     pub(super) fn run(&mut self, manager: &LogManager, now_ms: i64) -> Duration {
-        let Some(dir) = manager.dirs.get(self.index) else { return TICK_INTERVAL };
+        let dir = &manager.dirs[self.index];
         let appended = dir.log_dir().appended_bytes();
         let is_periodic = self.timer.is_due(now_ms);
         let new_bytes = appended - self.at_pass;
-        let count = manager.logs.read().counts.get(self.index).map_or(0, |count| *count as u64);
+        let count = manager.logs.read().counts[self.index] as u64;
         let pass_bytes = PASS_BYTES + count * PASS_BYTES_PER_LOG;
         let is_due = is_periodic || self.is_behind || new_bytes >= pass_bytes;
         let is_growing =
@@ -66,8 +66,7 @@ impl Writeback {
             let logs = manager.logs_to_checkpoint(self.index);
             self.is_behind = manager.write_back(dir, &logs);
             if is_periodic {
-                // A log that has become idle would never reach its share.
-                manager.checkpoint_some(dir, &logs, SAVE_BYTES_MIN, 0, SHARED_BYTES);
+                manager.checkpoint_idle_logs(dir, &logs);
             } else {
                 // Equally busy logs become due together. The budget spreads them out, and still lets them catch up.
                 let share = (SHARED_BYTES / logs.len().max(1) as u64).max(SAVE_BYTES_MIN);
@@ -76,7 +75,7 @@ impl Writeback {
         }
         if is_periodic || appended - self.at_recovery_points >= RECOVERY_POINT_BYTES {
             self.at_recovery_points = appended;
-            manager.write_progress(self.index, dir);
+            manager.write_progress(dir);
         }
         match (self.is_behind, is_growing) {
             (true, _) => Duration::ZERO,
@@ -87,12 +86,9 @@ impl Writeback {
 }
 
 impl LogManager {
-    /// Checkpoints the logs that would take long to recover, then writes all recovery points. Blocks on disk I/O.
-    pub fn checkpoint_logs(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
-            self.checkpoint_some(dir, &self.logs_to_checkpoint(index), SAVE_BYTES_MIN, 0, u64::MAX);
-            self.write_progress(index, dir);
-        }
+    /// Checkpoints the `logs` that would take long to recover. A log that has become idle would never reach its share.
+    pub(super) fn checkpoint_idle_logs(&self, dir: &ManagedDir, logs: &[Arc<Log>]) {
+        self.checkpoint_some(dir, logs, SAVE_BYTES_MIN, 0, SHARED_BYTES);
     }
 
     fn is_in_service(&self, dir: &ManagedDir) -> bool {
@@ -100,7 +96,7 @@ impl LogManager {
     }
 
     /// Returns the logs that have enough new bytes for a checkpoint, with the most bytes first.
-    fn logs_to_checkpoint(&self, index: usize) -> Vec<Arc<Log>> {
+    pub(super) fn logs_to_checkpoint(&self, index: usize) -> Vec<Arc<Log>> {
         let table = self.logs.read();
         let large = table
             .logs_in(index)
@@ -145,10 +141,10 @@ impl LogManager {
         }
     }
 
-    fn write_progress(&self, index: usize, dir: &ManagedDir) {
+    pub(super) fn write_progress(&self, dir: &ManagedDir) {
         // A follower sets its first dirty offset without the cleaner when it fetches compacted records.
-        if self.is_in_service(dir) && self.write_recovery_points(index, dir) {
-            self.write_cleaner_offsets(index, dir);
+        if self.is_in_service(dir) && self.write_recovery_points(dir) {
+            self.write_cleaner_offsets(dir);
         }
     }
 }

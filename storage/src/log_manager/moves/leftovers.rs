@@ -14,10 +14,9 @@ use super::{LogMove, MoveTable};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::{clean_shutdown, partition_metadata};
-use crate::log_manager::delete::PendingRemoval;
 use crate::log_manager::dir_names::{MoveDirKind, deleted_name, future_name, parse_move_dir};
 use crate::log_manager::lost::LostLog;
-use crate::log_manager::{LogManager, LogTable, ManagedDir};
+use crate::log_manager::{FailedLog, LogManager, LogTable, ManagedDir};
 use crate::random_id::random_uuid;
 
 /// A `-future` or `-moved` directory.
@@ -48,10 +47,9 @@ impl Leftover {
         Self { dir, path, topic_id: None, delay_ms: None, delay: None }
     }
 
-    fn found(dirs: &[ManagedDir], dir: usize, path: PathBuf) -> Self {
-        let read = |dir: &ManagedDir| partition_metadata::read(dir.fs(), &path).ok().flatten();
-        let topic_id = dirs.get(dir).and_then(read);
-        Self { topic_id, ..Self::new(dir, path) }
+    fn found(dir: &ManagedDir, path: PathBuf) -> Self {
+        let topic_id = partition_metadata::read(dir.fs(), &path).ok().flatten();
+        Self { topic_id, ..Self::new(dir.index, path) }
     }
 }
 
@@ -63,16 +61,13 @@ impl MoveTable {
 
 /// Renames the copies of committed moves before the logs are loaded. Returns the other directories of moves.
 ///
-/// `is_clean` has one flag for each of `dirs`. It is cleared for every destination, because a copy has no index files
-/// for its unsealed segments. Without a recovery, their aborted transactions would be lost when they are sealed.
-pub(in crate::log_manager) fn complete_committed_moves(
-    dirs: &[ManagedDir],
-    is_clean: &mut [bool],
-) -> Vec<FoundCopy> {
+/// Every destination then needs a recovery, because a copy has no index files for its unsealed segments. Their aborted
+/// transactions would otherwise be lost when they are sealed.
+pub(in crate::log_manager) fn complete_committed_moves(dirs: &mut [ManagedDir]) -> Vec<FoundCopy> {
     let mut found = Vec::new();
     let mut names = HashSet::new();
-    for (index, dir) in dirs.iter().enumerate().filter(|(_, dir)| dir.is_online()) {
-        let path = dir.log_dir().path();
+    for dir in dirs.iter().filter(|dir| dir.is_online()) {
+        let path = dir.path();
         let entries = dir.fs().list(path).unwrap_or_else(|error| {
             dir.log_dir().take_offline(&format!("cannot list {}: {error}", path.display()));
             Vec::new()
@@ -80,7 +75,7 @@ pub(in crate::log_manager) fn complete_committed_moves(
         for entry in entries.into_iter().filter(|entry| entry.is_dir) {
             if let Some((partition, id, kind)) = parse_move_dir(&entry.name) {
                 let path = path.join(&entry.name);
-                found.push(FoundCopy { partition, id, kind, dir: index, path });
+                found.push(FoundCopy { partition, id, kind, dir: dir.index, path });
             }
             names.insert(entry.name);
         }
@@ -89,16 +84,12 @@ pub(in crate::log_manager) fn complete_committed_moves(
         found.into_iter().partition(|copy| copy.kind == MoveDirKind::Future);
     let sources: HashMap<Uuid, usize> = kept.iter().map(|moved| (moved.id, moved.dir)).collect();
     for future in futures {
-        let source = sources.get(&future.id).and_then(|source| dirs.get(*source));
         let name = future.partition.dir_name();
-        if let Some((source, destination)) = source.zip(dirs.get(future.dir))
-            && let Some(is_clean) = is_clean.get_mut(future.dir)
-            && !names.contains(&name)
-        {
-            *is_clean = false;
-            if let Err(error) =
-                clean_shutdown::remove(destination.fs(), destination.log_dir().path())
-            {
+        if let Some(source) = sources.get(&future.id).filter(|_| !names.contains(&name)) {
+            dirs[future.dir].is_clean = false;
+            let source = &dirs[*source];
+            let destination = &dirs[future.dir];
+            if let Err(error) = clean_shutdown::remove(destination.fs(), destination.path()) {
                 let reason = format!("cannot remove the clean shutdown marker: {error}");
                 destination.log_dir().take_offline(&reason);
             }
@@ -125,7 +116,7 @@ impl LogTable {
     pub(in crate::log_manager) fn orphans(
         &self,
     ) -> impl Iterator<Item = (&TopicPartition, Option<Uuid>, &Path)> {
-        let orphans = self.moves.leftovers.iter().filter(|(name, _)| self.is_orphan(name));
+        let orphans = self.moves.leftovers.iter().filter(|(name, _)| !self.contains(name));
         orphans.filter_map(|(partition, all)| {
             let topic_id = all.iter().find_map(|leftover| leftover.topic_id);
             let is_same = |other: &Leftover| other.topic_id.is_none() || other.topic_id == topic_id;
@@ -135,16 +126,12 @@ impl LogTable {
 
     /// Discards the `-future` and `-moved` directories of a deleted partition that has no log.
     pub(in crate::log_manager) fn discard_orphans(&mut self, partition: &TopicPartition) {
-        if self.is_orphan(partition) {
+        if !self.contains(partition) {
             self.moves.remove(partition);
             if let Some(lost) = self.lost.get_mut(partition) {
-                lost.retain(|lost| lost.checkpointed.is_some());
+                lost.retain(|lost| lost.entry.is_some());
             }
         }
-    }
-
-    fn is_orphan(&self, partition: &TopicPartition) -> bool {
-        !self.by_partition.contains_key(partition) && !self.failed.contains_key(partition)
     }
 
     /// Resumes interrupted moves and records the other directories of moves. Call this after all logs are loaded, and
@@ -164,24 +151,26 @@ impl LogTable {
         for FoundCopy { partition, kind, dir, path, .. } in found {
             match (kind, self.by_partition.get(&partition)) {
                 (MoveDirKind::Moved, _) => {
-                    let lost = LostLog { dir, path: path.clone(), checkpointed: None };
-                    self.add_lost(partition.clone(), lost);
-                    self.moves.keep(&partition, Leftover::found(dirs, dir, path));
+                    let reason = "the log has moved to a log directory that is offline or not configured, and \
+                        this copy lacks later records: restore that log directory and restart the broker";
+                    let failed = dirs[dir].failed_log(&partition, reason.to_owned());
+                    let failed = FailedLog { path: path.clone(), ..failed };
+                    self.add_lost(partition.clone(), LostLog { failed, entry: None });
+                    self.moves.keep(&partition, Leftover::found(&dirs[dir], path));
                 }
                 (MoveDirKind::Future, None) => {
                     tracing::warn!(
                         %partition, path = %path.display(),
                         "Keeping the possibly incomplete copy of a log that is offline or missing"
                     );
-                    self.moves.keep(&partition, Leftover::found(dirs, dir, path));
+                    self.moves.keep(&partition, Leftover::found(&dirs[dir], path));
                 }
                 (MoveDirKind::Future, Some(entry)) => {
                     // The copy restarts with a new ID, so that it cannot match the `-moved` directory of an older move.
                     let resume = || {
-                        let destination = dirs.get(dir)?;
                         let id = random_uuid().ok()?;
-                        let log_move = LogMove::new(entry, entry.topic_id?, id, dir, destination);
-                        destination.rename(&path, |_| future_name(&partition, id)).ok()??;
+                        let log_move = LogMove::new(entry, entry.topic_id?, id, &dirs[dir]);
+                        dirs[dir].rename(&path, |_| future_name(&partition, id)).ok()??;
                         Some(log_move)
                     };
                     // With two copies, the last requested destination is unknown.
@@ -205,8 +194,8 @@ impl LogManager {
         }
         let mut logs = self.logs.write();
         let Some(entry) = logs.by_partition.get(partition) else { return };
-        let dir = self.dirs.get(entry.dir);
-        if dir.is_some_and(|dir| dir.is_online() && dir.directory_id == Some(directory_id)) {
+        let dir = &self.dirs[entry.dir];
+        if dir.is_online() && dir.directory_id == Some(directory_id) {
             let delay_ms = entry.log.config().file_delete_delay_ms;
             for leftover in logs.moves.leftovers.get_mut(partition).into_iter().flatten() {
                 leftover.delay_ms.get_or_insert(delay_ms);
@@ -222,7 +211,7 @@ impl LogManager {
                 let Some(delay_ms) = leftover.delay_ms else { return false };
                 let Some(now_ms) = now_ms else { return true };
                 leftover.delay.get_or_insert(Delay::new(now_ms, delay_ms)).has_elapsed(now_ms)
-                    || self.dirs.get(leftover.dir).is_some_and(|dir| dir.log_dir().is_full())
+                    || self.dirs[leftover.dir].log_dir().is_full()
             };
             let mut logs = self.logs.write();
             let MoveTable { leftovers, discarded, .. } = &mut logs.moves;
@@ -242,15 +231,13 @@ impl LogManager {
         }
         let discarded = mem::take(&mut self.logs.write().moves.discarded);
         for (partition, index, path) in discarded {
-            let Some(dir) = self.dirs.get(index) else { continue };
+            let dir = &self.dirs[index];
             if dir.log_dir().is_hung() {
                 self.logs.write().moves.discarded.push((partition, index, path));
                 continue;
             }
             match dir.rename(&path, |id| deleted_name(&partition, id)) {
-                Ok(Some(path)) => {
-                    dir.removals.lock().push(PendingRemoval { path, delay: Delay::new(0, 0) });
-                }
+                Ok(Some(path)) => dir.schedule_removal(path, 0, 0),
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%partition, %error, "Cannot delete a copy of a log"),
             }

@@ -64,16 +64,16 @@ impl LogManager {
         if !is_movable(partition) {
             return Err(MoveLogError::NameTooLong);
         }
-        let found = self.dirs.iter().enumerate().find(|(_, d)| d.log_dir().has_path(destination));
-        let (index, dir) = found.ok_or_else(|| MoveLogError::UnknownDir(destination.to_owned()))?;
+        let found = self.dirs.iter().find(|dir| dir.log_dir().has_path(destination));
+        let dir = found.ok_or_else(|| MoveLogError::UnknownDir(destination.to_owned()))?;
         if !dir.is_online() {
             return Err(MoveLogError::DirUnavailable(destination.to_owned()));
         }
         let mut created = None;
         let result = loop {
-            match self.register_move(partition, index, dir, &mut created) {
+            match self.register_move(partition, dir, &mut created) {
                 Ok(Request::Done) => break Ok(()),
-                Ok(Request::NeedsCopy(entry)) => match self.create_move(&entry, index, dir) {
+                Ok(Request::NeedsCopy(entry)) => match self.create_move(&entry, dir) {
                     Ok(log_move) => created = Some(log_move),
                     Err(error) => break Err(error),
                 },
@@ -94,7 +94,6 @@ impl LogManager {
     fn register_move(
         &self,
         partition: &TopicPartition,
-        index: usize,
         dir: &ManagedDir,
         created: &mut Option<LogMove>,
     ) -> Result<Request, MoveLogError> {
@@ -102,25 +101,25 @@ impl LogManager {
         let entry = logs.by_partition.get(partition).cloned();
         let current = logs.moves.by_partition.get(partition).cloned();
         if let Some((entry, current)) = entry.as_ref().zip(current.as_ref()) {
-            if current.destination == index {
+            if current.destination == dir.index {
                 return Ok(Request::Done);
             }
             if current.is_committing() {
                 return Ok(Request::Wait(entry.clone()));
             }
         }
-        if entry.as_ref().is_some_and(|entry| entry.dir == index) {
+        if entry.as_ref().is_some_and(|entry| entry.dir == dir.index) {
             logs.moves.cancel(partition);
             return Ok(Request::Done);
         }
         if dir.log_dir().is_cordoned() {
-            return Err(MoveLogError::Cordoned(dir.log_dir().path().to_owned()));
+            return Err(MoveLogError::Cordoned(dir.path().to_owned()));
         }
         if self.is_closed() || logs.failed.contains_key(partition) {
             return Err(MoveLogError::LogUnavailable);
         }
         let Some(entry) = entry else {
-            logs.moves.prefer(partition, index);
+            logs.moves.prefer(partition, dir.index);
             return Err(MoveLogError::NotHosted);
         };
         match created.take() {
@@ -136,22 +135,17 @@ impl LogManager {
     }
 
     /// Checks the destination and creates the future directory, from which a restart resumes the move.
-    fn create_move(
-        &self,
-        entry: &LogEntry,
-        index: usize,
-        dir: &ManagedDir,
-    ) -> Result<LogMove, MoveLogError> {
+    fn create_move(&self, entry: &LogEntry, dir: &ManagedDir) -> Result<LogMove, MoveLogError> {
         let topic_id = entry.topic_id.filter(|_| entry.log.failure().is_none());
         let topic_id = topic_id.ok_or(MoveLogError::LogUnavailable)?;
-        let path = dir.log_dir().path();
+        let path = dir.path();
         if dir.log_dir().is_hung() {
             return Err(MoveLogError::DirUnavailable(path.to_owned()));
         }
-        let incoming = self.logs.read().moves.incoming_bytes(index);
+        let incoming = self.logs.read().moves.incoming_bytes(dir.index);
         dir.check_space_for(entry.log.size().saturating_add(incoming))?;
         let failed = |source| MoveLogError::Io { path: path.to_owned(), source };
-        let log_move = LogMove::new(entry, topic_id, random_uuid().map_err(failed)?, index, dir);
+        let log_move = LogMove::new(entry, topic_id, random_uuid().map_err(failed)?, dir);
         dir.fs().create_dir_all(&log_move.future_path).map_err(failed)?;
         Ok(log_move)
     }
@@ -167,21 +161,15 @@ enum Request {
 }
 
 impl LogMove {
-    pub(super) fn new(
-        entry: &LogEntry,
-        topic_id: Uuid,
-        id: Uuid,
-        destination: usize,
-        dir: &ManagedDir,
-    ) -> Self {
+    pub(super) fn new(entry: &LogEntry, topic_id: Uuid, id: Uuid, dir: &ManagedDir) -> Self {
         Self {
             log: Arc::clone(&entry.log),
             topic_id,
             id,
             sequence: 0,
             source: entry.dir,
-            destination,
-            future_path: dir.log_dir().path().join(future_name(entry.log.topic_partition(), id)),
+            destination: dir.index,
+            future_path: dir.path().join(future_name(entry.log.topic_partition(), id)),
             requested_bytes: entry.log.size(),
             copied_bytes: AtomicU64::new(0),
             end_offset: AtomicI64::new(entry.log.stored_start_offset().0),
@@ -227,7 +215,7 @@ impl MoveTable {
 impl ManagedDir {
     /// Fails if writing `bytes` would leave this directory low on space.
     pub(super) fn check_space_for(&self, bytes: u64) -> Result<(), MoveLogError> {
-        let path = self.log_dir().path();
+        let path = self.path();
         let failed = |source| MoveLogError::Io { path: path.to_owned(), source };
         let space = self.fs().space(path).map_err(failed)?;
         let usable = if self.log_dir().is_full() { 0 } else { space.usable };

@@ -59,7 +59,7 @@ enum MoveFailure {
 }
 
 fn unavailable(dir: &ManagedDir) -> MoveFailure {
-    MoveLogError::DirUnavailable(dir.log_dir().path().to_owned()).into()
+    MoveLogError::DirUnavailable(dir.path().to_owned()).into()
 }
 
 impl MoveTask {
@@ -90,11 +90,11 @@ impl LogManager {
 
     fn try_step(&self, task: &mut MoveTask, max_bytes: u64) -> Result<MoveStep, MoveFailure> {
         let log_move = Arc::clone(&task.log_move);
-        let dirs = self.dirs.get(log_move.source).zip(self.dirs.get(log_move.destination));
-        let is_current = self.logs.read().moves.is_current(&log_move);
-        let Some((source, destination)) = dirs.filter(|_| is_current) else {
+        if !self.logs.read().moves.is_current(&log_move) {
             return Ok(MoveStep::Ended);
-        };
+        }
+        let source = &self.dirs[log_move.source];
+        let destination = &self.dirs[log_move.destination];
         if let Some(offline) = [source, destination].into_iter().find(|dir| !dir.is_online()) {
             return Err(unavailable(offline));
         }
@@ -157,7 +157,7 @@ impl LogManager {
                 offsets
             });
             if !is_written {
-                return Err(MoveFailure::Checkpoint(destination.log_dir().path().to_owned()));
+                return Err(MoveFailure::Checkpoint(destination.path().to_owned()));
             }
         }
         let key = PartitionKey { topic_id: log_move.topic_id, partition: partition.partition };
@@ -176,7 +176,7 @@ impl LogManager {
     ) -> Result<bool, MoveFailure> {
         let log = &log_move.log;
         let partition = log_move.partition();
-        let path = destination.log_dir().path().join(partition.dir_name());
+        let path = destination.path_of(partition);
         let exists = destination.fs().exists(&path);
         if exists.map_err(|source| MoveLogError::Io { path: path.clone(), source })? {
             return Err(MoveFailure::Exists(path));

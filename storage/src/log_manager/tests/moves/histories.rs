@@ -40,7 +40,7 @@ struct History {
 
 impl History {
     fn current_dir(&self) -> usize {
-        self.manager.dir_of(&self.log).unwrap().0
+        self.manager.dir_of(&self.log).unwrap().index
     }
 
     fn step(&mut self) {
