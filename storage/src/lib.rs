@@ -93,10 +93,9 @@ pub use inspect::scrub::{ScrubConfig, Scrubber};
 pub use isolate::catch_panic;
 pub use journal::JournalError;
 pub use log::{CloseError, DeleteRecordsError, Log, LogJob};
-pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{
-    AllowedLoss, CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement,
-    RecoveryReport, Reopening, TickReport, Truncation,
+    AllowedLoss, CleanerClock, CreateLogError, LogManager, LogManagerConfig, MoveLogError,
+    Placement, RecoveryReport, Reopening, TickReport, Truncation,
 };
 pub use log_segments::transactions::CommittedRead;
 pub use log_segments::{LogSlices, ReadError};

@@ -25,13 +25,12 @@
 //! | `tick.rs`, `timer.rs` | periodic work, its thread and its timers |
 //! | `checkpoint.rs` | checkpoint files |
 //! | `writeback.rs` | writing back dirty pages, and scheduling the checkpoints of logs |
-//! | `cleaning.rs`, `cleaner_threads.rs` | compaction scheduling and the cleaner threads |
+//! | `cleaning.rs` | compaction scheduling and the cleaner threads |
 //! | `describe.rs` | DescribeLogDirs and disk space |
 //! | `shutdown.rs` | clean shutdown |
 //! | `parallel.rs` | running a list of work on several threads |
 
 mod checkpoint;
-pub(crate) mod cleaner_threads;
 mod cleaning;
 mod create;
 mod delete;
@@ -76,6 +75,7 @@ use crate::segment::open_files::OpenFiles;
 use crate::threads::ThreadGroup;
 use cleaning::Cleaners;
 
+pub use cleaning::CleanerClock;
 pub use create::{CreateLogError, Placement};
 use delete::PendingRemoval;
 pub use delete::{DeleteLogError, StrayLog};

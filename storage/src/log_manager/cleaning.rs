@@ -4,7 +4,6 @@
 //! fails to compact is skipped until the next startup. If the disk was full, the log is retried later.
 
 use std::collections::{HashMap, HashSet};
-use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{io, mem};
@@ -22,12 +21,23 @@ use crate::clock_reading::ClockReading;
 use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::log::Log;
-use crate::log_manager::cleaner_threads::{self, CleanerClock};
 use crate::threads::{StopSignal, ThreadGroup};
 use crate::{RateLimiter, TopicPartition, repair};
 
 /// Delay before compaction of a log is retried after the disk was full.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
+
+/// The time source of the log cleaner, and of the throttle for moves between log directories.
+pub trait CleanerClock: Send + Sync + 'static {
+    /// Returns milliseconds since the Unix epoch.
+    fn wall_ms(&self) -> i64;
+    /// Returns monotonic milliseconds since an arbitrary instant.
+    fn monotonic_ms(&self) -> i64;
+    /// Returns the times that decide whether data has expired. The default is for a clock that is always exact.
+    fn read(&self) -> ClockReading {
+        self.wall_ms().into()
+    }
+}
 
 /// State shared by the cleaner threads.
 #[derive(Debug)]
@@ -35,17 +45,18 @@ pub(super) struct Cleaners {
     config: Mutex<CleanerConfig>,
     throttle: Mutex<RateLimiter>,
     state: Mutex<CleanerState>,
-    last: Mutex<HashMap<usize, LastCleaning>>,
-    threads: Mutex<Option<ThreadGroup>>,
+    threads: Mutex<ThreadGroup>,
     reconfiguring: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct CleanerState {
     in_progress: HashSet<TopicPartition>,
-    /// Uncleanable logs and their log directories. The weak reference distinguishes a later log with the same name.
-    uncleanable: HashMap<TopicPartition, (Weak<Log>, PathBuf)>,
+    /// The weak reference distinguishes a later log with the same name.
+    uncleanable: HashMap<TopicPartition, Weak<Log>>,
     postponed_until_ms: HashMap<TopicPartition, i64>,
+    /// The last cleaning of each thread.
+    last: HashMap<usize, LastCleaning>,
     dirtiest_ratio: f64,
     last_run_ms: Option<i64>,
 }
@@ -64,7 +75,6 @@ impl Cleaners {
             throttle: Mutex::new(RateLimiter::new(config.io_rate(), Duration::ZERO)),
             config: Mutex::new(config),
             state: Mutex::default(),
-            last: Mutex::default(),
             threads: Mutex::default(),
             reconfiguring: Mutex::default(),
         }
@@ -72,24 +82,12 @@ impl Cleaners {
 }
 
 impl LogManager {
-    /// Starts the cleaner threads. No log is compacted before this call.
+    /// Starts the cleaner threads, or restarts them with a new config, as Kafka does. No log is compacted before this
+    /// call. `config` is called under a lock, so the last of several concurrent callers applies the latest value.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
     pub fn start_cleaner(
-        self: &Arc<Self>,
-        config: CleanerConfig,
-        clock: Arc<dyn CleanerClock>,
-    ) -> io::Result<()> {
-        self.reconfigure_cleaner(&|| config.clone(), clock)
-    }
-
-    /// Restarts the cleaner threads with a new config, as Kafka does. `config` is called under a lock, so the last of
-    /// several concurrent callers applies the latest value.
-    ///
-    /// # Errors
-    /// Fails if a thread cannot be spawned.
-    pub fn reconfigure_cleaner(
         self: &Arc<Self>,
         config: &dyn Fn() -> CleanerConfig,
         clock: Arc<dyn CleanerClock>,
@@ -110,8 +108,22 @@ impl LogManager {
             );
         }
         *self.cleaners.throttle.lock() = RateLimiter::new(config.io_rate(), Duration::ZERO);
+        let backoff = Duration::from_millis(config.backoff_ms);
         *self.cleaners.config.lock() = config;
-        *self.cleaners.threads.lock() = Some(cleaner_threads::start(self, count, &clock)?);
+        let mut threads = ThreadGroup::default();
+        for number in 0..count {
+            let manager = Arc::downgrade(self);
+            let clock = Arc::clone(&clock);
+            threads.spawn(&format!("kafka-log-cleaner-thread-{number}"), move |stop| {
+                let mut delay = Duration::ZERO;
+                while stop.wait(delay) {
+                    let Some(manager) = manager.upgrade() else { return };
+                    let has_cleaned = manager.clean_dirtiest(number, &stop, &*clock);
+                    delay = if has_cleaned { Duration::ZERO } else { backoff };
+                }
+            })?;
+        }
+        *self.cleaners.threads.lock() = threads;
         Ok(())
     }
 
@@ -119,7 +131,7 @@ impl LogManager {
         let threads = mem::take(&mut *self.cleaners.threads.lock());
         // Join the threads outside the lock.
         drop(threads);
-        self.cleaners.last.lock().clear();
+        self.cleaners.state.lock().last.clear();
     }
 
     pub(crate) fn cleaner_config(&self) -> CleanerConfig {
@@ -150,22 +162,16 @@ impl LogManager {
         clock: &dyn CleanerClock,
     ) -> bool {
         let now = clock.read();
-        let now_ms = now.wall_ms;
-        let Some(selected) = self.select_log(now) else { return false };
-        let log = &selected.log;
-        let cleaned = self.catch_panic(log, || {
-            let started_ms = clock.monotonic_ms();
-            let stats = self.clean(&selected, now, stop, clock);
-            let stats =
-                stats.inspect_err(|error| self.handle_clean_error(log, error, now_ms)).ok()?;
-            let elapsed_ms = clock.monotonic_ms().saturating_sub(started_ms);
-            self.update_first_dirty_offset(log, stats.end_offset);
-            log_stats(log, &stats, elapsed_ms);
-            Some(LastCleaning { stats, took_ms: elapsed_ms, delay_ms: selected.delay_ms })
-        });
-        self.cleaners.state.lock().in_progress.remove(log.topic_partition());
+        let (selected, reset) = self.scan_logs(now);
+        for (log, first_dirty_offset) in reset {
+            self.catch_panic(&log, || self.update_first_dirty_offset(&log, first_dirty_offset));
+        }
+        let Some(selected) = selected else { return false };
+        let cleaned = self.catch_panic(&selected.log, || self.clean(&selected, now, stop, clock));
+        let mut state = self.cleaners.state.lock();
+        state.in_progress.remove(selected.log.topic_partition());
         let Some(last) = cleaned.flatten() else { return false };
-        self.cleaners.last.lock().insert(thread, last);
+        state.last.insert(thread, last);
         true
     }
 
@@ -186,25 +192,9 @@ impl LogManager {
         let log = self.get(partition)?;
         let now = clock.read();
         let range = cleanable(&log_summary::cleaner_summary(&log, now.wall_ms).ok()?, now);
-        let selected = LogToClean { log, range, delay_ms: 0 };
-        if range.cleanable_bytes == 0 {
-            return None;
-        }
-        let done = self.clean(&selected, now, &StopSignal::default(), clock);
-        if let Err(error) = &done {
-            self.handle_clean_error(&selected.log, error, now.wall_ms);
-        }
-        let stats = done.ok()?;
-        self.update_first_dirty_offset(&selected.log, stats.end_offset);
-        Some(stats)
-    }
-
-    fn select_log(&self, now: ClockReading) -> Option<LogToClean> {
-        let (selected, reset) = self.scan_logs(now);
-        for (log, first_dirty_offset) in reset {
-            self.catch_panic(&log, || self.update_first_dirty_offset(&log, first_dirty_offset));
-        }
-        selected
+        let selected =
+            (range.cleanable_bytes > 0).then_some(LogToClean { log, range, delay_ms: 0 })?;
+        Some(self.clean(&selected, now, &StopSignal::default(), clock)?.stats)
     }
 
     /// Returns the next log to compact, and the logs whose first dirty offset must be reset.
@@ -254,13 +244,16 @@ impl LogManager {
         (selected, reset)
     }
 
+    /// Compacts a log and checkpoints its progress. Returns `None` after an error, which it has handled.
     fn clean(
         &self,
         selected: &LogToClean,
         now: ClockReading,
         stop: &StopSignal,
         clock: &dyn CleanerClock,
-    ) -> Result<CleanedStats, CleanError> {
+    ) -> Option<LastCleaning> {
+        let log = &selected.log;
+        let started_ms = clock.monotonic_ms();
         let throttle = |bytes: u64| {
             let now_ms = clock.monotonic_ms();
             let mut limiter = self.cleaners.throttle.lock();
@@ -269,24 +262,26 @@ impl LogManager {
             drop(limiter);
             if delay.as_millis() == 0 { !stop.is_set() } else { stop.wait(delay) }
         };
+        // Recovery at the next startup must not begin before `offset`.
         let before_replacing = |offset: Offset| {
-            ensure_durable(&selected.log) && self.checkpoint_recovery_point(&selected.log, offset)
+            ensure_durable(log)
+                && self.dir_of(log).is_some_and(|dir| self.write_recovery_points(dir))
+                && log.recovery_point() >= offset
         };
         let cleaning = CompactionRun {
-            log: &selected.log,
+            log,
             range: selected.range,
             limits: &thread_limits(&self.cleaner_config()),
             now,
             throttle: &throttle,
             before_replacing: &before_replacing,
         };
-        cleaning.run()
-    }
-
-    /// Ensures that recovery at the next startup does not begin before `offset`.
-    fn checkpoint_recovery_point(&self, log: &Log, offset: Offset) -> bool {
-        let written = self.dir_of(log).is_some_and(|dir| self.write_recovery_points(dir));
-        written && log.recovery_point() >= offset
+        let stats =
+            cleaning.run().inspect_err(|it| self.handle_clean_error(log, it, now.wall_ms)).ok()?;
+        let took_ms = clock.monotonic_ms().saturating_sub(started_ms);
+        self.update_first_dirty_offset(log, stats.end_offset);
+        log_stats(log, &stats, took_ms);
+        Some(LastCleaning { stats, took_ms, delay_ms: selected.delay_ms })
     }
 
     fn handle_clean_error(&self, log: &Arc<Log>, error: &CleanError, now_ms: i64) {
@@ -294,25 +289,17 @@ impl LogManager {
         match error {
             CleanError::Aborted | CleanError::Offline => {
                 tracing::debug!(%partition, %error, "Log cleaning was aborted");
+                return;
             }
-            CleanError::NoFilter => self.mark_uncleanable(log, &error.to_string()),
-            CleanError::NoSpace { .. } => self.postpone(log, error, now_ms),
-            CleanError::Io(source) if is_out_of_space(source) => self.postpone(log, error, now_ms),
-            CleanError::Io(source) => {
+            CleanError::Io(source) if !is_out_of_space(source) => {
                 log.dir().handle_write_error(source, &format!("cleaning of {partition}"));
-                self.postpone(log, error, now_ms);
             }
-            CleanError::Segment(_) if repair::is_under_repair(log) => {
-                self.postpone(log, error, now_ms)
-            }
-            CleanError::Segment(_) | CleanError::Invariant(_) => {
-                self.mark_uncleanable(log, &error.to_string())
+            CleanError::Io(_) | CleanError::NoSpace { .. } => {}
+            CleanError::Segment(_) if repair::is_under_repair(log) => {}
+            CleanError::NoFilter | CleanError::Segment(_) | CleanError::Invariant(_) => {
+                return self.mark_uncleanable(log, &error.to_string());
             }
         }
-    }
-
-    fn postpone(&self, log: &Log, error: &CleanError, now_ms: i64) {
-        let partition = log.topic_partition();
         tracing::warn!(%partition, %error, "Postponed log cleaning");
         let until_ms = now_ms.saturating_add(NO_SPACE_BACKOFF_MS);
         self.cleaners.state.lock().postponed_until_ms.insert(partition.clone(), until_ms);
@@ -324,26 +311,21 @@ impl LogManager {
 
     /// Returns the cleaner metrics for `/metrics`.
     pub fn cleaner_status(&self, now_ms: i64) -> CleanerStatus {
-        let mut status = CleanerStatus::default();
-        let last: Vec<LastCleaning> = self.cleaners.last.lock().values().copied().collect();
-        status.update(&last);
-        status.dead_threads =
-            self.cleaners.threads.lock().as_ref().map_or(0, ThreadGroup::dead_count);
+        let dead_threads = self.cleaners.threads.lock().dead_count();
+        let mut status = CleanerStatus { dead_threads, ..CleanerStatus::default() };
         let mut state = self.cleaners.state.lock();
+        status.update(&Vec::from_iter(state.last.values().copied()));
         state.remove_expired(now_ms);
         status.max_dirty_percent = (state.dirtiest_ratio * 100.0) as i64;
         let since = state.last_run_ms.map_or(0, |last| now_ms.saturating_sub(last));
         status.time_since_last_run_ms = since;
         for dir in &self.dirs {
             let path = dir.path();
-            let in_dir = state.uncleanable.values().filter(|(_, dir)| dir == path);
-            let logs: Vec<Arc<Log>> = in_dir.filter_map(|(log, _)| log.upgrade()).collect();
-            let bytes = logs.iter().filter_map(|log| {
-                Some(
-                    cleanable(&log_summary::cleaner_summary(log, now_ms).ok()?, now_ms)
-                        .cleanable_bytes,
-                )
-            });
+            let logs = state.uncleanable.values().filter_map(Weak::upgrade);
+            let logs: Vec<_> = logs.filter(|log| log.dir().path() == path).collect();
+            let summaries =
+                logs.iter().filter_map(|log| log_summary::cleaner_summary(log, now_ms).ok());
+            let bytes = summaries.map(|summary| cleanable(&summary, now_ms).cleanable_bytes);
             status.uncleanable.push((path.to_owned(), logs.len(), bytes.sum()));
         }
         status
@@ -365,12 +347,11 @@ impl CleanerState {
             "Unexpected error while cleaning log. Marking its partition as uncleanable: it is not \
              compacted until the broker restarts"
         );
-        let dir = log.dir().path().to_owned();
-        self.uncleanable.insert(partition.clone(), (Arc::downgrade(log), dir));
+        self.uncleanable.insert(partition.clone(), Arc::downgrade(log));
     }
 
     fn remove_expired(&mut self, now_ms: i64) {
-        self.uncleanable.retain(|_, (log, _)| log.upgrade().is_some_and(|l| !l.is_closed()));
+        self.uncleanable.retain(|_, log| log.upgrade().is_some_and(|l| !l.is_closed()));
         // A clock that was set back must not prolong the backoff.
         let backoff = 1..=2 * NO_SPACE_BACKOFF_MS;
         self.postponed_until_ms

@@ -81,7 +81,7 @@ impl Machine {
         let (manager, report) = opened.map_err(|error| error.to_string())?;
         let process = Process { manager, power };
         if self.is_compacted() {
-            process.manager.start_cleaner(cleaner_config(), Arc::new(Clock(now_ms))).unwrap();
+            process.manager.start_cleaner(&cleaner_config, Arc::new(Clock(now_ms))).unwrap();
         }
         Ok((process, report))
     }

@@ -15,8 +15,7 @@ use protocol_codec::Uuid;
 use super::LogMove;
 use super::task::{MoveStep, MoveTask};
 use crate::log_copy::CHUNK_BYTES;
-use crate::log_manager::cleaner_threads::CleanerClock;
-use crate::log_manager::{LogManager, ManagedDir};
+use crate::log_manager::{CleanerClock, LogManager, ManagedDir};
 use crate::threads::StopSignal;
 use crate::{RateLimiter, TopicPartition};
 

@@ -21,7 +21,7 @@ impl CleanerClock for Clock {
 /// Applies `config` and returns a channel with one message per search.
 fn configure(manager: &Arc<LogManager>, config: &CleanerConfig) -> mpsc::Receiver<()> {
     let (sender, searches) = mpsc::channel();
-    manager.reconfigure_cleaner(&|| config.clone(), Arc::new(Clock(sender))).unwrap();
+    manager.start_cleaner(&|| config.clone(), Arc::new(Clock(sender))).unwrap();
     searches
 }
 

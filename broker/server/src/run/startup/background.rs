@@ -255,7 +255,7 @@ pub(super) fn start_cleaner(
     let clock: Arc<dyn CleanerClock> = Arc::new(CleanerTime(broker.clock()));
     let config = Arc::clone(broker.live_config());
     let settings = move || config.load().storage.cleaner.clone();
-    logs.start_cleaner(settings(), Arc::clone(&clock)).map_err(StartError::Thread)?;
+    logs.start_cleaner(&settings, Arc::clone(&clock)).map_err(StartError::Thread)?;
     let logs = Arc::downgrade(logs);
     let settings = Arc::new(settings);
     broker.live_config().subscribe(Box::new(move |old, new| {
@@ -268,7 +268,7 @@ pub(super) fn start_cleaner(
         // Reconfiguring waits for the cleaner threads, which must not block the metadata publisher.
         let spawned = spawn_detached("log-cleaner-settings", move || {
             let Some(logs) = logs.upgrade() else { return };
-            if let Err(error) = logs.reconfigure_cleaner(&*settings, clock) {
+            if let Err(error) = logs.start_cleaner(&*settings, clock) {
                 tracing::error!(%error, "Failed to restart the log cleaner with its new configs");
             }
         });
