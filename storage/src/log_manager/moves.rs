@@ -69,7 +69,8 @@ pub(super) struct LogMove {
     pub(super) copied_bytes: AtomicU64,
     /// The end offset of the copy.
     pub(super) end_offset: AtomicI64,
-    /// The move can no longer be cancelled. It is set under the lock of the map and the log's writer lock.
+    /// The source may have been renamed, so the move can no longer be cancelled and its copy must not be deleted. It is
+    /// set under the lock of the map and the log's writer lock.
     is_committing: AtomicBool,
 }
 

@@ -23,8 +23,6 @@ use crate::log_manager::{DeleteLogError, LogManager, ManagedDir};
 pub(in crate::log_manager) struct MoveTask {
     pub(super) log_move: Arc<LogMove>,
     copy: Option<LogCopy>,
-    /// The source may have been renamed, so the copy must not be deleted.
-    may_be_committed: bool,
     has_ended: bool,
 }
 
@@ -64,7 +62,7 @@ fn unavailable(dir: &ManagedDir) -> MoveFailure {
 
 impl MoveTask {
     pub(super) fn new(log_move: Arc<LogMove>) -> Self {
-        Self { log_move, copy: None, may_be_committed: false, has_ended: false }
+        Self { log_move, copy: None, has_ended: false }
     }
 }
 
@@ -115,9 +113,7 @@ impl LogManager {
         }
         let Some(prepared) = copy.prepare()? else { return Ok(MoveStep::Copied(bytes)) };
         self.prepare_destination(&log_move, destination, &prepared)?;
-        let dirs = (source, destination);
-        let is_moved = self.commit(&log_move, dirs, copy, &prepared, &mut task.may_be_committed)?;
-        Ok(if is_moved { MoveStep::Ended } else { MoveStep::Blocked })
+        self.commit(&log_move, copy, &prepared)
     }
 
     fn begin_copy(&self, log_move: &LogMove) -> Result<LogCopy, CopyError> {
@@ -165,15 +161,15 @@ impl LogManager {
         Ok(destination.invalidate_journal(key, &partition.topic, &is_current)?)
     }
 
-    /// Blocks appends, renames both directories and switches the log. Returns `false` if the step must be repeated.
+    /// Blocks appends, renames both directories and switches the log. Returns `Blocked` if the step must be repeated.
     fn commit(
         &self,
         log_move: &Arc<LogMove>,
-        (source, destination): (&ManagedDir, &ManagedDir),
         copy: &mut LogCopy,
         prepared: &PreparedSwitch,
-        may_be_committed: &mut bool,
-    ) -> Result<bool, MoveFailure> {
+    ) -> Result<MoveStep, MoveFailure> {
+        let source = &self.dirs[log_move.source];
+        let destination = &self.dirs[log_move.destination];
         let log = &log_move.log;
         let partition = log_move.partition();
         let path = destination.path_of(partition);
@@ -181,15 +177,14 @@ impl LogManager {
         if exists.map_err(|source| MoveLogError::Io { path: path.clone(), source })? {
             return Err(MoveFailure::Exists(path));
         }
-        let Some(mut frozen) = copy.freeze(log, prepared)? else { return Ok(false) };
+        let Some(mut frozen) = copy.freeze(log, prepared)? else { return Ok(MoveStep::Blocked) };
         {
             let logs = self.logs.read();
             if !logs.moves.is_current(log_move) || !destination.is_online() {
-                return Ok(false);
+                return Ok(MoveStep::Blocked);
             }
             log_move.is_committing.store(true, Ordering::SeqCst);
         }
-        *may_be_committed = true;
         let renamed = source.rename(log.path(), |_| moved_name(partition, log_move.id));
         if let Ok(Some(_)) = renamed {
             source.sync_entries();
@@ -198,8 +193,7 @@ impl LogManager {
             Ok(Some(moved_path)) if source.is_online() => moved_path,
             failed => {
                 // After an I/O error, only the next startup can determine whether the rename is durable.
-                *may_be_committed = !source.is_online();
-                log_move.is_committing.store(false, Ordering::SeqCst);
+                log_move.is_committing.store(!source.is_online(), Ordering::SeqCst);
                 return Err(failed.map_or_else(MoveFailure::from, |_| unavailable(source)));
             }
         };
@@ -212,8 +206,12 @@ impl LogManager {
         self.record_commit(log_move, moved_path);
         drop(frozen);
         tracing::info!(%partition, path = %path.display(), "Moved a log to another log directory");
-        self.mover.notify(log_move, destination);
-        Ok(true)
+        if let Some(((_, listener), id)) =
+            self.mover.environment.get().zip(destination.directory_id)
+        {
+            listener(partition, log_move.topic_id, id);
+        }
+        Ok(MoveStep::Ended)
     }
 
     fn record_commit(&self, log_move: &Arc<LogMove>, moved_path: PathBuf) {
@@ -239,7 +237,7 @@ impl LogManager {
         if is_current {
             logs.moves.by_partition.remove(partition);
         }
-        if !task.may_be_committed {
+        if !log_move.is_committing() {
             logs.moves.discard_copy(log_move);
         } else if is_current {
             let future = Leftover::new(log_move.destination, log_move.future_path.clone());

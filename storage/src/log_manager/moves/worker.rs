@@ -15,7 +15,7 @@ use protocol_codec::Uuid;
 use super::LogMove;
 use super::task::{MoveStep, MoveTask};
 use crate::log_copy::CHUNK_BYTES;
-use crate::log_manager::{CleanerClock, LogManager, ManagedDir};
+use crate::log_manager::{CleanerClock, LogManager};
 use crate::threads::StopSignal;
 use crate::{RateLimiter, TopicPartition};
 
@@ -41,35 +41,15 @@ pub struct MoveStatus {
 }
 
 /// The state that the threads share.
+#[derive(Default)]
 pub(in crate::log_manager) struct Mover {
     /// No thread starts before this is set.
-    environment: OnceLock<(Arc<dyn CleanerClock>, MoveListener)>,
+    pub(super) environment: OnceLock<(Arc<dyn CleanerClock>, MoveListener)>,
     throttle: Mutex<RateLimiter>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     stop: StopSignal,
     pub(super) copied_bytes: AtomicU64,
     pub(super) failures: AtomicU64,
-}
-
-impl Default for Mover {
-    fn default() -> Self {
-        Self {
-            environment: OnceLock::new(),
-            throttle: Mutex::new(RateLimiter::new(0, BURST)),
-            threads: Mutex::default(),
-            stop: StopSignal::default(),
-            copied_bytes: AtomicU64::new(0),
-            failures: AtomicU64::new(0),
-        }
-    }
-}
-
-impl Mover {
-    pub(super) fn notify(&self, log_move: &LogMove, destination: &ManagedDir) {
-        if let Some(((_, listener), id)) = self.environment.get().zip(destination.directory_id) {
-            listener(log_move.partition(), log_move.topic_id, id);
-        }
-    }
 }
 
 impl fmt::Debug for Mover {
@@ -89,7 +69,7 @@ impl LogManager {
     /// Limits the total rate of all moves. Records that are appended during a move are copied in addition, so a move
     /// completes at any positive rate.
     pub fn set_move_rate(&self, bytes_per_second: u64) {
-        self.mover.throttle.lock().set_rate(bytes_per_second);
+        *self.mover.throttle.lock() = RateLimiter::new(bytes_per_second, BURST);
     }
 
     /// Returns the metrics of the moves between log directories.
