@@ -166,11 +166,11 @@ pub struct LogManager {
     producer_count: Arc<ProducerCount>,
     schedule: Mutex<TickSchedule>,
     producer_id_expiration_ms: AtomicI64,
-    ticker: Mutex<Option<ThreadGroup>>,
+    /// The threads of [`LogManager::start_ticking`].
+    ticker: Mutex<Option<(ThreadGroup, FlushTimerThread)>>,
     cleaners: Cleaners,
     mover: Mover,
     flush_timer: FlushTimer,
-    flush_thread: Mutex<Option<FlushTimerThread>>,
     /// The number of calls of [`LogManager::request_scrub`] that no complete scrub has followed.
     pub(crate) scrub_requests: AtomicUsize,
     closed: AtomicBool,

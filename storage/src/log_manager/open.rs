@@ -114,7 +114,6 @@ impl LogManager {
             cleaners: super::cleaning::Cleaners::new(),
             mover: Mover::default(),
             flush_timer,
-            flush_thread: Mutex::default(),
             scrub_requests: 0.into(),
             closed: AtomicBool::new(false),
             _locks: data_dirs.locks,

@@ -24,10 +24,9 @@ impl LogManager {
     pub fn close(&self, broker_epoch: i64) -> bool {
         self.stop_moves();
         self.stop_cleaner();
-        self.stop_ticking();
+        let ticker = self.ticker.lock().take();
+        drop(ticker);
         self.expire_leftovers(None);
-        let flushing = self.flush_thread.lock().take();
-        drop(flushing);
         {
             // Setting the flag under this lock prevents new logs from being created.
             let _logs = self.logs.write();

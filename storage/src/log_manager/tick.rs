@@ -221,7 +221,7 @@ impl LogManager {
     /// Starts a thread that calls `tick` about once a second until the manager is closed or dropped. One more thread
     /// per log directory writes back and checkpoints its logs, because that can block on the disk for long.
     ///
-    /// `on_report` receives every non-empty report.
+    /// Call this only once. `on_report` receives every non-empty report.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
@@ -233,8 +233,6 @@ impl LogManager {
         let clock = move || -> ClockReading { clock().into() };
         let flush_clock = clock.clone();
         let flushing = self.flush_timer.start(move || flush_clock().wall_ms)?;
-        let previous = self.flush_thread.lock().replace(flushing);
-        drop(previous);
         let mut ticker = ThreadGroup::default();
         for index in 0..self.dirs.len() {
             let clock = clock.clone();
@@ -250,15 +248,8 @@ impl LogManager {
             }
             TICK_INTERVAL
         })?;
-        let previous = self.ticker.lock().replace(ticker);
-        // Stop the threads of a previous call, if any.
-        drop(previous);
+        *self.ticker.lock() = Some((ticker, flushing));
         Ok(())
-    }
-
-    pub(super) fn stop_ticking(&self) {
-        let ticker = mem::take(&mut *self.ticker.lock());
-        drop(ticker);
     }
 }
 
