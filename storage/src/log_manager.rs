@@ -28,7 +28,6 @@
 //! | `cleaning.rs` | compaction scheduling and the cleaner threads |
 //! | `describe.rs` | DescribeLogDirs and disk space |
 //! | `shutdown.rs` | clean shutdown |
-//! | `parallel.rs` | running a list of work on several threads |
 
 mod checkpoint;
 mod cleaning;
@@ -41,7 +40,6 @@ pub(crate) mod lost;
 mod moves;
 mod open;
 mod open_dir;
-mod parallel;
 mod repair;
 mod report;
 mod shutdown;

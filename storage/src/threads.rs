@@ -1,12 +1,14 @@
-//! Background threads, and the signal that stops them.
+//! Background threads, the signal that stops them, and work on several threads.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use std::{io, iter};
 
 use parking_lot::{Condvar, Mutex};
+
+use crate::isolate::catch_panic;
 
 /// Signals threads to stop, and interrupts their waits.
 #[derive(Debug, Default)]
@@ -73,4 +75,26 @@ impl Drop for ThreadGroup {
             }
         }
     }
+}
+
+/// Runs `work` on each item with at most `threads` threads. The results are unordered. An item whose work panics has no
+/// result, which callers can detect by counting.
+pub(crate) fn for_each<T: Send, R: Send>(
+    items: Vec<T>,
+    threads: usize,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    let threads = threads.clamp(1, items.len().max(1));
+    let queue = Mutex::new(items.into_iter());
+    let run = || -> Vec<R> {
+        let items = iter::from_fn(|| queue.lock().next());
+        items.filter_map(|item| catch_panic("a parallel log operation", || work(item))).collect()
+    };
+    if threads == 1 {
+        return run();
+    }
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(run)).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect()
+    })
 }

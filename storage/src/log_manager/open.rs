@@ -14,7 +14,6 @@ use thiserror::Error;
 use super::duplicates::location;
 use super::moves::{Mover, complete_committed_moves};
 use super::open_dir::OpenedLog;
-use super::parallel::for_each;
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
@@ -27,6 +26,7 @@ use crate::journal::{Journal, JournalError, JournalStartup};
 use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
+use crate::threads::for_each;
 
 /// The reason why the log manager cannot start.
 #[derive(Debug, Error)]

@@ -9,7 +9,6 @@ use storage_types::LogConfig;
 
 use super::dir_names::{SubdirKind, classify};
 use super::lost::LostLog;
-use super::parallel::for_each;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
@@ -19,6 +18,7 @@ use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::isolate::isolated;
 use crate::recovery::OpenLogError;
 use crate::segment::SegmentError;
+use crate::threads::for_each;
 
 /// The state of loading one log directory.
 pub(super) struct DirLoader<'a> {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::parallel::for_each;
 use super::{LogManager, ManagedDir};
 use crate::commit::target::SyncTarget;
 use crate::files::checkpoint::offsets;
 use crate::files::clean_shutdown;
 use crate::log::{CloseError, Log};
+use crate::threads::for_each;
 
 /// Minimum number of threads per log directory that fsync and close logs. They mostly wait for the disk, and the file
 /// system batches concurrent fsyncs.

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, mem};
 
-use super::parallel::for_each;
 use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::writeback::Writeback;
 use super::{LogManager, LogManagerConfig};
@@ -16,7 +15,7 @@ use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::producer_state::eviction::CHECKS_PER_MIN_IDLE_TIME;
 use crate::segment_change::ChangeError;
-use crate::threads::ThreadGroup;
+use crate::threads::{ThreadGroup, for_each};
 use crate::{idle_producers, retention};
 
 const SPACE_INTERVAL_MS: i64 = 10_000;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
-use super::parallel::for_each;
 use super::{LogManager, ManagedDir};
 use crate::log::{Log, LogJob, Maintenance};
 use crate::segment_change::ChangeError;
+use crate::threads::for_each;
 use crate::truncation;
 
 /// Number of logs that are truncated concurrently. The threads mostly wait for the disk.
