@@ -30,6 +30,7 @@ use super::envelope::Envelope;
 use super::meta_properties::META_PROPERTIES_FILE;
 use super::names::LOG_SUFFIX;
 use crate::fs::{Fs, RealFs, remove_if_exists};
+use crate::threads::for_each;
 use crate::{TopicPartition, platform};
 
 /// The name of the marker in each log directory.
@@ -94,7 +95,7 @@ fn identity(dir: &Path) -> io::Result<String> {
     ))
 }
 
-/// Returns whether another program replaced an active segment after the marker was written. An append sets the
+/// Returns whether another program may have replaced an active segment after the marker was written. An append sets the
 /// change time and the modification time to the same value; a restore sets the latter to an older one.
 fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
     let mut partitions = Vec::new();
@@ -104,28 +105,16 @@ fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
             partitions.push(entry.path());
         }
     }
-    let check = |partitions: &[PathBuf]| -> io::Result<bool> {
-        for partition in partitions {
-            let Some(segment) = active_segment(partition)? else { continue };
-            let segment = fs::metadata(segment)?;
-            if changed(&segment) >= changed(marker) && changed(&segment) != modified(&segment) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+    let is_restored = |partition: PathBuf| -> io::Result<bool> {
+        let Some(segment) = active_segment(&partition)? else { return Ok(false) };
+        let segment = fs::metadata(segment)?;
+        Ok(changed(&segment) >= changed(marker) && changed(&segment) != modified(&segment))
     };
+    let count = partitions.len();
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    let share = partitions.len().div_ceil(cores).max(PARTITIONS_PER_THREAD_MIN);
-    thread::scope(|scope| {
-        let start = |part| thread::Builder::new().spawn_scoped(scope, move || check(part));
-        let threads = partitions.chunks(share).map(start).collect::<io::Result<Vec<_>>>()?;
-        let mut is_restored = false;
-        let results: Vec<_> = threads.into_iter().map(thread::ScopedJoinHandle::join).collect();
-        for result in results {
-            is_restored |= result.map_err(|_| io::Error::other("a thread panicked"))??;
-        }
-        Ok(is_restored)
-    })
+    let threads = count.div_ceil(PARTITIONS_PER_THREAD_MIN).min(cores);
+    let checked = for_each(partitions, threads, is_restored);
+    Ok(checked.iter().filter(|result| matches!(result, Ok(false))).count() < count)
 }
 
 /// Returns whether the last change to `dir` removed an entry, such as a partition's folder, or restored the
