@@ -7,6 +7,7 @@
 use std::io;
 use std::path::Path;
 
+use crate::files::if_exists;
 use crate::fs::{Fs, read_file, replace_file};
 
 /// The file name of the marker.
@@ -34,14 +35,11 @@ pub fn write(fs: &dyn Fs, dir: &Path, broker_epoch: i64) -> io::Result<()> {
 /// # Errors
 /// Fails if the marker exists but cannot be read.
 pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<CleanShutdown>> {
-    match read_file(fs, &dir.join(CLEAN_SHUTDOWN_FILE), FILE_BYTES_MAX) {
-        Ok(bytes) => Ok(Some(CleanShutdown { broker_epoch: parse_broker_epoch(&bytes) })),
-        Err(error) => match error.kind() {
-            io::ErrorKind::NotFound => Ok(None),
-            io::ErrorKind::InvalidData => Ok(Some(CleanShutdown { broker_epoch: None })),
-            _ => Err(error),
-        },
-    }
+    let file = match if_exists(read_file(fs, &dir.join(CLEAN_SHUTDOWN_FILE), FILE_BYTES_MAX)) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(Vec::new()),
+        file => file?,
+    };
+    Ok(file.map(|bytes| CleanShutdown { broker_epoch: parse_broker_epoch(&bytes) }))
 }
 
 /// Durably deletes the marker of `dir`, if any.
@@ -49,11 +47,7 @@ pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<CleanShutdown>> {
 /// # Errors
 /// Returns any I/O error.
 pub fn remove(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    match fs.remove_file(&dir.join(CLEAN_SHUTDOWN_FILE)) {
-        Ok(()) => fs.sync_dir(dir),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-    }
+    if_exists(fs.remove_file(&dir.join(CLEAN_SHUTDOWN_FILE)))?.map_or(Ok(()), |()| fs.sync_dir(dir))
 }
 
 fn parse_broker_epoch(json: &[u8]) -> Option<i64> {

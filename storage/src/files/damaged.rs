@@ -6,6 +6,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::clock_reading::ClockReading;
+use crate::files::if_exists;
 use crate::files::sealed_checksums::checksum_file;
 use crate::fs::{Fs, OpenMode, WINDOW_BYTES, ensure_len, read_salvaged, write_all_at};
 
@@ -74,10 +75,7 @@ pub(crate) fn expire(
     now: ClockReading,
     retention_ms: i64,
 ) -> io::Result<bool> {
-    let entries = match fs.list(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        entries => entries?,
-    };
+    let entries = if_exists(fs.list(dir))?.unwrap_or_default();
     let mut has_remaining = false;
     for entry in entries.iter().filter(|entry| select(&entry.name)) {
         let path = dir.join(&entry.name);

@@ -14,6 +14,7 @@ use std::{io, str};
 
 use thiserror::Error;
 
+use crate::files::if_exists;
 use crate::fs::{Fs, read_file};
 
 const TRAILER_BYTES: usize = "crc 00000000\n".len();
@@ -107,11 +108,8 @@ impl Envelope {
     /// # Errors
     /// The file is unreadable, corrupt or newer.
     pub fn read(&self, fs: &dyn Fs, path: &Path) -> Result<Option<String>, FileError> {
-        match read_file(fs, path, self.bytes_max) {
-            Ok(file) => Ok(Some(self.text(&file)?.to_owned())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let Some(file) = if_exists(read_file(fs, path, self.bytes_max))? else { return Ok(None) };
+        Ok(Some(self.text(&file)?.to_owned()))
     }
 }
 

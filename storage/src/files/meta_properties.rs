@@ -15,15 +15,19 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
+use std::str::FromStr;
 
 use protocol_codec::{BrokerId, Uuid};
 use thiserror::Error;
 
+use crate::files::if_exists;
 use crate::fs::{Fs, read_file, replace_file};
 
 /// The name of the file.
 pub const META_PROPERTIES_FILE: &str = "meta.properties";
 const FILE_BYTES_MAX: u64 = 64 << 10;
+
+type Properties = HashMap<String, String>;
 
 /// The contents of a `meta.properties` file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,11 +72,8 @@ impl MetaProperties {
     /// # Errors
     /// Fails if the file is unreadable or malformed.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Self>, MetaPropertiesError> {
-        match read_file(fs, &dir.join(META_PROPERTIES_FILE), FILE_BYTES_MAX) {
-            Ok(bytes) => Self::decode(&bytes).map(Some),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let file = if_exists(read_file(fs, &dir.join(META_PROPERTIES_FILE), FILE_BYTES_MAX))?;
+        file.as_deref().map(Self::decode).transpose()
     }
 
     /// Durably replaces the file in `dir`.
@@ -107,36 +108,29 @@ impl MetaProperties {
     pub fn decode(file: &[u8]) -> Result<Self, MetaPropertiesError> {
         let text = std::str::from_utf8(file).map_err(|_| MetaPropertiesError::NotText)?;
         let properties = properties(text);
-        let get =
-            |key: &'static str| properties.get(key).ok_or(MetaPropertiesError::Missing { key });
-        let number = |key: &'static str| {
-            let value = get(key)?;
-            value
-                .parse::<i32>()
-                .map_err(|_| MetaPropertiesError::Malformed { key, value: value.clone() })
-        };
-        let version = number("version")?;
+        let version = parse(&properties, "version")?;
         if version != 1 {
             return Err(MetaPropertiesError::UnknownVersion { version });
         }
-        let directory_id = match properties.get("directory.id") {
-            None => None,
-            Some(value) => Some(value.parse().map_err(|_| MetaPropertiesError::Malformed {
-                key: "directory.id",
-                value: value.clone(),
-            })?),
-        };
+        let has_directory_id = properties.contains_key("directory.id");
         Ok(Self {
-            cluster_id: get("cluster.id")?.clone(),
-            node_id: BrokerId(number("node.id")?),
-            directory_id,
+            directory_id: has_directory_id
+                .then(|| parse(&properties, "directory.id"))
+                .transpose()?,
+            cluster_id: parse(&properties, "cluster.id")?,
+            node_id: BrokerId(parse(&properties, "node.id")?),
         })
     }
 }
 
+fn parse<T: FromStr>(properties: &Properties, key: &'static str) -> Result<T, MetaPropertiesError> {
+    let value = properties.get(key).ok_or(MetaPropertiesError::Missing { key })?;
+    value.parse().map_err(|_| MetaPropertiesError::Malformed { key, value: value.clone() })
+}
+
 /// Parses a Java properties file, except for line continuations and `\u` escapes, which Kafka never writes here. The
 /// last value of a key wins.
-fn properties(text: &str) -> HashMap<String, String> {
+fn properties(text: &str) -> Properties {
     let mut properties = HashMap::new();
     for line in text.lines().map(str::trim) {
         if line.is_empty() || line.starts_with(['#', '!']) {

@@ -13,6 +13,7 @@ use std::path::Path;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
+use crate::files::if_exists;
 use crate::fs::{Fs, OpenMode, read_file, read_salvaged, replace_file, rewrite_at, write_whole};
 
 /// The name of the file.
@@ -74,11 +75,8 @@ pub fn is_same_topic(found: Uuid, expected: Uuid) -> bool {
 /// # Errors
 /// An I/O error, or an error of [`decode`].
 pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Uuid>, PartitionMetadataError> {
-    match read_file(fs, &dir.join(PARTITION_METADATA_FILE), FILE_BYTES_MAX) {
-        Ok(bytes) => decode(&bytes).map(Some),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    let file = if_exists(read_file(fs, &dir.join(PARTITION_METADATA_FILE), FILE_BYTES_MAX))?;
+    file.as_deref().map(decode).transpose()
 }
 
 /// Writes the file without an fsync. The partition's first durable append calls [`sync`].
@@ -113,10 +111,8 @@ pub fn adopt(fs: &dyn Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
 /// # Errors
 /// Returns any other I/O error.
 pub fn sync(fs: &dyn Fs, dir: &Path, topic_id: Option<Uuid>) -> io::Result<()> {
-    let file = match fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::ReadWrite) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened?,
-    };
+    let opened = fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::ReadWrite);
+    let Some(file) = if_exists(opened)? else { return Ok(()) };
     if let Some(topic_id) = topic_id {
         let mut first = [0];
         read_salvaged(&*file, &mut first, 0)?;

@@ -33,6 +33,7 @@ use thiserror::Error;
 
 use crate::TopicPartition;
 use crate::files::envelope::{Envelope, FileError};
+use crate::files::if_exists;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::size_and_crc;
 use crate::fs::watch::IoMutex;
@@ -217,11 +218,8 @@ pub(crate) fn checksum_segment_with(
     for suffix in SEGMENT_SUFFIXES {
         let path = path(dir, base, suffix);
         let known = of_log.filter(|_| suffix == LOG_SUFFIX);
-        match known.map_or_else(|| checksum_file(fs, &path), Ok) {
-            Ok(checksum) => checksums.push((format!("{base:020}{suffix}"), checksum)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
+        let checksum = if_exists(known.map_or_else(|| checksum_file(fs, &path), Ok))?;
+        checksums.extend(checksum.map(|checksum| (format!("{base:020}{suffix}"), checksum)));
     }
     Ok(checksums)
 }

@@ -14,7 +14,7 @@ use crate::data_dirs::log_dir::is_transient;
 use crate::files::names::SEGMENT_SUFFIXES;
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::files::sealed_checksums::{FileChecksum, checksum_file};
-use crate::files::{names, partition_metadata};
+use crate::files::{if_exists, names, partition_metadata};
 use crate::fs::{
     File, Fs, OpenMode, ensure_len, read_exact_at, remove_if_exists, write_all_at, write_whole,
 };
@@ -126,10 +126,8 @@ impl FutureDir {
     /// Durably copies the file `source`, if it exists.
     pub(crate) fn copy_file(&mut self, fs: &dyn Fs, source: &Path) -> Result<(), CopyError> {
         let failed = |error| SegmentError::Io { path: source.to_owned(), source: error };
-        let original = match fs.open(source, OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            opened => opened.map_err(failed)?,
-        };
+        let original = if_exists(fs.open(source, OpenMode::Read)).map_err(failed)?;
+        let Some(original) = original else { return Ok(()) };
         let len = original.len().map_err(failed)?;
         let path = self.path.join(source.file_name().unwrap_or_default());
         let file = self.open(&path, true)?;
@@ -152,11 +150,9 @@ impl FutureDir {
         let mut current = HashMap::new();
         for name in names {
             let source = dir.join(&name);
-            let checksum = match checksum_file(fs, &source) {
-                Ok(checksum) => checksum,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Err(SegmentError::Io { path: source, source: error }.into()),
-            };
+            let failed = |error| SegmentError::Io { path: source.clone(), source: error };
+            let checksum = if_exists(checksum_file(fs, &source)).map_err(failed)?;
+            let Some(checksum) = checksum else { continue };
             if self.mirrored.get(&name) != Some(&checksum) {
                 // An interrupted copy must be repeated, so no checksum may match it.
                 let interrupted = FileChecksum { bytes: u64::MAX, crc: 0 };
