@@ -29,19 +29,19 @@ use crate::fs::{Fs, is_out_of_space};
 const HUNG_CALLS_MAX: usize = 64;
 
 /// One of the `log.dirs`. Its state is cheap enough to check on every append.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LogDir {
     path: PathBuf,
     full: AtomicBool,
-    space_budget: SpaceBudget,
+    pub(super) space_budget: SpaceBudget,
     cordoned: AtomicBool,
     io: Arc<IoWatch>,
     /// Bytes appended since startup.
     appended: AtomicU64,
-    /// The number of partition directories that were created. Those that existed at startup count as one.
+    /// The number of partition directories that were created since startup.
     created_dirs: AtomicU64,
-    /// The value of `created_dirs` that the last fsync of this directory has covered.
-    synced_dirs: IoMutex<u64>,
+    /// The value of `created_dirs` that the last fsync of this directory has covered, or `None` before the first one.
+    synced_dirs: IoMutex<Option<u64>>,
     /// Held during a `syncfs`. Only one of two concurrent calls would receive a write error.
     syncfs_lock: IoMutex<()>,
     truncations_below_high_watermark: AtomicU64,
@@ -59,23 +59,7 @@ pub struct LogDir {
 impl LogDir {
     /// Creates the state of a healthy directory, without accessing the disk.
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        Self {
-            path: path.into(),
-            full: AtomicBool::new(false),
-            space_budget: SpaceBudget::new(),
-            cordoned: AtomicBool::new(false),
-            io: Arc::default(),
-            created_dirs: AtomicU64::new(1),
-            synced_dirs: IoMutex::new(0),
-            syncfs_lock: IoMutex::default(),
-            appended: AtomicU64::new(0),
-            truncations_below_high_watermark: AtomicU64::new(0),
-            offline_reason: OnceLock::new(),
-            sealed: SealedFiles::default(),
-            checkpoints: IoMutex::default(),
-            changed_logs: Mutex::default(),
-            suspects: Mutex::default(),
-        }
+        Self { path: path.into(), ..Self::default() }
     }
 
     /// Returns whether `path` is the configured path, which may be relative, or its absolute form.
@@ -100,10 +84,6 @@ impl LogDir {
     /// Returns the checksums of the sealed files.
     pub(crate) fn sealed(&self) -> &SealedFiles {
         &self.sealed
-    }
-
-    pub(crate) fn space_budget(&self) -> &SpaceBudget {
-        &self.space_budget
     }
 
     pub(crate) fn changed_logs(&self) -> &Mutex<Vec<TopicPartition>> {
@@ -252,17 +232,16 @@ impl LogDir {
     ) -> Result<(), E> {
         let needed = self.created_dirs.load(Ordering::SeqCst);
         let mut synced = self.synced_dirs.lock();
-        if *synced < needed {
+        if *synced < Some(needed) {
             let covered = self.created_dirs.load(Ordering::SeqCst);
             sync()?;
-            *synced = covered;
+            *synced = Some(covered);
         }
         Ok(())
     }
 
     pub(crate) fn note_appended(&self, bytes: u64) {
         self.appended.fetch_add(bytes, Ordering::Relaxed);
-        self.space_budget.note_appended(bytes);
     }
 
     pub(crate) fn appended_bytes(&self) -> u64 {

@@ -59,16 +59,21 @@ impl LogDir {
     /// Returns whether there is space for appends that can wait, such as a copy of another cluster. If not, retention
     /// runs at every tick until there is. It performs no I/O.
     pub fn admit_deferrable(&self) -> bool {
-        let is_low = self.space_budget().is_low.load(Ordering::Relaxed);
+        let is_low = self.space_budget.is_low.load(Ordering::Relaxed);
         if is_low {
-            self.space_budget().is_awaited.store(true, Ordering::Relaxed);
+            self.space_budget.is_awaited.store(true, Ordering::Relaxed);
         }
         !is_low && !self.is_full()
     }
 
+    /// Returns whether appends may have reached the headroom since the last call of [`maintain`].
+    pub(crate) fn is_space_check_due(&self) -> bool {
+        (1..=self.appended_bytes()).contains(&self.space_budget.next_check.load(Ordering::Relaxed))
+    }
+
     /// Returns whether appends are waiting for free space.
     pub(crate) fn needs_space(&self) -> bool {
-        self.is_full() || self.space_budget().is_awaited.load(Ordering::Relaxed)
+        self.is_full() || self.space_budget.is_awaited.load(Ordering::Relaxed)
     }
 }
 
@@ -80,7 +85,7 @@ fn headroom(space: DiskSpace) -> u64 {
 /// Deletes the reserve to free its space.
 pub(crate) fn release(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
-        dir.space_budget().released.store(RESERVE_BYTES, Ordering::Relaxed);
+        dir.space_budget.released.store(RESERVE_BYTES, Ordering::Relaxed);
         tracing::warn!(dir = %dir.path().display(), "Released the reserved space because the disk is full");
     }
 }
@@ -111,7 +116,7 @@ pub(crate) fn release_for_recovery(fs: &dyn Fs, dir: &LogDir) {
     }
     if space.usable == 0 {
         // Only a write can show how much the previous process has left.
-        dir.space_budget().released.store(RESERVE_BYTES, Ordering::Relaxed);
+        dir.space_budget.released.store(RESERVE_BYTES, Ordering::Relaxed);
     }
 }
 
@@ -126,7 +131,7 @@ pub(crate) fn admit(fs: &dyn Fs, dir: &LogDir, priority: AppendPriority, bytes: 
     let take = |released: u64| {
         (space.usable.max(released) >= kept + bytes).then(|| released.saturating_sub(bytes))
     };
-    dir.space_budget().released.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+    dir.space_budget.released.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
 }
 
 /// Returns whether there is space to replace a few small files, such as a log's leader epoch checkpoint.
@@ -166,7 +171,8 @@ pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let space = fs.space(dir.path())?;
     let has_reserve = fs.exists(&path)?;
     let low = (DEFERRABLE_HEADROOMS * headroom(space)).max(DEFERRABLE_FREE_BYTES_MIN);
-    dir.space_budget().set_low(space.usable < low);
+    dir.space_budget.is_low.store(space.usable < low, Ordering::Relaxed);
+    dir.space_budget.is_awaited.fetch_and(space.usable < low, Ordering::Relaxed);
     // The margin keeps a new reserve from filling the disk again.
     let margin = if has_reserve && !dir.is_full() { 0 } else { 2 * RESERVE_BYTES };
     let Some(spare) = space.usable.checked_sub(headroom(space) + margin) else {
@@ -177,9 +183,9 @@ pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
         return Ok(());
     };
     // Indexes, the journal and other directories on this disk use space too, so the next check comes early.
-    let unchecked = i64::try_from(spare / 4 + headroom(space) / 16).unwrap_or(i64::MAX);
-    dir.space_budget().unchecked.store(unchecked, Ordering::Relaxed);
-    dir.space_budget().released.store(0, Ordering::Relaxed);
+    let next_check = dir.appended_bytes() + spare / 4 + headroom(space) / 16;
+    dir.space_budget.next_check.store(next_check, Ordering::Relaxed);
+    dir.space_budget.released.store(0, Ordering::Relaxed);
     dir.set_full(false);
     if has_reserve {
         return Ok(());

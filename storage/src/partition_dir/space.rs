@@ -21,7 +21,7 @@ impl PartitionDir<'_> {
     #[inline]
     pub(crate) fn check_space(&self) -> Result<(), AppendError> {
         let dir = self.log_dir();
-        if (dir.is_full() || dir.space_budget().is_check_due()) && !dir.is_hung() {
+        if (dir.is_full() || dir.is_space_check_due()) && !dir.is_hung() {
             // If the free space cannot be measured, the previous result still applies.
             let _ = reserve::maintain(self.fs(), dir);
         }
