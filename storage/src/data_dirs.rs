@@ -26,6 +26,7 @@ mod space_budget;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -90,8 +91,9 @@ impl LockedDirs {
         fs: &dyn Fs,
     ) -> Result<Self, DataDirsError> {
         let first = config.log_dirs.first().ok_or(DataDirsError::NoneConfigured)?;
-        if let Some(duplicate) = check::duplicate(&config.log_dirs) {
-            return Err(DataDirsError::Duplicate(duplicate));
+        let mut seen = HashSet::new();
+        if let Some(duplicate) = config.log_dirs.iter().find(|dir| !seen.insert(*dir)) {
+            return Err(DataDirsError::Duplicate(duplicate.clone()));
         }
         let metadata_dir = config.metadata_dir.clone().unwrap_or_else(|| first.clone());
         let mut dirs = config.log_dirs.clone();
@@ -110,14 +112,14 @@ impl LockedDirs {
                 Err(error) => return Err(error),
             }
         }
-        check::check_identities(&opened, config)?;
-        check::check_contents(&opened, &config.log_dirs, &metadata_dir, metadata)?;
-        let any_formatted = opened.iter().any(|entry| entry.meta.is_some());
-        if !any_formatted && !failed.is_empty() {
+        let mut locked = Self { config: config.clone(), metadata_dir, metadata, opened, failed };
+        check::check_identities(&locked)?;
+        check::check_contents(&locked)?;
+        if locked.opened.iter().all(|entry| entry.meta.is_none()) && !locked.failed.is_empty() {
             // The unreadable directory may hold an existing cluster, so do not create a new one.
-            return Err(failed.swap_remove(0).1);
+            return Err(locked.failed.swap_remove(0).1);
         }
-        Ok(Self { config: config.clone(), metadata_dir, metadata, opened, failed })
+        Ok(locked)
     }
 
     /// Returns the stored cluster ID, or else the configured one.
@@ -184,7 +186,7 @@ impl LockedDirs {
             None => random_uuid().map_err(|error| unusable(&self.metadata_dir, error))?.to_string(),
         };
         self.config.cluster_id = Some(cluster_id.clone());
-        check::check_identities(&self.opened, &self.config)?;
+        check::check_identities(&self)?;
         let is_new = self.is_new();
         let mut dirs = Vec::new();
         let mut locks = Vec::new();
@@ -236,12 +238,6 @@ impl DataDirs {
     pub fn without_logs(mut self) -> Self {
         self.log_dirs.clear();
         self
-    }
-
-    /// Returns the IDs of the online log directories.
-    pub fn online_directory_ids(&self) -> Vec<Uuid> {
-        let online = self.log_dirs.iter().filter(|dir| !dir.log_dir.is_offline());
-        online.filter_map(|dir| dir.directory_id).collect()
     }
 
     /// Returns the broker epoch of the last clean shutdown, if all log directories agree on it.

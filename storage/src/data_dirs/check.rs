@@ -1,44 +1,28 @@
 //! Validation of a node's directories before they are modified.
 
-use std::collections::{HashMap, HashSet};
-use std::path::{Path, PathBuf};
+use std::collections::HashMap;
 
-use super::config::{DataDirsConfig, KAFKA_METADATA_FOLDER, MetadataLocation};
+use super::LockedDirs;
+use super::config::{KAFKA_METADATA_FOLDER, MetadataLocation};
 use super::error::DataDirsError;
-use super::opened::OpenedDir;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 
-/// Returns a directory that is listed twice, if any.
-pub(super) fn duplicate(dirs: &[PathBuf]) -> Option<PathBuf> {
-    let mut seen = HashSet::new();
-    dirs.iter().find(|dir| !seen.insert(*dir)).cloned()
-}
-
 /// Checks that all directories belong to this node and to one cluster, and have distinct IDs.
-pub(super) fn check_identities(
-    opened: &[OpenedDir],
-    config: &DataDirsConfig,
-) -> Result<(), DataDirsError> {
+pub(super) fn check_identities(dirs: &LockedDirs) -> Result<(), DataDirsError> {
+    let LockedDirs { opened, config, .. } = dirs;
     let mut cluster_id = config.cluster_id.as_ref();
     let mut directory_ids = HashMap::new();
     for entry in opened {
-        let Some(meta) = &entry.meta else {
-            continue;
-        };
+        let Some(meta) = &entry.meta else { continue };
+        let file = entry.dir.join(META_PROPERTIES_FILE);
         let expected = *cluster_id.get_or_insert(&meta.cluster_id);
         if meta.cluster_id != *expected {
-            return Err(DataDirsError::ForeignCluster {
-                file: entry.dir.join(META_PROPERTIES_FILE),
-                expected: expected.clone(),
-                found: meta.cluster_id.clone(),
-            });
+            let found = meta.cluster_id.clone();
+            return Err(DataDirsError::ForeignCluster { file, expected: expected.clone(), found });
         }
         if meta.node_id != config.node_id {
-            return Err(DataDirsError::ForeignNode {
-                file: entry.dir.join(META_PROPERTIES_FILE),
-                expected: config.node_id,
-                found: meta.node_id,
-            });
+            let found = meta.node_id;
+            return Err(DataDirsError::ForeignNode { file, expected: config.node_id, found });
         }
         if let Some(id) = meta.directory_id
             && let Some(other) = directory_ids.insert(id, &entry.dir)
@@ -49,26 +33,21 @@ pub(super) fn check_identities(
     Ok(())
 }
 
-/// Checks that unformatted directories are empty. If `metadata` is `MetadataLocation::Local`, also checks that
+/// Checks that unformatted directories are empty. If the metadata is local, also checks that
 /// partitions have metadata and that metadata has a formatted log directory. Otherwise a node without metadata is
 /// rejected only if it has partitions next to Kafka's metadata.
-pub(super) fn check_contents(
-    opened: &[OpenedDir],
-    log_dirs: &[PathBuf],
-    metadata_dir: &Path,
-    metadata: MetadataLocation,
-) -> Result<(), DataDirsError> {
-    let has_metadata =
-        opened.iter().any(|entry| entry.dir == metadata_dir && entry.contents.has_metadata);
+pub(super) fn check_contents(dirs: &LockedDirs) -> Result<(), DataDirsError> {
+    let LockedDirs { opened, config, metadata_dir, metadata, .. } = dirs;
+    let has_metadata = dirs.has_metadata();
     let any_formatted =
-        opened.iter().any(|entry| entry.meta.is_some() && log_dirs.contains(&entry.dir));
+        opened.iter().any(|entry| entry.meta.is_some() && config.log_dirs.contains(&entry.dir));
     // Other nodes can refill replaced log directories. A single node would lose its records.
-    let lacks_log_dirs = metadata == MetadataLocation::Local && has_metadata && !any_formatted;
+    let lacks_log_dirs = *metadata == MetadataLocation::Local && has_metadata && !any_formatted;
     for entry in opened {
         if entry.meta.is_none()
             && let Some(found) = &entry.contents.unexpected_entry
             // Metadata without log directories has its own error below.
-            && !(entry.dir == metadata_dir && lacks_log_dirs)
+            && !(entry.dir == *metadata_dir && lacks_log_dirs)
         {
             return Err(DataDirsError::NotEmpty { dir: entry.dir.clone(), found: found.clone() });
         }

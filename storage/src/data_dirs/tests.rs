@@ -37,6 +37,14 @@ fn used(dirs: &[&str]) -> (MemFs, DataDirs) {
     (fs, first)
 }
 
+/// Returns the number of log directories that are online and have an ID.
+fn count_online(dirs: &DataDirs) -> usize {
+    dirs.log_dirs
+        .iter()
+        .filter(|dir| !dir.log_dir.is_offline() && dir.directory_id.is_some())
+        .count()
+}
+
 #[test]
 fn formats_and_reopens_empty_directory() {
     let fs = MemFs::new();
@@ -170,7 +178,7 @@ fn new_directory_gets_its_own_id() {
     let both = open(&fs, &[A, B]).unwrap();
     assert_eq!(both.cluster_id, first.cluster_id);
     assert_eq!(both.log_dirs.iter().map(|dir| dir.is_new).collect::<Vec<_>>(), [false, true]);
-    assert_eq!(both.online_directory_ids().len(), 2);
+    assert_eq!(count_online(&both), 2);
     assert_ne!(both.log_dirs[0].directory_id, both.log_dirs[1].directory_id);
 }
 
@@ -257,7 +265,7 @@ fn bad_log_directory_goes_offline_unless_required() {
     assert!(dirs.log_dirs[1].log_dir.is_offline());
     let reason = dirs.log_dirs[1].log_dir.offline_reason().unwrap();
     assert!(reason.starts_with("Cannot use the directory /b: "), "{reason}");
-    assert_eq!(dirs.online_directory_ids().len(), 1);
+    assert_eq!(count_online(&dirs), 1);
     // The metadata directory is required.
     fs.add(broken("/a/"));
     assert!(message(open(&fs, &[A, B])).starts_with("Cannot use the directory /a: "));
@@ -371,7 +379,7 @@ fn recovers_from_interrupted_formatting() {
             drop(first);
             mem.crash();
             let second = open(&mem, &[A, B]).unwrap();
-            assert_eq!(second.online_directory_ids().len(), 2, "{op:?} {skip}");
+            assert_eq!(count_online(&second), 2, "{op:?} {skip}");
             if let Some(cluster_id) = formatted {
                 assert_eq!(second.cluster_id, cluster_id, "{op:?} {skip}");
             }
