@@ -64,20 +64,6 @@ pub(super) struct DirtyTable {
 }
 
 impl DirtyTable {
-    pub(super) fn new(ring: FrameRing) -> Self {
-        Self {
-            next_sequence: 1,
-            recorded_tail: 1,
-            partitions: HashMap::new(),
-            needs: BTreeSet::new(),
-            mentions: BTreeSet::new(),
-            unwritten: BTreeSet::new(),
-            removed: HashMap::new(),
-            ring,
-            schedule: FlushSchedule::default(),
-        }
-    }
-
     /// Creates the table after a replay. No partition is dirty; `ends` has each durable end offset and the frame that
     /// holds it. `removed` has the same for the partitions that no longer exist.
     pub(super) fn replayed(
@@ -87,10 +73,17 @@ impl DirtyTable {
         ends: &[(u64, DurableEndNote)],
         removed: &[(u64, DurableEndNote)],
     ) -> Self {
-        let mut table = Self::new(ring);
-        table.removed = removed.iter().map(|(sequence, note)| (note.key, *sequence)).collect();
-        table.recorded_tail = tail;
-        table.next_sequence = next;
+        let mut table = Self {
+            next_sequence: next,
+            recorded_tail: tail,
+            partitions: HashMap::new(),
+            needs: BTreeSet::new(),
+            mentions: BTreeSet::new(),
+            unwritten: BTreeSet::new(),
+            removed: removed.iter().map(|(sequence, note)| (note.key, *sequence)).collect(),
+            ring,
+            schedule: FlushSchedule::default(),
+        };
         for (sequence, note) in ends {
             table.entry(note.key, &note.topic).durable_end = note.durable_end;
             table.mention(note.key, *sequence);

@@ -17,6 +17,7 @@
 
 use bytes::Buf;
 use protocol_codec::records::header::crc32c;
+use protocol_codec::topic_partition::is_legal_topic_name;
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
 
 /// The alignment and minimum size of a write.
@@ -39,12 +40,12 @@ pub struct PartitionKey {
 
 /// The first block of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct JournalHeader {
+pub struct JournalHeader {
     /// `false` after a clean shutdown, when no frame is live.
-    pub(super) is_open: bool,
-    pub(super) generation: u64,
+    pub is_open: bool,
+    pub generation: u64,
     /// The first frame whose bytes may be missing from the segments.
-    pub(super) bytes_from: u64,
+    pub bytes_from: u64,
 }
 
 /// An error decoding the journal header.
@@ -96,14 +97,14 @@ impl JournalHeader {
 
 /// The fixed-size header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FrameHead {
-    pub(super) crc: u32,
+pub struct FrameHead {
+    pub crc: u32,
     /// Size of the frame without its padding.
-    pub(super) bytes: usize,
-    pub(super) entries: u32,
-    pub(super) generation: u64,
-    pub(super) sequence: u64,
-    pub(super) tail: u64,
+    pub bytes: usize,
+    pub entries: u32,
+    pub generation: u64,
+    pub sequence: u64,
+    pub tail: u64,
 }
 
 impl FrameHead {
@@ -164,7 +165,7 @@ pub(super) fn in_blocks(bytes: usize) -> u64 {
 /// The type of a frame entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum EntryKind {
+pub enum EntryKind {
     /// Bytes of a segment.
     Bytes = 1,
     /// Records a durable end offset, without any bytes.
@@ -176,16 +177,15 @@ pub(super) enum EntryKind {
 
 /// The header of a frame entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct EntryHead<'a> {
-    pub(super) kind: EntryKind,
-    pub(super) topic: &'a str,
-    pub(super) partition: i32,
-    pub(super) topic_id: Uuid,
-    pub(super) leader_epoch: Option<LeaderEpoch>,
-    pub(super) segment_base: Offset,
-    pub(super) position: u64,
-    pub(super) base_offset: Offset,
-    pub(super) end_offset: Offset,
+pub struct EntryHead<'a> {
+    pub kind: EntryKind,
+    pub topic: &'a str,
+    pub key: PartitionKey,
+    pub leader_epoch: Option<LeaderEpoch>,
+    pub segment_base: Offset,
+    pub position: u64,
+    pub base_offset: Offset,
+    pub end_offset: Offset,
 }
 
 impl<'a> EntryHead<'a> {
@@ -201,14 +201,21 @@ impl<'a> EntryHead<'a> {
         Self {
             kind,
             topic,
-            partition: key.partition,
-            topic_id: key.topic_id,
+            key,
             leader_epoch: None,
             segment_base: Offset::ZERO,
             position: 0,
             base_offset: Offset::ZERO,
             end_offset,
         }
+    }
+
+    /// Returns whether the entry can name a segment and an offset.
+    pub(super) fn is_valid(&self) -> bool {
+        is_legal_topic_name(self.topic)
+            && self.key.partition >= 0
+            && self.segment_base >= Offset::ZERO
+            && self.end_offset >= Offset::ZERO
     }
 
     /// Returns the encoded size of the entry with `bytes` of segment data.
@@ -221,8 +228,8 @@ impl<'a> EntryHead<'a> {
         frame.push(self.kind as u8);
         frame.push(self.topic.len() as u8);
         frame.extend_from_slice(&[0; 2]);
-        frame.extend_from_slice(&self.partition.to_be_bytes());
-        frame.extend_from_slice(self.topic_id.as_bytes());
+        frame.extend_from_slice(&self.key.partition.to_be_bytes());
+        frame.extend_from_slice(self.key.topic_id.as_bytes());
         frame.extend_from_slice(&LeaderEpoch::to_wire(self.leader_epoch).to_be_bytes());
         frame.extend_from_slice(&(bytes as u32).to_be_bytes());
         frame.extend_from_slice(&self.segment_base.0.to_be_bytes());
@@ -270,8 +277,7 @@ fn decode_entry<'a>(reader: &mut &'a [u8]) -> Option<Entry<'a>> {
     let head = EntryHead {
         kind,
         topic,
-        partition,
-        topic_id,
+        key: PartitionKey { topic_id, partition },
         leader_epoch,
         segment_base,
         position,
@@ -289,8 +295,7 @@ mod tests {
         EntryHead {
             kind,
             topic,
-            partition: 3,
-            topic_id: Uuid::ONE,
+            key: PartitionKey { topic_id: Uuid::ONE, partition: 3 },
             leader_epoch: Some(LeaderEpoch(7)),
             segment_base: Offset(100),
             position: 4242,

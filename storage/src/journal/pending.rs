@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::format::JournalHeader;
 use super::replay::{self, JournalReader, JournaledRange};
 use super::{JOURNAL_FILE, JournalError};
 use crate::TopicPartition;
@@ -58,19 +57,11 @@ impl ReplayView {
         if clean_shutdown::read(&**fs, dir).map_err(failed)?.is_some() {
             return Ok(Self::unchanged(fs));
         }
-        match replay::read_header(&**fs, &path)? {
-            Some(header) if header.is_open => Self::read(fs, dir, &path, header),
-            _ => Ok(Self::unchanged(fs)),
-        }
-    }
-
-    fn read(
-        fs: &Arc<dyn Fs>,
-        dir: &Path,
-        path: &Path,
-        header: JournalHeader,
-    ) -> Result<Self, JournalError> {
-        let replay = JournalReader::open(&**fs, dir, path)?;
+        let Some(header) = replay::read_header(&**fs, &path)?.filter(|header| header.is_open)
+        else {
+            return Ok(Self::unchanged(fs));
+        };
+        let replay = JournalReader::open(&**fs, dir, &path)?;
         let frames = replay.live_frames(header.generation)?;
         let (segments, ends, _) = replay.ranges_to_replay(&frames, header.bytes_from)?;
         let durable_ends = ends.into_iter().map(|(_, note)| {
@@ -122,10 +113,6 @@ impl ReplayedFs {
         let pieces = Arc::clone(pieces);
         Ok(Some(ReplayedFile { inner, journal, pieces }))
     }
-
-    fn pieces(&self, path: &Path) -> &[JournaledRange] {
-        self.segments.get(path).map(|pieces| &**pieces).unwrap_or_default()
-    }
 }
 
 /// Returns the largest end position of the ranges.
@@ -174,7 +161,8 @@ impl Fs for ReplayedFs {
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         let metadata = self.inner.metadata(path)?;
-        Ok(Metadata { len: metadata.len.max(end_of(self.pieces(path))), ..metadata })
+        let end = self.segments.get(path).map_or(0, |pieces| end_of(pieces));
+        Ok(Metadata { len: metadata.len.max(end), ..metadata })
     }
 
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {

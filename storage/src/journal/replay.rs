@@ -13,16 +13,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
-use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
+use protocol_codec::topic_partition::TopicPartition;
 
 use super::JournalError;
 use super::dirty_table::DurableEndNote;
 use super::format::{
-    self, BLOCK_BYTES, Entry, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
+    self, BLOCK_BYTES, Entry, EntryHead, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
     JournalHeaderError, PartitionKey, in_blocks,
 };
 use super::ring::FrameLocation;
@@ -34,6 +32,7 @@ use crate::fs::{
     File, Fs, OpenMode, is_out_of_space, read_at_most, read_exact_at, read_salvaged, rewrite_at,
     write_all_at,
 };
+use crate::threads::for_each;
 
 /// From this many segments on, one `syncfs` replaces the individual fsyncs.
 const SYNC_ALL_SEGMENTS_MIN: usize = 32;
@@ -214,7 +213,7 @@ impl<'a> JournalReader<'a> {
         self.io_error(io::Error::new(source.kind(), text))
     }
 
-    pub(super) fn corrupt(&self, position: u64) -> JournalError {
+    fn corrupt(&self, position: u64) -> JournalError {
         JournalError::Corrupt { path: self.path.to_owned(), position }
     }
 
@@ -256,13 +255,19 @@ impl<'a> JournalReader<'a> {
     }
 
     /// Reads the bytes of a scanned frame.
-    pub(super) fn read(
-        &self,
-        found: &ScannedFrame,
-        frame: &mut Vec<u8>,
-    ) -> Result<(), JournalError> {
+    fn read(&self, found: &ScannedFrame, frame: &mut Vec<u8>) -> Result<(), JournalError> {
         frame.resize(found.head.bytes, 0);
         read_exact_at(&*self.file, frame, found.position).map_err(|error| self.io_error(error))
+    }
+
+    /// Reads a scanned frame into `frame`, and returns its entries.
+    pub(super) fn entries<'f>(
+        &self,
+        found: &ScannedFrame,
+        frame: &'f mut Vec<u8>,
+    ) -> Result<Vec<Entry<'f>>, JournalError> {
+        self.read(found, frame)?;
+        format::entries(&found.head, frame).map_err(|_| self.corrupt(found.position))
     }
 
     /// Writes a frame again and fsyncs it. The fsync of the newest one may have failed or not finished, and later
@@ -313,19 +318,35 @@ impl<'a> JournalReader<'a> {
         let mut ends = DurableEndMap::new();
         let mut bytes = Vec::new();
         for found in frames {
-            self.read(found, &mut bytes)?;
-            let ScannedFrame { position, head } = found;
-            let entries = format::entries(head, &bytes).map_err(|_| self.corrupt(*position))?;
-            let mut at = position + FRAME_HEAD_BYTES as u64;
-            for (entry, bytes) in &entries {
-                let size = entry.size(bytes.len());
-                at += (size - bytes.len()) as u64;
-                let note = apply_entry(&(*entry, bytes), at, &mut segments);
-                let note = note.ok_or_else(|| self.corrupt(*position))?;
-                ends.insert(note.key, (head.sequence, note));
-                at += bytes.len() as u64;
+            let mut end = found.position + FRAME_HEAD_BYTES as u64;
+            for (entry, data) in self.entries(found, &mut bytes)? {
+                if !entry.is_valid() {
+                    return Err(self.corrupt(found.position));
+                }
+                end += entry.size(data.len()) as u64;
+                let EntryHead { key, segment_base, position, .. } = entry;
+                match entry.kind {
+                    EntryKind::Bytes => {
+                        let range = JournaledRange {
+                            at: end - data.len() as u64,
+                            position,
+                            bytes: data.len(),
+                        };
+                        segments.entry((key, segment_base)).or_default().push(range);
+                    }
+                    EntryKind::DurableEnd => {}
+                    EntryKind::Invalidate => {
+                        segments.retain(|(of, base), _| *of != key || *base >= segment_base);
+                    }
+                }
+                let note = DurableEndNote {
+                    key,
+                    topic: Arc::from(entry.topic),
+                    durable_end: entry.end_offset,
+                };
+                ends.insert(key, (found.head.sequence, note));
             }
-            if head.sequence < bytes_from {
+            if found.head.sequence < bytes_from {
                 segments.clear();
             }
         }
@@ -348,41 +369,19 @@ impl<'a> JournalReader<'a> {
     /// Writes the ranges to the segments and fsyncs them. Returns the number of bytes that they lacked.
     fn write_back(&self, dir: &LogDir, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
         let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all();
-        let written = self.write_segments(dir, segments, !sync_all)?;
+        let threads = (segments.len() / SEGMENTS_PER_THREAD).min(THREADS_MAX);
+        let results = for_each(segments.iter().collect(), threads, |(path, pieces)| {
+            let written = self.write_segment(dir, path, pieces, !sync_all);
+            written.map_err(|source| self.segment_error(path, source))
+        });
+        if results.len() < segments.len() {
+            return Err(self.io_error(io::Error::other("a thread has panicked")));
+        }
+        let written = results.into_iter().sum::<Result<u64, _>>()?;
         if sync_all {
             self.fs.sync_all(self.dir).map_err(|error| self.io_error(error))?;
         }
         Ok(written)
-    }
-
-    fn write_segments(
-        &self,
-        dir: &LogDir,
-        segments: &[SegmentRanges],
-        sync: bool,
-    ) -> Result<u64, JournalError> {
-        let queue = Mutex::new(segments.iter());
-        let work = || {
-            let mut written = 0;
-            loop {
-                // A separate statement, so that the lock is released before the I/O.
-                let Some((path, pieces)) = queue.lock().next() else { return Ok(written) };
-                let failed = |source| self.segment_error(path, source);
-                written += self.write_segment(dir, path, pieces, sync).map_err(failed)?;
-            }
-        };
-        let threads = (segments.len() / SEGMENTS_PER_THREAD).clamp(1, THREADS_MAX);
-        if threads == 1 {
-            return work();
-        }
-        thread::scope(|scope| {
-            let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            let results: Vec<_> = threads.into_iter().map(thread::ScopedJoinHandle::join).collect();
-            results.into_iter().try_fold(0, |sum, result| {
-                let panicked = |_| Err(self.io_error(io::Error::other("a thread has panicked")));
-                Ok(sum + result.unwrap_or_else(panicked)?)
-            })
-        })
     }
 
     fn write_segment(
@@ -423,32 +422,4 @@ impl<'a> JournalReader<'a> {
         }
         Ok(written)
     }
-}
-
-/// Applies one entry, whose data is at `at`, to `segments`. Returns the partition's durable end offset, or `None` if
-/// the entry is invalid.
-fn apply_entry(
-    (entry, bytes): &Entry<'_>,
-    at: u64,
-    segments: &mut SegmentRangeMap,
-) -> Option<DurableEndNote> {
-    let is_sane = is_legal_topic_name(entry.topic)
-        && entry.partition >= 0
-        && entry.segment_base >= Offset::ZERO
-        && entry.end_offset >= Offset::ZERO;
-    if !is_sane {
-        return None;
-    }
-    let key = PartitionKey { topic_id: entry.topic_id, partition: entry.partition };
-    match entry.kind {
-        EntryKind::Bytes => segments
-            .entry((key, entry.segment_base))
-            .or_default()
-            .push(JournaledRange { at, position: entry.position, bytes: bytes.len() }),
-        EntryKind::DurableEnd => {}
-        EntryKind::Invalidate => {
-            segments.retain(|(of, base), _| *of != key || *base >= entry.segment_base);
-        }
-    }
-    Some(DurableEndNote { key, topic: Arc::from(entry.topic), durable_end: entry.end_offset })
 }

@@ -37,7 +37,7 @@ pub(crate) enum CommitError {
 }
 
 /// The journal file and the buffer of the frame being built.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct JournalFile {
     file: Option<Arc<dyn File>>,
     generation: u64,
@@ -51,9 +51,7 @@ pub(super) struct JournalFile {
 
 impl JournalFile {
     pub(super) fn new(generation: u64, is_open: bool) -> Self {
-        let file = None;
-        let buffer = Vec::new();
-        Self { file, generation, is_open, is_closed: false, filled: 0, buffer }
+        Self { generation, is_open, ..Self::default() }
     }
 }
 
@@ -421,12 +419,6 @@ impl Drop for Frame<'_> {
             self.file.is_closed = true;
             self.journal.dir.take_offline("panic while writing the journal");
         }
-    }
-}
-
-impl std::fmt::Debug for Frame<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Frame").field("entries", &self.entries).finish_non_exhaustive()
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::fs::{OpenMode, read_file, write_all_at};
 use crate::inspect::repair::Repair;
 use crate::inspect::verify::{Corruption, Remedy, VerifyOptions, VerifyReport, verify};
-use crate::journal::listing::{JournalItem, list};
+use crate::journal::listing::{EntryKind, JournalItem, list};
 use crate::journal::pending::ReplayView;
 use crate::journal::{JOURNAL_FILE, JournalError};
 
@@ -158,19 +158,22 @@ fn lists_journal_entries() {
     let path = Path::new("/a").join(JOURNAL_FILE);
     let mut on_item = |listed: JournalItem<'_>| {
         match listed {
-            JournalItem::Header { is_open, .. } => assert!(is_open),
+            JournalItem::Header(header) => assert!(header.is_open),
             JournalItem::Frame { is_live: counts, .. } => frames += usize::from(counts),
-            JournalItem::Entry { kind, topic, partition, base_offset, end_offset, .. } => {
-                assert_eq!((topic, partition), ("orders", 0));
-                ends.push((kind, base_offset, end_offset));
+            JournalItem::Entry(entry, _) => {
+                assert_eq!((entry.topic, entry.key.partition), ("orders", 0));
+                ends.push((entry.kind, entry.base_offset, entry.end_offset));
             }
         }
         Ok::<(), JournalError>(())
     };
     assert!(list(&machine.mem, &path, &mut on_item).unwrap());
     assert!(frames >= 2, "{frames}");
-    let bytes: Vec<_> = ends.iter().filter(|(kind, ..)| *kind == "bytes").collect();
-    assert_eq!(bytes, [&("bytes", Offset(4), Offset(8)), &("bytes", Offset(8), Offset(12))]);
+    let bytes: Vec<_> = ends.iter().filter(|(kind, ..)| *kind == EntryKind::Bytes).collect();
+    assert_eq!(
+        bytes,
+        [&(EntryKind::Bytes, Offset(4), Offset(8)), &(EntryKind::Bytes, Offset(8), Offset(12))]
+    );
     assert!(
         !list(&machine.mem, Path::new("/a/nothing"), &mut |_| Ok::<(), JournalError>(())).unwrap()
     );

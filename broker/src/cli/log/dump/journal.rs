@@ -5,7 +5,7 @@ use std::io::Write;
 use protocol_codec::LeaderEpoch;
 use storage::JournalError;
 use storage::fs::Fs;
-use storage::journal::listing::{JournalItem, list};
+use storage::journal::listing::{EntryKind, JournalHeader, JournalItem, list};
 
 use super::{DumpError, DumpWriter};
 use crate::cli::output::Value;
@@ -34,7 +34,7 @@ pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut DumpWriter<'_, W>) -> Resul
 
 fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Result<(), DumpError> {
     match listed {
-        JournalItem::Header { is_open, generation, bytes_from } => {
+        JournalItem::Header(JournalHeader { is_open, generation, bytes_from }) => {
             let fields = [
                 ("open", Value::from(is_open)),
                 ("generation", Value::from(format!("{generation:016x}"))),
@@ -47,39 +47,33 @@ fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Resu
                 )?;
             }
         }
-        JournalItem::Frame { position, sequence, tail, bytes, is_live } => {
+        JournalItem::Frame { position, head, is_live } => {
             let fields = [
-                ("sequence", Value::from(sequence)),
+                ("sequence", Value::from(head.sequence)),
                 ("position", Value::from(position)),
-                ("size", Value::from(bytes)),
-                ("tail", Value::from(tail)),
+                ("size", Value::from(head.bytes)),
+                ("tail", Value::from(head.tail)),
                 ("live", Value::from(is_live)),
             ];
             dump.line("frame", &fields)?;
         }
-        JournalItem::Entry {
-            kind,
-            topic,
-            partition,
-            topic_id,
-            leader_epoch,
-            segment_base,
-            position,
-            bytes,
-            base_offset,
-            end_offset,
-        } => {
+        JournalItem::Entry(entry, bytes) => {
+            let kind = match entry.kind {
+                EntryKind::Bytes => "bytes",
+                EntryKind::DurableEnd => "durable-end",
+                EntryKind::Invalidate => "invalidate",
+            };
             let fields = [
                 ("entry", Value::from(kind)),
-                ("topic", Value::from(topic)),
-                ("partition", Value::from(partition)),
-                ("topicId", Value::from(topic_id)),
-                ("leaderEpoch", Value::from(LeaderEpoch::to_wire(leader_epoch))),
-                ("segment", Value::from(segment_base)),
-                ("position", Value::from(position)),
+                ("topic", Value::from(entry.topic)),
+                ("partition", Value::from(entry.key.partition)),
+                ("topicId", Value::from(entry.key.topic_id)),
+                ("leaderEpoch", Value::from(LeaderEpoch::to_wire(entry.leader_epoch))),
+                ("segment", Value::from(entry.segment_base)),
+                ("position", Value::from(entry.position)),
                 ("size", Value::from(bytes)),
-                ("baseOffset", Value::from(base_offset)),
-                ("endOffset", Value::from(end_offset)),
+                ("baseOffset", Value::from(entry.base_offset)),
+                ("endOffset", Value::from(entry.end_offset)),
             ];
             dump.inner_line("journalEntry", &fields)?;
         }
