@@ -37,7 +37,7 @@ use crate::producers;
 use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::{Segment, SegmentError};
-use crate::segment_change::{ChangeError, Deletion, SegmentChange};
+use crate::segment_change::{ChangeError, Deletion, SegmentChange, SegmentRepair};
 
 /// The files that [`inspect`] has found to be repaired, or has rebuilt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,7 +92,9 @@ fn inspect_segment(
     }
     if log.view().is_replicated {
         in_repair_job(log, segment, |_, maintenance, segment| {
-            maintenance.apply(SegmentChange::RestoreLength(segment)).map(drop)
+            maintenance
+                .apply(SegmentChange::Repair(segment, SegmentRepair::RestoreLength))
+                .map(drop)
         })?;
     }
     let truncations = segment.truncations();
@@ -128,7 +130,9 @@ fn inspect_segment(
                 .any(|suffix| suffix != LOG_SUFFIX && matches(suffix) == Some(false));
             if was_damaged || has_wrong_index || log_matches != Some(true) {
                 in_repair_job(log, segment, |_, maintenance, segment| {
-                    maintenance.apply(SegmentChange::Reindex(segment)).map(drop)
+                    maintenance
+                        .apply(SegmentChange::Repair(segment, SegmentRepair::Reindex))
+                        .map(drop)
                 })?;
                 report_repair(log, segment, was_damaged, repaired);
             }

@@ -34,14 +34,28 @@ pub(crate) enum SegmentChange<'a> {
     Truncate { offset: Offset, leader_epoch: LeaderEpoch },
     /// Removes all records.
     Restart(Restart),
+    /// Restores the files of a segment. Its records stay the same.
+    Repair(&'a Arc<Segment>, SegmentRepair<'a>),
+    /// Changes the state that derives from the records.
+    State(StateChange<'a>),
+}
+
+/// A repair of one segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SegmentRepair<'a> {
     /// Overwrites damaged bytes, and sets the old ones aside.
-    Overwrite { segment: &'a Segment, position: u64, bytes: &'a [u8] },
+    Overwrite { position: u64, bytes: &'a [u8] },
     /// Replaces the file of a sealed segment with a copy that has zeros instead of its bad blocks.
-    RemoveBadBlocks(&'a Segment),
+    RemoveBadBlocks,
     /// Pads a file that was deleted or truncated while the log was open, so that the lost bytes count as invalid batches.
-    RestoreLength(&'a Segment),
+    RestoreLength,
     /// Rebuilds the indexes and the checksums of an intact segment.
-    Reindex(&'a Arc<Segment>),
+    Reindex,
+}
+
+/// A change to the leader epochs, the producers or the stored offsets.
+#[derive(Debug)]
+pub(crate) enum StateChange<'a> {
     /// Replaces the leader epochs that start before `end`.
     SetEpochs { epochs: LeaderEpochCache, end: Offset },
     /// Replaces a follower's producer state with `state`, which derives from the `snapshot` at `offsets.start` and covers

@@ -27,7 +27,7 @@ use crate::log_state::start_offsets::RemoteRange;
 use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::producers;
 use crate::segment::SegmentError;
-use crate::segment_change::{ChangeError, SegmentChange};
+use crate::segment_change::{ChangeError, SegmentChange, StateChange};
 
 /// The relation between a local log and a remote range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,7 +146,11 @@ pub fn restore_producers(log: &Log, offset: Offset, snapshot: &[u8]) -> Result<(
     // Appends wait only for the replay of the records that arrive after this one.
     let offsets = offset..log.log_end_offset();
     producers::replay(log.fs(), &log.segment_list(), offsets.clone(), &mut state, &mut |_| {})?;
-    if maintenance.apply(SegmentChange::SetProducers { state, snapshot, offsets })? {
+    if maintenance.apply(SegmentChange::State(StateChange::SetProducers {
+        state,
+        snapshot,
+        offsets,
+    }))? {
         tracing::info!(partition = %log.topic_partition(), "Restored the producer state from tiered storage");
     }
     Ok(())

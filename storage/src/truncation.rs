@@ -9,7 +9,7 @@ use crate::leader_epoch_cache::EpochEntry;
 use crate::log::{Log, LogJob, Maintenance};
 use crate::log_state::stored_offsets::StoredOffsets;
 use crate::producer_state::{ProducerStateManager, snapshot};
-use crate::segment_change::{ChangeError, InheritedState, Restart, SegmentChange};
+use crate::segment_change::{ChangeError, InheritedState, Restart, SegmentChange, StateChange};
 
 /// Removes all records from `offset` on, including the whole batch that contains it. Returns whether any were removed.
 ///
@@ -91,7 +91,7 @@ pub fn inherit_removal_offset(
     leader_epoch: LeaderEpoch,
 ) -> Result<(), ChangeError> {
     Maintenance::begin(&log)?
-        .apply(SegmentChange::RaiseRemovalOffset { offset, leader_epoch })
+        .apply(SegmentChange::State(StateChange::RaiseRemovalOffset { offset, leader_epoch }))
         .map(drop)
 }
 

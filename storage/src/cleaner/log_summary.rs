@@ -10,7 +10,7 @@ use crate::log_segments::with_next_base;
 use crate::producer_state::ProducerStateEntry;
 use crate::producers;
 use crate::segment::{Segment, SegmentError};
-use crate::segment_change::{ChangeError, SegmentChange};
+use crate::segment_change::{ChangeError, SegmentChange, StateChange};
 
 /// The cleaner's view of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,13 +118,19 @@ pub(crate) fn persist_producer_snapshot(
     }
     let offset = next.base_offset();
     let state = producers::missing_snapshot(log.fs(), log.path(), before, offset)?;
-    maintenance.apply(SegmentChange::PersistProducers { offset, state: state.as_ref() }).map(drop)
+    maintenance
+        .apply(SegmentChange::State(StateChange::PersistProducers {
+            offset,
+            state: state.as_ref(),
+        }))
+        .map(drop)
 }
 
 /// Fsyncs the partition directory, so that deleted files do not reappear. Returns `false` if that fails or the log is not
 /// writable.
 pub(crate) fn sync_partition_dir(log: &Log) -> bool {
-    Maintenance::begin(log).is_ok_and(|it| it.apply(SegmentChange::SyncNames).is_ok())
+    Maintenance::begin(log)
+        .is_ok_and(|it| it.apply(SegmentChange::State(StateChange::SyncNames)).is_ok())
 }
 
 /// Raises the compacted offset before the first dirty offset advances to `offset`. This covers the gaps that the log
@@ -132,6 +138,6 @@ pub(crate) fn sync_partition_dir(log: &Log) -> bool {
 /// the removal offset. A lagging follower would then discard its log, and a lagging mirror would fail.
 pub(crate) fn store_compacted_offset(log: &Log, offset: Offset) {
     // An error has been logged, or has marked the disk as full.
-    let _failed =
-        Maintenance::begin(log).map(|it| it.apply(SegmentChange::RaiseCompactedOffset(offset)));
+    let _failed = Maintenance::begin(log)
+        .map(|it| it.apply(SegmentChange::State(StateChange::RaiseCompactedOffset(offset))));
 }

@@ -33,7 +33,8 @@ use crate::partition_dir::rewrite::{REPAIR, overwrite_file};
 use crate::producer_state::ProducerStateManager;
 use crate::segment::Segment;
 use crate::segment_change::{
-    ChangeError, Deletion, ExpiredPrefix, Replacement, Restart, SegmentChange,
+    ChangeError, Deletion, ExpiredPrefix, Replacement, Restart, SegmentChange, SegmentRepair,
+    StateChange,
 };
 use crate::{Violation, ensure_invariant, producers};
 
@@ -133,51 +134,17 @@ impl<'a> Maintenance<'a> {
         self.log.with_state(|state| self.check_open().map(|()| read(state)))
     }
 
-    /// Applies `change`. Returns `false` if there was nothing to change, or if the change is outdated.
+    /// Applies `change`, and returns whether the log has changed. It has not if the change was outdated or had no effect.
     pub(crate) fn apply(&self, change: SegmentChange<'_>) -> Result<bool, ChangeError> {
-        let files = self.log.files();
         match change {
-            SegmentChange::Delete(deletion) => return self.delete(deletion),
-            SegmentChange::Split(prefix) => return self.split(prefix),
-            SegmentChange::Replace(replacement) => return self.replace(replacement),
-            SegmentChange::Truncate { offset, leader_epoch } => {
-                return self.truncate(offset, leader_epoch);
-            }
-            SegmentChange::Restart(restart) => self.restart(restart)?,
-            SegmentChange::Overwrite { segment, position, bytes } => {
-                self.overwrite(segment, position, bytes)?
-            }
-            SegmentChange::RemoveBadBlocks(segment) => return self.remove_bad_blocks(segment),
-            SegmentChange::RestoreLength(segment) => {
-                let is_sealed =
-                    |state: &LogState| state.durability.is_sealed(segment.base_offset());
-                let restored =
-                    self.with_state(|state| files.restore_length(segment, is_sealed(state)))?;
-                restored.map_err(|error| segment.io_error(error))?;
-            }
-            SegmentChange::Reindex(segment) => self.reindex(segment)?,
-            SegmentChange::SetEpochs { epochs, end } => return self.set_epochs(epochs, end),
-            SegmentChange::SetProducers { state, snapshot, offsets } => {
-                return self.set_producers(state, snapshot, offsets);
-            }
-            SegmentChange::PersistProducers { offset, state } => {
-                files
-                    .persist_state(offset, state)
-                    .map_err(|error| files.postponed(STORE, error))?;
-            }
-            SegmentChange::RaiseRemovalOffset { offset, leader_epoch } => {
-                let created = files.create_active_file(&mut *self.follower(Some(leader_epoch))?);
-                let synced = created.and_then(|()| files.sync_metadata_and_dir());
-                let raised = synced.and_then(|()| files.raise_removal_offset(offset));
-                raised.map_err(|error| files.postponed(STORE, error))?;
-            }
-            SegmentChange::RaiseCompactedOffset(offset) => {
-                let raised = files.raise_compacted_offset(offset.min(self.log.recovery_point()));
-                raised.map_err(|error| files.postponed(STORE, error))?;
-            }
-            SegmentChange::SyncNames => check_sync(self.log, files.sync_dir(files.path()))?,
+            SegmentChange::Delete(deletion) => self.delete(deletion),
+            SegmentChange::Split(prefix) => self.split(prefix),
+            SegmentChange::Replace(replacement) => self.replace(replacement),
+            SegmentChange::Truncate { offset, leader_epoch } => self.truncate(offset, leader_epoch),
+            SegmentChange::Restart(restart) => self.restart(restart).map(|()| true),
+            SegmentChange::Repair(segment, repair) => self.repair(segment, repair),
+            SegmentChange::State(change) => self.change_state(change),
         }
-        Ok(true)
     }
 
     fn follower(&self, epoch: Option<LeaderEpoch>) -> Result<Writer<'a>, Unwritable> {
@@ -411,6 +378,28 @@ impl<'a> Maintenance<'a> {
         writer.replacements += 1;
     }
 
+    fn repair(
+        &self,
+        segment: &Arc<Segment>,
+        repair: SegmentRepair<'_>,
+    ) -> Result<bool, ChangeError> {
+        match repair {
+            SegmentRepair::Overwrite { position, bytes } => {
+                self.overwrite(segment, position, bytes)?
+            }
+            SegmentRepair::RemoveBadBlocks => return self.remove_bad_blocks(segment),
+            SegmentRepair::RestoreLength => {
+                let restored = self.with_state(|state| {
+                    let is_sealed = state.durability.is_sealed(segment.base_offset());
+                    self.log.files().restore_length(segment, is_sealed)
+                })?;
+                restored.map_err(|error| segment.io_error(error))?;
+            }
+            SegmentRepair::Reindex => self.reindex(segment)?,
+        }
+        Ok(true)
+    }
+
     fn overwrite(&self, segment: &Segment, position: u64, bytes: &[u8]) -> Result<(), ChangeError> {
         let log = self.log;
         let files = self.log.files();
@@ -465,6 +454,30 @@ impl<'a> Maintenance<'a> {
     fn note_rewritten(&self, segment: &Segment, end: u64) {
         segment.note_rewritten(end);
         Writer::lock(self.log).replacements += 1;
+    }
+
+    fn change_state(&self, change: StateChange<'_>) -> Result<bool, ChangeError> {
+        let files = self.log.files();
+        let stored = match change {
+            StateChange::SetEpochs { epochs, end } => return self.set_epochs(epochs, end),
+            StateChange::SetProducers { state, snapshot, offsets } => {
+                return self.set_producers(state, snapshot, offsets);
+            }
+            StateChange::SyncNames => {
+                check_sync(self.log, files.sync_dir(files.path()))?;
+                return Ok(true);
+            }
+            StateChange::PersistProducers { offset, state } => files.persist_state(offset, state),
+            StateChange::RaiseRemovalOffset { offset, leader_epoch } => {
+                let created = files.create_active_file(&mut *self.follower(Some(leader_epoch))?);
+                let synced = created.and_then(|()| files.sync_metadata_and_dir());
+                synced.and_then(|()| files.raise_removal_offset(offset))
+            }
+            StateChange::RaiseCompactedOffset(offset) => {
+                files.raise_compacted_offset(offset.min(self.log.recovery_point()))
+            }
+        };
+        stored.map(|()| true).map_err(|error| files.postponed(STORE, error))
     }
 
     fn set_epochs(&self, mut epochs: LeaderEpochCache, end: Offset) -> Result<bool, ChangeError> {

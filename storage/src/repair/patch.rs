@@ -17,7 +17,7 @@ use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log::{Log, LogJob, Maintenance};
 use crate::segment::Segment;
 use crate::segment::health::{Damage, DamageKind};
-use crate::segment_change::{ChangeError, SegmentChange};
+use crate::segment_change::{ChangeError, SegmentChange, SegmentRepair, StateChange};
 use crate::truncation;
 
 /// The positions in a batch of its base offset, its CRC, and the bytes that the CRC covers.
@@ -89,8 +89,8 @@ pub fn patch(log: LogJob<'_>, offset: Offset, records: &Bytes) -> Result<bool, C
         return Ok(false);
     }
     if patch.has_changes {
-        let position = damage.next.0;
-        maintenance.apply(SegmentChange::Overwrite { segment, position, bytes: &patch.bytes })?;
+        let overwrite = SegmentRepair::Overwrite { position: damage.next.0, bytes: &patch.bytes };
+        maintenance.apply(SegmentChange::Repair(segment, overwrite))?;
     } else if damage.kind == DamageKind::Epoch {
         return accept_epochs(&log, &maintenance, segment).map(|()| true);
     } else if damage.next.0 == damage.positions.start {
@@ -177,7 +177,7 @@ fn remove_bad_blocks(log: &Log, segment: &Arc<Segment>) -> Result<bool, ChangeEr
     log.flush()?;
     let maintenance = Maintenance::begin(log)?;
     if super::contains(log, segment) {
-        match maintenance.apply(SegmentChange::RemoveBadBlocks(segment)) {
+        match maintenance.apply(SegmentChange::Repair(segment, SegmentRepair::RemoveBadBlocks)) {
             Ok(true) => segment.request_inspection(),
             Ok(false) => {}
             Err(ChangeError::NoSpace { .. }) => return Ok(false),
@@ -213,7 +213,7 @@ pub(super) fn accept_epochs(
     if !has_remote_epochs {
         epochs.truncate_from_start(log.stored_start_offset());
     }
-    if maintenance.apply(SegmentChange::SetEpochs { epochs, end })? {
+    if maintenance.apply(SegmentChange::State(StateChange::SetEpochs { epochs, end }))? {
         tracing::warn!(partition = %log.topic_partition(), "Repaired the leader epochs of a log");
     } else {
         segment.set_unordered_epochs();
