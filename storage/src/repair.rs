@@ -103,8 +103,7 @@ fn inspect_segment(
     let log_matches = matches(LOG_SUFFIX);
     let recorded_bytes = checksums.log_bytes(segment.base_offset());
     let damage = check::find_damage(log, segment, recorded_bytes, log_matches == Some(false));
-    // Wait for a compaction or a truncation that has changed the files, but not yet the segment list.
-    drop(Maintenance::begin(log));
+    Maintenance::wait_for_running(log);
     if segment.truncations() != truncations || !contains(log, segment) {
         segment.request_inspection();
         return Ok(());

@@ -120,6 +120,11 @@ impl<'a> Maintenance<'a> {
         Ok(maintenance)
     }
 
+    /// Waits for the end of any running change, which may have altered the files but not yet the segment list.
+    pub(crate) fn wait_for_running(log: &Log) {
+        drop(log.maintenance_lock.lock());
+    }
+
     fn check_open(&self) -> Result<(), Unwritable> {
         self.log.check_writable()?;
         if self.log.is_closed() {
@@ -129,7 +134,8 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    /// Like [`Log::with_state`], but fails if the log has been closed since this maintenance began.
+    /// Like [`Log::with_state`], but fails if the log has been closed since this maintenance began. No other thread writes
+    /// a file of the log during `read`, which may therefore access one briefly.
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Unwritable> {
         self.log.with_state(|state| self.check_open().map(|()| read(state)))
     }

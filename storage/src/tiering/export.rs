@@ -184,7 +184,7 @@ pub fn export_after(
     bytes_target: u64,
 ) -> Result<Option<Export>, ReadError> {
     // Wait for a compaction that was replacing segments when tiering was enabled.
-    drop(Maintenance::begin(log));
+    Maintenance::wait_for_running(log);
     let until = until.min(uploadable_end(log));
     log.with_segments(|segments| {
         let first = segments.readable_index(from)?;
