@@ -47,6 +47,9 @@ pub(crate) mod transactions;
 
 use storage_types::CleanerConfig;
 
+use crate::log::Log;
+use crate::log_state::stored_offsets::StoredOffsets;
+
 pub use status::CleanerStatus;
 
 /// Returns the number of logs that are compacted concurrently. It is 0 if the cleaner is disabled, or if the offset map
@@ -55,6 +58,13 @@ pub fn usable_cleaner_threads(config: &CleanerConfig) -> usize {
     let limits = thread_limits(config);
     let is_too_small = offset_map::OffsetMap::is_too_small(limits.map_bytes, limits.load_factor);
     if config.enable && !is_too_small { config.threads } else { 0 }
+}
+
+/// Returns whether the log is compacted, or whether it or another replica may have been in the past.
+pub fn may_be_compacted(log: &Log) -> bool {
+    log.first_dirty_offset().is_some()
+        || log.start_offsets().stored() != StoredOffsets::NONE
+        || log.config().cleanup_policy.compact
 }
 
 /// Returns one thread's share of the buffers.

@@ -82,7 +82,7 @@ pub use cleaner::key_hash::KeyHasher;
 pub use cleaner::stream::{
     DirtyRange, FilteredBatches, KeyMapper, StreamError, StreamFilter, group_remote_segments,
 };
-pub use cleaner::{CleanerStatus, usable_cleaner_threads};
+pub use cleaner::{CleanerStatus, may_be_compacted, usable_cleaner_threads};
 pub use clock_reading::ClockReading;
 pub use commit::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use commit::scope::{GroupCommitScope, with_group_commit};

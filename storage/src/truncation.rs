@@ -7,7 +7,6 @@ use protocol_codec::{LeaderEpoch, Offset};
 use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
 use crate::leader_epoch_cache::EpochEntry;
 use crate::log::{Log, LogJob, Maintenance};
-use crate::log_state::stored_offsets::StoredOffsets;
 use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::segment_change::{ChangeError, InheritedState, Restart, SegmentChange, StateChange};
 
@@ -93,13 +92,6 @@ pub fn inherit_removal_offset(
     Maintenance::begin(&log)?
         .apply(SegmentChange::State(StateChange::RaiseRemovalOffset { offset, leader_epoch }))
         .map(drop)
-}
-
-/// Returns whether the log is compacted, or whether it or another replica may have been in the past.
-pub fn may_be_compacted(log: &Log) -> bool {
-    log.first_dirty_offset().is_some()
-        || log.start_offsets().stored() != StoredOffsets::NONE
-        || log.config().cleanup_policy.compact
 }
 
 /// Lowers the log's entries in the log start offset and cleaner checkpoints to `offset`. After a crash, higher entries

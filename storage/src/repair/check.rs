@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
+use crate::cleaner;
 use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::checksum_file;
 use crate::fs::watch::{Latency, run_blocking};
@@ -14,7 +15,6 @@ use crate::log_state::LogState;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::verify::{Expected, Verified};
 use crate::segment::{Segment, SegmentError};
-use crate::truncation;
 
 /// Verifying more bytes than this takes too long for a worker of an async runtime.
 const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -148,7 +148,7 @@ pub(crate) fn find_damage(
     let end_offset = if is_active { end.offset } else { end_offset_of(log, segment) };
     let Verified { position, next_offset, findings } =
         verify_batches(log, segment, 0..size, base, &|_| !log.is_closed())?;
-    let is_compacted = truncation::may_be_compacted(log);
+    let is_compacted = cleaner::may_be_compacted(log);
     let missing = || format!("the offsets from {next_offset} to {end_offset} are missing");
     // Compaction writes new indexes, so an entry for a missing offset proves a loss too.
     let was_longer = || match recorded_bytes {
@@ -205,7 +205,7 @@ fn verify_batches(
 ) -> Result<Verified, SegmentError> {
     // An append publishes its bytes before its offsets, and `with_state` waits until it has published both.
     let epochs = log.with_state(|state| state.epochs.clone());
-    let is_compacted = truncation::may_be_compacted(log);
+    let is_compacted = cleaner::may_be_compacted(log);
     let has_epochs = !segment.has_unordered_epochs();
     let expected = Expected {
         offsets: offset..end_offset_of(log, segment),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use protocol_codec::records::{Batch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
 
+use crate::cleaner;
 use crate::files::sealed_checksums::SealedChecksums;
 use crate::fs::{File, read_at_most};
 use crate::leader_epoch_cache::LeaderEpochCache;
@@ -18,7 +19,6 @@ use crate::log::{Log, LogJob, Maintenance};
 use crate::segment::Segment;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment_change::{ChangeError, SegmentChange, SegmentRepair, StateChange};
-use crate::truncation;
 
 /// The positions in a batch of its base offset, its CRC, and the bytes that the CRC covers.
 const BASE_OFFSET: std::ops::Range<usize> = 0..8;
@@ -74,7 +74,7 @@ pub fn patch(log: LogJob<'_>, offset: Offset, records: &Bytes) -> Result<bool, C
         damage: &damage,
         epochs: &epochs,
         log_start_offset: log.log_start_offset(),
-        is_ambiguous: truncation::may_be_compacted(&log),
+        is_ambiguous: cleaner::may_be_compacted(&log),
         has_checksum: SealedChecksums::read(log.fs(), log.path())
             .is_ok_and(|checksums| checksums.log_bytes(segment.base_offset()).is_some()),
     };

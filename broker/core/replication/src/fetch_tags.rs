@@ -4,7 +4,7 @@
 
 use protocol_codec::Offset;
 use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
-use storage::{Log, truncation};
+use storage::{Log, may_be_compacted};
 
 use crate::repair::Health;
 
@@ -37,7 +37,7 @@ pub struct LeaderTags {
 impl FollowerTags {
     /// Returns the tags for `log`, except that the fetcher sets `is_disk_full` and `stream`.
     pub(crate) fn of(log: &Log, health: Health) -> Self {
-        let removal_offset = truncation::may_be_compacted(log).then(|| log.removal_offset());
+        let removal_offset = may_be_compacted(log).then(|| log.removal_offset());
         Self { removal_offset, health, ..Self::default() }
     }
 

@@ -7,7 +7,7 @@ use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::producer_state::{ProducerStateManager, snapshot};
 use storage::remote::{Manifest, ObjectKey, ObjectKind, partition_prefix};
-use storage::{Export, Log, repair, tiering, truncation};
+use storage::{Export, Log, may_be_compacted, repair, tiering};
 
 use super::plan;
 use crate::error::TierError;
@@ -172,7 +172,7 @@ pub(super) async fn prepare(
     let mut draft = Draft { manifest, pointer };
 
     // The policy may have changed to `delete` after the replicas were compacted.
-    let is_compacted = truncation::may_be_compacted(&log);
+    let is_compacted = may_be_compacted(&log);
     if !log.config().remote_log_copy_disable && tiering::uploadable_end(&log) > from {
         if !is_compacted || old.manifest.is_some() {
             state.verify_after_failure(tier, &writer, from, None).await?;
@@ -182,7 +182,7 @@ pub(super) async fn prepare(
             draft.add_all(tier, &writer, end).await?;
         }
     }
-    if old.manifest.is_none() && !is_compacted && truncation::may_be_compacted(&log) {
+    if old.manifest.is_none() && !is_compacted && may_be_compacted(&log) {
         // A compacted replica has returned during the upload.
         return Ok(None);
     }
