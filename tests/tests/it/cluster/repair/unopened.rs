@@ -2,11 +2,12 @@
 
 use std::fs;
 
-use tests::cluster::{Cluster, NODES};
+use tests::cluster::{Cluster, NODES, wait_until};
 use tests::runbook::read_all;
 
 use super::{
-    ACTIVE, RECORDS, SCRUB_OFTEN, batches, dir_of, flip, start_with_topic, wait_for_batches, write,
+    ACTIVE, RECORDS, SCRUB_OFTEN, batches, create, dir_of, flip, start_with_topic,
+    wait_for_batches, write,
 };
 
 /// The positions in a batch of its magic byte, and of a byte that only the CRC checks.
@@ -41,4 +42,24 @@ fn a_batch_after_the_damage_repairs_the_other_replicas() {
     flip_batch(&cluster, 1, ACTIVE, 0, MAGIC);
     [2, 3].into_iter().for_each(|id| flip_batch(&cluster, id, ACTIVE, 1, RECORD));
     assert_heals(cluster, &expected);
+}
+
+#[test]
+fn a_flipped_bit_loses_no_later_record_of_the_last_in_sync_replica() {
+    let mut cluster = Cluster::start(&[SCRUB_OFTEN]);
+    cluster.wait_until_healthy();
+    create(&cluster, &[("orders".to_owned(), &[1, 2])], &[("min.insync.replicas", "1")]);
+    write(&cluster, "orders", 0..RECORDS);
+    cluster.stop(2);
+    write(&cluster, "orders", RECORDS..RECORDS + 2);
+    let expected = batches(&cluster, 1, "orders").unwrap();
+    cluster.stop_together(&[1, 3]);
+    flip_batch(&cluster, 1, ACTIVE, 0, MAGIC);
+    cluster.start_all();
+    for id in [1, 2] {
+        wait_until(&format!("node {id} has the original batches"), || {
+            batches(&cluster, id, "orders").filter(|found| *found == expected)
+        });
+    }
+    assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), RECORDS + 2);
 }
