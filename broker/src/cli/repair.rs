@@ -91,6 +91,10 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     let log = match &partition.log {
         None => None,
         Some(LogRepair::Truncate(truncation)) => Some(truncation_text(truncation)),
+        Some(LogRepair::RemoveStart(start)) => Some(format!(
+            "remove the damaged data before offset {}; it holds only deleted records, so none is lost",
+            start.offset
+        )),
         Some(LogRepair::RemoveLeftovers(logs)) => Some(format!(
             "move {} segment(s) that start inside an earlier one to *.log.cut-* files; deleted keys can return if \
              the directory has other leftovers of an earlier copy",

@@ -4,6 +4,7 @@
 //!
 //! - A corrupt log is truncated at the first corruption. The removed bytes are saved as
 //!   `<segment>.log.cut-<position>`; if there is no space for them, nothing is truncated.
+//! - If only deleted records are corrupt, the start of the log is removed instead, and no record is lost.
 //! - Segments that start inside their predecessor are the leftovers of an earlier copy, and are saved in the same way.
 //! - A sealed segment with valid batches and another checksum keeps them. Its checksum is computed again.
 //! - A log that lost all segments restarts at offset 0. With a higher start offset, it would delete the other copies
@@ -91,6 +92,8 @@ pub struct PartitionRepair {
 pub enum LogRepair {
     /// The log is corrupt and is truncated.
     Truncate(PlannedTruncation),
+    /// Only deleted records are corrupt, so the log is cut after them.
+    RemoveStart(PlannedStart),
     /// These `.log` files start inside an earlier segment, and are removed from the log.
     RemoveLeftovers(Vec<PathBuf>),
     /// The log ends at `end`, below its recovery point. The offsets in `lost` are written off.
@@ -115,6 +118,16 @@ pub struct PlannedTruncation {
     pub bytes: u64,
     /// The offsets known to be lost. This is an estimate, because batches after an unreadable header are not counted.
     pub lost: Range<Offset>,
+}
+
+/// The first intact batch after a corruption, at or before the log start offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedStart {
+    pub offset: Offset,
+    /// The `.log` files that begin before `offset`, oldest first.
+    pub removed: Vec<PathBuf>,
+    /// The position of the batch in the last of them, or `None` if it begins the next segment.
+    pub position: Option<u64>,
 }
 
 /// A file to delete.

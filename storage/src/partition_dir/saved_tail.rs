@@ -170,7 +170,7 @@ fn is_equal(log: &dyn File, start: u64, end: u64, other: &dyn File) -> io::Resul
     Ok(equal)
 }
 
-pub(super) fn copy_range(
+pub(crate) fn copy_range(
     fs: &dyn Fs,
     log: &dyn File,
     start: u64,

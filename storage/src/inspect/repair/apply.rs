@@ -6,15 +6,18 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::{LogRepair, PartitionRepair, PlannedTruncation, Repair, RepairError, io_error};
+use super::{
+    LogRepair, PartitionRepair, PlannedStart, PlannedTruncation, Repair, RepairError, io_error,
+};
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS, RECOVERY_POINT_CHECKPOINT};
+use crate::files::names::{self, LOG_SUFFIX, TAIL_SUFFIX};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::files::{clean_shutdown, damaged};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::journal::Journal;
-use crate::partition_dir::saved_tail::SavedTail;
+use crate::partition_dir::saved_tail::{SavedTail, copy_range};
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 use crate::segment::remove_indexes;
 
@@ -62,7 +65,7 @@ impl Repair {
                 _ if name != RECOVERY_POINT_CHECKPOINT => continue,
                 Some(LogRepair::Truncate(truncation)) => truncation.offset,
                 Some(LogRepair::AcceptLoss { end, .. }) => *end,
-                Some(LogRepair::RemoveLeftovers(_)) | None => continue,
+                Some(LogRepair::RemoveStart(_) | LogRepair::RemoveLeftovers(_)) | None => continue,
             };
             if end == Offset::ZERO {
                 after.remove(partition);
@@ -82,6 +85,9 @@ fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf
         Some(LogRepair::Truncate(truncation)) => {
             truncate(fs, &repair.path, truncation, &mut saved)?
         }
+        Some(LogRepair::RemoveStart(start)) => {
+            remove_start(fs, &repair.path, start).map_err(failed)?
+        }
         Some(LogRepair::RemoveLeftovers(logs)) => {
             logs.iter().try_for_each(|log| saved.move_segment(fs, log)).map_err(failed)?;
         }
@@ -91,6 +97,26 @@ fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf
     repair.files.iter().try_for_each(|removal| remove(fs, &removal.path))?;
     fs.sync_dir(&repair.path).map_err(failed)?;
     Ok(saved.into_files())
+}
+
+/// Uses the files of `partition_dir/split.rs`, so that startup completes or undoes an interrupted removal.
+fn remove_start(fs: &dyn Fs, dir: &Path, start: &PlannedStart) -> io::Result<()> {
+    let path = |suffix| names::path(dir, start.offset, suffix);
+    if let Some((position, log)) = start.position.zip(start.removed.last()) {
+        let file = fs.open(log, OpenMode::Read)?;
+        copy_range(fs, &*file, position, file.len()?, &path(TAIL_SUFFIX))?;
+    }
+    for name in [SEALED_CHECKSUMS_FILE, INDEX_CHECKPOINT_FILE] {
+        remove_if_exists(fs, &dir.join(name))?;
+    }
+    fs.sync_dir(dir)?;
+    for log in &start.removed {
+        fs.remove_file(log)?;
+        remove_indexes(fs, log)?;
+        // Startup would delete the copy if an earlier segment reappeared.
+        fs.sync_dir(dir)?;
+    }
+    start.position.map_or(Ok(()), |_| fs.rename(&path(TAIL_SUFFIX), &path(LOG_SUFFIX)))
 }
 
 fn truncate(

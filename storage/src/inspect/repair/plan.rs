@@ -9,19 +9,21 @@ use std::sync::Arc;
 use protocol_codec::Offset;
 
 use super::{
-    FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, Repair, RepairError, io_error,
+    FileRemoval, LogRepair, PartitionRepair, PlannedStart, PlannedTruncation, Repair, RepairError,
+    io_error,
 };
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
-use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
+use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, TAIL_SUFFIX, base_offset, path};
 use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
-use crate::fs::Fs;
+use crate::fs::{Fs, OpenMode};
 use crate::inspect::batch_file::end_offset;
 use crate::inspect::verify::{self, Corruption, Remedy, VerifyOptions};
 use crate::journal::pending::ReplayView;
 use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
+use crate::segment::intact::IntactBatches;
 use crate::segment::overlap::find_leftovers;
 
 /// The problems found in one partition.
@@ -91,12 +93,13 @@ impl Repair {
         durable: Range<Offset>,
     ) -> io::Result<()> {
         let entries = fs.list(dir)?;
-        if let Some(swap) = entries.iter().find(|entry| entry.name.ends_with(SWAP_SUFFIX)) {
+        let is_staged = |name: &str| name.ends_with(SWAP_SUFFIX) || name.ends_with(TAIL_SUFFIX);
+        if let Some(staged) = entries.iter().find(|entry| is_staged(&entry.name)) {
             let advice = "start the broker to finish it, then repair again";
             self.unrepaired.push(Corruption {
-                file: dir.join(&swap.name),
+                file: dir.join(&staged.name),
                 position: None,
-                description: format!("a compaction was interrupted: {advice}"),
+                description: format!("a compaction or a deletion was interrupted: {advice}"),
                 remedy: Remedy::NextStart,
             });
             return Ok(());
@@ -196,12 +199,41 @@ fn plan_log(
     let contains =
         |index: usize, offset| segment_end(fs, dir, bases[index]).map(|end| end > offset);
     let leftovers = find_leftovers(bases, &checksums, contains)?;
-    Ok(Some(if leftovers.is_empty() {
-        LogRepair::Truncate(plan_truncation(fs, dir, bases, corruption, durable.end)?)
-    } else {
+    if !leftovers.is_empty() {
         let logs = leftovers.into_iter().map(|index| path(dir, bases[index], LOG_SUFFIX));
-        LogRepair::RemoveLeftovers(logs.collect())
+        return Ok(Some(LogRepair::RemoveLeftovers(logs.collect())));
+    }
+    Ok(Some(match plan_start(fs, dir, bases, (corruption.0, corruption.1), durable.start)? {
+        Some(start) => LogRepair::RemoveStart(start),
+        None => LogRepair::Truncate(plan_truncation(fs, dir, bases, corruption, durable.end)?),
     }))
+}
+
+/// Returns the new start of a log that is corrupt at `position` of the segment `base`, unless that would lose a record
+/// from `log_start` on.
+fn plan_start(
+    fs: &dyn Fs,
+    dir: &Path,
+    bases: &[Offset],
+    (base, position): (Offset, u64),
+    log_start: Offset,
+) -> io::Result<Option<PlannedStart>> {
+    if base >= log_start {
+        return Ok(None);
+    }
+    let (removed, later) = bases.split_at(bases.partition_point(|it| *it <= base));
+    let removed = removed.iter().map(|base| path(dir, *base, LOG_SUFFIX)).collect();
+    if let Some(offset) = later.first().copied().filter(|next| *next <= log_start) {
+        return Ok(Some(PlannedStart { offset, removed, position: None }));
+    }
+    let file = fs.open(&path(dir, base, LOG_SUFFIX), OpenMode::Read)?;
+    let rest = position + 1..file.len()?;
+    let Some(batch) = IntactBatches::new(file, base, rest).next_in_order()? else {
+        return Ok(None);
+    };
+    let offset = Offset(batch.header.base_offset);
+    let start = PlannedStart { offset, removed, position: Some(batch.position) };
+    Ok((base < offset && offset <= log_start).then_some(start))
 }
 
 fn plan_truncation(

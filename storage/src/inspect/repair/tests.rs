@@ -315,3 +315,58 @@ fn accepts_a_sealed_segment_that_has_lost_whole_batches() {
     repair::inspect(&log).unwrap();
     assert_eq!((repair::damaged_offsets(&log), log.log_end_offset()), (vec![], Offset(24)));
 }
+
+#[test]
+fn damage_to_deleted_records_costs_no_other_record() {
+    for op in [Op::Open, Op::Write, Op::SyncData, Op::SyncDir, Op::Rename, Op::Remove] {
+        // The damaged batch is followed by a deleted batch, by a live one, or by the next segment.
+        for (batch, log_start) in [(1, 15), (1, 12), (3, 16)] {
+            for skip in 0.. {
+                let (mem, _) = stopped();
+                let faulty = FaultyFs::new(Arc::new(mem.clone()));
+                let fs: Arc<dyn Fs> = Arc::new(faulty.clone());
+                let (manager, _) = start(&fs);
+                log(&manager).delete_records_before(Offset(log_start)).unwrap();
+                assert!(manager.close(2));
+                drop(manager);
+                overwrite(&mem, SECOND, batch * size_of_batch(&mem) + 70, b"!");
+
+                let repair = plan(&fs);
+                faulty.add(FaultRule { skip, ..FaultRule::next(op, 1, Fault::Io) });
+                let failed = repair.apply(&mut |_, _| {}).is_err();
+                drop(repair);
+                faulty.heal();
+                mem.cut_power(PowerFailure::AnyOrder, skip as u64);
+                apply(&plan(&fs));
+
+                let case = format!("{op:?} {skip} {log_start}");
+                let (manager, report) = start(&fs);
+                assert!(report.failed.is_empty(), "{case}: {report:?}");
+                let log = log(&manager);
+                assert_eq!(
+                    (log.log_start_offset().0, log.log_end_offset().0),
+                    (log_start, 24),
+                    "{case}"
+                );
+                let read = log.read(Offset(log_start), usize::MAX, Offset::MAX, true).unwrap();
+                assert_eq!(
+                    read.len() as i64 / size_of_last_batch(&mem),
+                    12 - log_start / 2,
+                    "{case}"
+                );
+                assert!(manager.close(3));
+                drop((log, manager));
+                if !failed {
+                    let again = plan(&fs);
+                    assert!(again.partitions.iter().all(|it| it.log.is_none()), "{case}");
+                    assert_eq!(again.unrepaired, [], "{case}");
+                    break;
+                }
+            }
+        }
+    }
+}
+
+fn size_of_last_batch(mem: &MemFs) -> i64 {
+    content(mem, "/logs/orders-0/00000000000000000016.log").len() as i64 / 4
+}
