@@ -76,7 +76,7 @@ struct PartitionCheckpoints {
     journal_end: Option<Offset>,
     log_start: Option<Offset>,
     high_watermark: Option<Offset>,
-    /// Compaction may have left gaps before this offset.
+    /// The first dirty offset, if this replica or its leader has been compacted.
     compacted_up_to: Option<Offset>,
     /// The directory was shut down cleanly and is not in use, so no write may be incomplete.
     is_clean: bool,

@@ -125,7 +125,9 @@ impl Pass<'_> {
         if let Some(end) = end {
             self.check_end(&epochs, end);
         }
-        self.check_start(&epochs, first);
+        if checksums.segments().all(|base| base >= first) {
+            self.check_start(&epochs, first);
+        }
         for name in names {
             self.check_small_file(name, end.filter(|_| checkpointed.is_clean));
         }
@@ -188,8 +190,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Reports segments that have indexes or checksums but no `.log` file. Those before the first segment are leftovers
-    /// of a deletion.
+    /// Reports segments that have indexes or checksums but no `.log` file. A deletion removes the checksums first,
+    /// and may leave indexes before the first segment.
     fn check_missing_logs(
         &mut self,
         names: &[&str],
@@ -202,8 +204,10 @@ impl Pass<'_> {
             _ => None,
         });
         let checksummed = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
-        let known: BTreeSet<Offset> = indexed.chain(checksummed).collect();
-        for base in known.into_iter().filter(|base| base > first && !bases.contains(base)) {
+        let is_start_deleted = self.checkpointed.log_start >= Some(*first);
+        let checksummed = checksummed.filter(|base| base > first || !is_start_deleted);
+        let known: BTreeSet<_> = indexed.filter(|base| base > first).chain(checksummed).collect();
+        for base in known.into_iter().filter(|base| !bases.contains(base)) {
             self.add(&path(self.dir, base, LOG_SUFFIX), Remedy::RestoreFile, "it is missing");
         }
     }

@@ -62,8 +62,9 @@ impl LogVerifier<'_> {
         let may_lag = epochs.is_some() && !known.is_clean;
         let expected = Expected {
             offsets: base..next_base.unwrap_or(Offset::MAX),
+            // A follower copies the gaps of its leader, which may have compacted further.
             allows_gap: &|gap: Range<Offset>| {
-                Some(gap.start) < known.compacted_up_to || Some(gap.end) <= known.log_start
+                known.compacted_up_to.is_some() || Some(gap.end) <= known.log_start
             },
             epoch_at: &|offset| epochs?.epoch_for_offset(offset),
             // The checkpoint is written at the next flush. Until then, recovery reads the epochs from the batches.
@@ -170,10 +171,11 @@ impl LogVerifier<'_> {
 
 impl PartitionCheckpoints {
     /// Returns the state of the indexes of the segment before `next_base`.
-    fn index_state(&self, next_base: Option<Offset>) -> IndexState {
+    pub(super) fn index_state(&self, next_base: Option<Offset>) -> IndexState {
         match next_base {
-            // A rolled segment's indexes are written at the next flush. Until then, recovery rebuilds them.
-            Some(next) if self.is_clean || next <= self.durable_end() => IndexState::Sealed,
+            // A rolled segment's indexes are written at the next flush. Recovery rebuilds them unless the recovery
+            // point is beyond the segment.
+            Some(next) if self.is_clean || Some(next) < self.recovery_point => IndexState::Sealed,
             None if self.is_clean => IndexState::Closed,
             _ => IndexState::Open,
         }

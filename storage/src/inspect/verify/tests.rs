@@ -12,6 +12,7 @@ use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{MemFs, OpenMode, read_file, replace_file};
+use crate::segment::verify::indexes::IndexState;
 use crate::{LogConfig, LogManager, LogManagerConfig, Placement, retention};
 
 const DIR: &str = "/logs";
@@ -377,7 +378,7 @@ fn ignores_files_deleted_by_running_broker() {
     fs.remove_file(&file("00000000000000000000.index")).unwrap();
     assert!(run_verify(&fs, DIR).is_ok());
     let checkpoint = Path::new("/logs/recovery-point-offset-checkpoint");
-    replace_file(&fs, checkpoint, b"0\n1\norders 0 24\n").unwrap();
+    replace_file(&fs, checkpoint, b"0\n1\norders 0 26\n").unwrap();
     assert!(!run_verify(&fs, DIR).is_ok());
     // Simulate a deletion of the segment during the verification.
     for suffix in ["log", "timeindex"] {
@@ -447,4 +448,41 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
     fs.remove_file(&file("00000000000000000024.log")).unwrap();
     let report = run_verify(&fs, DIR);
     assert!(report.corruptions.iter().any(|found| found.to_string().contains("it is missing")));
+}
+
+#[test]
+fn a_lost_first_segment_is_found_in_every_state() {
+    for (clean, is_live) in [(true, false), (false, false), (false, true)] {
+        let fs = directory(clean);
+        let first = file("00000000000000000000.log");
+        fs.remove_file(&first).unwrap();
+        let report = run_verify_with(&fs, DIR, VerifyOptions { is_live });
+        let files: Vec<_> = report.corruptions.iter().map(|it| &it.file).collect();
+        assert_eq!(files, [&first], "{clean} {is_live}");
+    }
+}
+
+#[test]
+fn a_rolled_segment_needs_no_indexes_before_the_recovery_point_has_passed_it() {
+    let checkpoints = |recovery_point| PartitionCheckpoints {
+        recovery_point: Some(Offset(recovery_point)),
+        journal_end: Some(Offset(30)),
+        ..PartitionCheckpoints::default()
+    };
+    let states = [24, 25].map(|point| checkpoints(point).index_state(Some(Offset(24))));
+    assert!(matches!(states, [IndexState::Open, IndexState::Sealed]));
+}
+
+#[test]
+fn a_follower_may_have_gaps_that_it_has_not_compacted_itself() {
+    let fs = directory(true);
+    let last = file("00000000000000000048.log");
+    let bytes = read(&fs, &last);
+    let size = bytes.len() / 12;
+    replace_file(&fs, &last, &[&bytes[..size], &bytes[2 * size..]].concat()).unwrap();
+    let has_gap = || run_verify(&fs, DIR).corruptions.iter().any(|it| it.file == last);
+    assert!(has_gap());
+    let checkpoint = Path::new(DIR).join("cleaner-offset-checkpoint");
+    replace_file(&fs, &checkpoint, b"0\n1\norders 0 0\n").unwrap();
+    assert!(!has_gap());
 }
