@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use broker_import::kafka_has_not_run_since;
 use clap::Args;
 use controller::raft::inspect::{InspectError, read_image};
 use storage::data_dirs::METADATA_FOLDER;
@@ -70,7 +71,13 @@ impl VerifyArgs {
                 return ExitCode::FAILURE;
             }
         };
-        let used_by = dir_lock::holder(&RealFs, &log_dir_of(&RealFs, &dir)).unwrap_or_default();
+        let log_dir = log_dir_of(&RealFs, &dir);
+        // Kafka does not update the checksums and the copies of the checkpoints, so intact files would look corrupt.
+        if let Err(error) = kafka_has_not_run_since(&RealFs, &log_dir) {
+            print_stderr(&error.to_string());
+            return ExitCode::FAILURE;
+        }
+        let used_by = dir_lock::holder(&RealFs, &log_dir).unwrap_or_default();
         let options = VerifyOptions { is_live: used_by.is_some() };
         let mut bar = ProgressBar::new();
         let fs: Arc<dyn Fs> = Arc::new(RealFs);

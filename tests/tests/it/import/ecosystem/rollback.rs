@@ -88,10 +88,12 @@ fn kafka_keeps_records_but_loses_metadata_changes() {
     assert_eq!(rejected.process().wait_for_end().code(), Some(1));
     let output = rejected.process().output();
     assert!(output.contains("Kafka has run on") && output.contains("import again"), "{output}");
-    let mut repair = Command::new(barnabas_binary());
     let [metadata_dir, _] = log_dirs(kafka.directory());
-    let output = output_of(repair.args(["storage", "repair"]).arg(metadata_dir), "").failed();
-    assert!(output.contains("Kafka has run on"), "{output}");
+    for words in [["storage", "repair"], ["log", "verify"]] {
+        let mut command = Command::new(barnabas_binary());
+        let output = output_of(command.args(words).arg(&metadata_dir), "").failed();
+        assert!(output.contains("Kafka has run on"), "{output}");
+    }
     migrate_again(&kafka, &snapshot);
 }
 
