@@ -290,7 +290,13 @@ fn is_too_old(
         return Ok(false);
     }
     let fs = log.fs();
-    let mut newest_ms = segment.largest_timestamp(fs)?;
+    let mut newest_ms = match segment.largest_timestamp(fs) {
+        // No other replica will repair the segment, which would otherwise retain all later ones.
+        Err(SegmentError::Corrupt { .. }) if !log.view().is_replicated => {
+            segment.modified_ms(fs)?
+        }
+        newest_ms => newest_ms?,
+    };
     if newest_ms > now.wall_ms && is_tiered {
         newest_ms = segment.modified_ms(fs)?;
     } else if newest_ms > now.wall_ms.saturating_add(FUTURE_WARNING_MS) {

@@ -143,6 +143,7 @@ pub(crate) fn find_damage(
 ) -> Result<Option<Damage>, SegmentError> {
     let base = segment.base_offset();
     let end = log.with_state(LogState::end);
+    let path = segment.path(LOG_SUFFIX);
     let is_active = end.segment_base == base;
     let size = if is_active { end.position } else { segment.size() };
     let end_offset = if is_active { end.offset } else { end_offset_of(log, segment) };
@@ -161,8 +162,8 @@ pub(crate) fn find_damage(
         None if position < size => return Ok(None),
         None if next_offset < end_offset && was_longer() => (DamageKind::Invalid, missing()),
         None if next_offset < end_offset && !is_compacted => (DamageKind::Gap, missing()),
-        // Without compaction, the checks above cover every byte, so the checksum is outdated.
-        None if differs && is_compacted => {
+        // Without compaction, the checks above cover every byte of the open file, so the checksum is outdated.
+        None if differs && (is_compacted || !log.fs().exists(&path).unwrap_or(false)) => {
             return Ok(Some(Damage::unlocated(size, base..end_offset)));
         }
         None => return Ok(None),
@@ -181,7 +182,7 @@ pub(crate) fn find_damage(
         offsets: next_offset..end_offset,
         next: (position, next_offset),
         kind,
-        has_bad_block: checksum_file(log.fs(), &segment.path(LOG_SUFFIX))
+        has_bad_block: checksum_file(log.fs(), &path)
             .is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidData),
         reason,
     }))

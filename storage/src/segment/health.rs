@@ -164,7 +164,7 @@ impl Damage {
             offsets,
             kind: DamageKind::Unlocated,
             has_bad_block: false,
-            reason: "the size or checksum differs from the one in barnabas-sealed".to_owned(),
+            reason: "the file is missing, or its size or checksum differs from the one in barnabas-sealed".to_owned(),
         }
     }
 

@@ -352,3 +352,27 @@ fn a_truncation_at_a_lost_segment_keeps_its_compacted_predecessor() {
         crate::recovery::salvage::open_truncated(&Arc::new(disk.context()), &open, false).unwrap();
     assert_eq!((log.log_end_offset(), &file_of(&disk, 0)[..]), (Offset(4), compacted));
 }
+
+#[test]
+fn a_damaged_header_does_not_stop_the_retention_of_a_sole_replica() {
+    let mut disk = TestDisk::with(|config| config.retention_ms = 1000);
+    let log = replica(&disk);
+    // This is the magic byte of the second batch, which is read to find the largest timestamp.
+    flip(&disk, 0, (batch(2, 0).size() + 16) * 8);
+    let log = disk.restart(log);
+    log.set_committed(CommitLimit::SoleReplica);
+    assert_eq!(crate::retention::delete_old_segments(&log, i64::MAX / 2).unwrap(), 2);
+}
+
+#[test]
+fn a_deleted_segment_of_a_sole_replica_is_not_reported_as_repaired() {
+    let disk = TestDisk::new();
+    let log = replica(&disk);
+    log.set_view(ReplicationView::default());
+    record_checksums(&disk, &[0]);
+    assert!(!read_checked(&log, Offset::ZERO).is_empty(), "the log keeps the file open");
+    disk.mem.remove_file(&names::path(TestDisk::path(), Offset::ZERO, LOG_SUFFIX)).unwrap();
+    repair::suspect(&log, Offset::ZERO, Offset(1));
+    assert_eq!(repair::inspect(&log).unwrap(), repair::Repaired::default());
+    assert_eq!(repair::damaged_offsets(&log), [Offset::ZERO]);
+}
