@@ -274,8 +274,10 @@ impl<'a> PartitionDir<'a> {
     pub(crate) fn write_snapshot(&self, offset: Offset, content: &[u8]) {
         let path = names::path(self.path(), offset, SNAPSHOT_SUFFIX);
         if let Err(error) = producers::write(self.fs(), &path, content) {
-            let path = path.display();
-            tracing::warn!(%path, %error, "Failed to write a producer snapshot");
+            tracing::warn!(path = %path.display(), %error, "Failed to write a producer snapshot");
+            if is_out_of_space(&error) {
+                producers::remove(self.fs(), &path);
+            }
         }
     }
 

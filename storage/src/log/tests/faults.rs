@@ -180,7 +180,7 @@ fn a_failed_read_names_the_file_and_fails_nothing_else() {
     }
     disk.faulty.add(FaultRule::next(Op::Read, 1, Fault::Io));
     assert_eq!(batches(&log, 0), [0, 2, 4], "a single error is retried");
-    disk.faulty.add(FaultRule::next(Op::Read, 6, Fault::Io));
+    disk.faulty.add(FaultRule::next(Op::Read, 10, Fault::Io));
     let error = log.read(Offset(0), 1000, Offset::MAX, true).err().unwrap();
     assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
     assert!(log.failure().is_none());
@@ -235,4 +235,15 @@ fn panicking_callback_affects_neither_other_waiters_nor_log() {
     log.dir().take_offline("on purpose");
     log.context().sync_queue.run_pending();
     assert_eq!(receiver.try_recv(), Ok(false));
+}
+
+#[test]
+fn a_full_disk_leaves_no_empty_producer_snapshot() {
+    let disk = TestDisk::new();
+    let log = disk.create();
+    append(&log, &idempotent(7, 0, 1));
+    let rule = FaultRule::next(Op::Write, 1, Fault::NoSpace);
+    disk.faulty.add(FaultRule { path_contains: ".snapshot".to_owned(), ..rule });
+    log.roll().unwrap();
+    assert!(!disk.names().iter().any(|name| name.ends_with(".snapshot")), "{:?}", disk.names());
 }
