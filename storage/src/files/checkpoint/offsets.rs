@@ -164,12 +164,18 @@ pub(crate) fn load(fs: &dyn Fs, dir: &Path, name: &str) -> io::Result<Offsets> {
         Ok(Some(offsets)) if fs.exists(&path)? => {
             let contents = encode(&offsets);
             if !read_file(fs, &path, COPY_FORMAT.bytes_max).is_ok_and(|found| found == contents) {
-                tracing::info!(path = %path.display(), "Restoring a checkpoint from its copy. To reset it, delete the file");
+                tracing::warn!(
+                    path = %path.display(), copy = %copy_path.display(),
+                    "Restoring a checkpoint that differs from its copy. After editing the checkpoint, delete the copy"
+                );
                 export(fs, &path, &contents)?;
             }
             return Ok(offsets);
         }
-        Ok(Some(_)) => fs.remove_file(&copy_path)?,
+        Ok(Some(_)) => {
+            tracing::warn!(path = %path.display(), "Resetting a checkpoint whose file is missing");
+            fs.remove_file(&copy_path)?;
+        }
         Err(error) => ignore(&copy_path, error).and_then(|()| remove_if_exists(fs, &copy_path))?,
     }
     read_entries(fs, dir, name).or_else(|error| ignore(&path, error).map(|()| Offsets::new()))
