@@ -64,8 +64,19 @@ fn repair(
         })?;
         written.map_err(failed)?;
     }
+    let mut is_healthy = repair.unrepaired.is_empty() && (!dry_run || repair.is_empty());
+    let removes_start = |it: &PartitionRepair| matches!(it.log, Some(LogRepair::RemoveStart(_)));
+    // A plan covers only the first corruption of a log. The operator must see the cost of a later one first.
+    if !dry_run && repair.partitions.iter().any(removes_start) {
+        drop(repair);
+        if Repair::plan(fs, dir)?.partitions.iter().any(|it| it.log.is_some()) {
+            let advice = "a log has more damage: preview the next repair with --dry-run";
+            writeln!(out, "{advice}").map_err(failed)?;
+            is_healthy = false;
+        }
+    }
     out.flush().map_err(failed)?;
-    Ok(repair.unrepaired.is_empty() && (!dry_run || repair.is_empty()))
+    Ok(is_healthy)
 }
 
 fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result<()> {
@@ -92,7 +103,7 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
         None => None,
         Some(LogRepair::Truncate(truncation)) => Some(truncation_text(truncation)),
         Some(LogRepair::RemoveStart(start)) => Some(format!(
-            "remove the damaged data before offset {}; it holds only deleted records, so none is lost",
+            "remove the damaged data before offset {}, which holds only deleted records, and then check the rest of the log",
             start.offset
         )),
         Some(LogRepair::RemoveLeftovers(logs)) => Some(format!(

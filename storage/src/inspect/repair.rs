@@ -92,7 +92,7 @@ pub struct PartitionRepair {
 pub enum LogRepair {
     /// The log is corrupt and is truncated.
     Truncate(PlannedTruncation),
-    /// Only deleted records are corrupt, so the log is cut after them.
+    /// Only deleted records are corrupt, so the log restarts at the next intact batch.
     RemoveStart(PlannedStart),
     /// These `.log` files start inside an earlier segment, and are removed from the log.
     RemoveLeftovers(Vec<PathBuf>),

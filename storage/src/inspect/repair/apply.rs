@@ -13,7 +13,7 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS, RECOVERY_POINT_CHECKPOINT};
 use crate::files::names::{self, LOG_SUFFIX, TAIL_SUFFIX};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
-use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
+use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE};
 use crate::files::{clean_shutdown, damaged};
 use crate::fs::{Fs, OpenMode, remove_if_exists};
 use crate::journal::Journal;
@@ -99,16 +99,20 @@ fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf
     Ok(saved.into_files())
 }
 
-/// Uses the files of `partition_dir/split.rs`, so that startup completes or undoes an interrupted removal.
+/// Uses the files of `partition_dir/split.rs`, so that startup completes or undoes an interrupted removal. The
+/// damage prevents a producer snapshot at the new start, so only a later one keeps the producers of the removed batches.
 fn remove_start(fs: &dyn Fs, dir: &Path, start: &PlannedStart) -> io::Result<()> {
     let path = |suffix| names::path(dir, start.offset, suffix);
     if let Some((position, log)) = start.position.zip(start.removed.last()) {
+        damaged::remove_bad_blocks(fs, log)?;
         let file = fs.open(log, OpenMode::Read)?;
-        copy_range(fs, &*file, position, file.len()?, &path(TAIL_SUFFIX))?;
+        let tail = path(TAIL_SUFFIX);
+        if let Err(error) = copy_range(fs, &*file, position, file.len()?, &tail) {
+            return remove_if_exists(fs, &tail).and(Err(error));
+        }
     }
-    for name in [SEALED_CHECKSUMS_FILE, INDEX_CHECKPOINT_FILE] {
-        remove_if_exists(fs, &dir.join(name))?;
-    }
+    sealed_checksums::invalidate(fs, dir, |base| base < start.offset)?;
+    remove_if_exists(fs, &dir.join(INDEX_CHECKPOINT_FILE))?;
     fs.sync_dir(dir)?;
     for log in &start.removed {
         fs.remove_file(log)?;

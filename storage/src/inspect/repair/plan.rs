@@ -226,14 +226,16 @@ fn plan_start(
     if let Some(offset) = later.first().copied().filter(|next| *next <= log_start) {
         return Ok(Some(PlannedStart { offset, removed, position: None }));
     }
-    let file = fs.open(&path(dir, base, LOG_SUFFIX), OpenMode::Read)?;
+    let segment = path(dir, base, LOG_SUFFIX);
+    let valid_end = end_offset(fs, &segment, 0..position)?.unwrap_or(base);
+    let file = fs.open(&segment, OpenMode::Read)?;
     let rest = position + 1..file.len()?;
     let Some(batch) = IntactBatches::new(file, base, rest).next_in_order()? else {
         return Ok(None);
     };
     let offset = Offset(batch.header.base_offset);
     let start = PlannedStart { offset, removed, position: Some(batch.position) };
-    Ok((base < offset && offset <= log_start).then_some(start))
+    Ok((valid_end < offset && offset <= log_start).then_some(start))
 }
 
 fn plan_truncation(

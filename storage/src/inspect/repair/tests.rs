@@ -370,3 +370,17 @@ fn damage_to_deleted_records_costs_no_other_record() {
 fn size_of_last_batch(mem: &MemFs) -> i64 {
     content(mem, "/logs/orders-0/00000000000000000016.log").len() as i64 / 4
 }
+
+#[test]
+fn a_stale_batch_after_the_damage_does_not_pass_for_the_start_of_the_log() {
+    let (mem, fs) = stopped();
+    let (manager, _) = start(&fs);
+    log(&manager).delete_records_before(Offset(10)).unwrap();
+    assert!(manager.close(2));
+    drop(manager);
+    let size = size_of_batch(&mem);
+    let stale = content(&mem, SECOND)[size as usize..2 * size as usize].to_vec();
+    overwrite(&mem, SECOND, 2 * size + 70, b"!");
+    overwrite(&mem, SECOND, 3 * size, &stale);
+    assert!(matches!(plan(&fs).partitions[0].log, Some(LogRepair::Truncate(_))));
+}
