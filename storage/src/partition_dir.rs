@@ -275,7 +275,10 @@ impl<'a> PartitionDir<'a> {
         let path = names::path(self.path(), offset, SNAPSHOT_SUFFIX);
         if let Err(error) = producers::write(self.fs(), &path, content) {
             tracing::warn!(path = %path.display(), %error, "Failed to write a producer snapshot");
-            if is_out_of_space(&error) {
+            // An earlier snapshot at this offset may be intact, and the only copy of the state.
+            if producers::read(self.fs(), &path)
+                .is_err_and(|it| it.kind() == io::ErrorKind::InvalidData)
+            {
                 producers::remove(self.fs(), &path);
             }
         }
