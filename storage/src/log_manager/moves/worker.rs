@@ -69,7 +69,10 @@ impl LogManager {
     /// Limits the total rate of all moves. Records that are appended during a move are copied in addition, so a move
     /// completes at any positive rate.
     pub fn set_move_rate(&self, bytes_per_second: u64) {
-        *self.mover.throttle.lock() = RateLimiter::new(bytes_per_second, BURST);
+        let mut throttle = self.mover.throttle.lock();
+        if throttle.rate() != bytes_per_second {
+            *throttle = RateLimiter::new(bytes_per_second, BURST);
+        }
     }
 
     /// Returns the metrics of the moves between log directories.
