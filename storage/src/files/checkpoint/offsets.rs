@@ -166,7 +166,7 @@ pub(crate) fn load(fs: &dyn Fs, dir: &Path, name: &str) -> io::Result<Offsets> {
             if !read_file(fs, &path, COPY_FORMAT.bytes_max).is_ok_and(|found| found == contents) {
                 tracing::warn!(
                     path = %path.display(), copy = %copy_path.display(),
-                    "Restoring a checkpoint that differs from its copy. After editing the checkpoint, delete the copy"
+                    "Restoring a checkpoint from its copy, which is normal after a crash. To edit the checkpoint, delete the copy first"
                 );
                 export(fs, &path, &contents)?;
             }
