@@ -18,10 +18,11 @@
 //! | | `log_segments` | reading |
 //! | the log | [`log`] | the owner of these parts and of all their locks: append, read, roll, flush, and applying a change |
 //! | its siblings | [`lag`], [`timestamps`], [`transactions`], [`mirroring`] | lookups |
-//! | | [`truncation`], [`tiering`], [`retention`], [`repair`], `cleaner` | the changes, each computed from the segments |
+//! | | [`truncation`], [`tiering`], [`retention`] | the changes, each computed from the segments |
+//! | | [`remote`] | the formats of tiered storage: object keys, manifests and footers |
+//! | | `cleaner`, [`repair`] | the changes that rewrite segments |
 //! | | `checkpoint`, [`recovery`] | saving the state of a log, and loading it |
 //! | | `idle_producers`, `log_copy` | evicting producers; copying a log to another log directory |
-//! | | [`remote`] | the formats of tiered storage: object keys, manifests and footers |
 //! | a node | [`log_manager`] | all logs, across the log directories |
 //! | | [`inspect`] | inspection, verification and repair of files |
 //!
