@@ -3,7 +3,7 @@
 //! The rules and file format are those of Kafka 4.4.0. Cleaner threads select the dirtiest log, map each key in its
 //! dirty range to its latest offset (see `offset_map.rs`), and rewrite all segments up to the end of that range without
 //! the superseded records. The new segment replaces the old ones in crash-safe steps (`partition_dir/swap.rs`). A segment
-//! that loses no record is not rewritten, so the amount written depends on how much changes.
+//! that loses no record is not rewritten, so the cost depends on how much changes.
 //!
 //! Guarantees:
 //!
