@@ -1,8 +1,8 @@
 //! The description of a change to a log other than an append.
 //!
 //! Retention, compaction, truncation, repair and tiering compute such a value from the [segments](crate::log_segments),
-//! and pass it to [`Maintenance::apply`](crate::log::Maintenance::apply). That function takes the locks, orders the
-//! fsyncs and handles a full disk.
+//! and pass it to [`Maintenance::apply`](crate::log::Maintenance::apply). That function takes the locks and orders the
+//! steps, and [`crate::partition_dir`] fsyncs the files and handles a full disk.
 
 use std::io;
 use std::ops::Range;
