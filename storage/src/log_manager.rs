@@ -18,6 +18,7 @@
 //! | `open.rs`, `open_dir.rs`, `report.rs` | loading and recovery at startup, and the recovery report |
 //! | `create.rs` | looking up or creating the log of a partition |
 //! | `lost.rs` | missing partition directories |
+//! | `duplicates.rs` | two logs of one partition in different log directories |
 //! | `repair.rs` | reopening damaged logs, and setting a corrupt journal aside |
 //! | `delete.rs` | deletion and stray logs |
 //! | `moves.rs` | moving logs between log directories |

@@ -95,8 +95,9 @@ fn identity(dir: &Path) -> io::Result<String> {
     ))
 }
 
-/// Returns whether another program may have replaced an active segment after the marker was written. An append sets the
-/// change time and the modification time to the same value; a restore sets the latter to an older one.
+/// Returns whether another program may have replaced an active segment after the marker was written. An append
+/// sets the change time and the modification time to the same value; a restore sets the latter to an older one. A segment
+/// that cannot be examined counts as replaced.
 fn has_restored_segment(dir: &Path, marker: &Metadata) -> io::Result<bool> {
     let mut partitions = Vec::new();
     for entry in fs::read_dir(dir)? {

@@ -140,7 +140,7 @@ impl<'a> Maintenance<'a> {
         self.log.with_state(|state| self.check_open().map(|()| read(state)))
     }
 
-    /// Applies `change`, and returns whether the log has changed. It has not if the change was outdated or had no effect.
+    /// Applies `change`. Returns `false` if the change was outdated or had no effect.
     pub(crate) fn apply(&self, change: SegmentChange<'_>) -> Result<bool, ChangeError> {
         match change {
             SegmentChange::Delete(deletion) => self.delete(deletion),

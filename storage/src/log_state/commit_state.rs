@@ -138,9 +138,9 @@ impl CommitState {
         }
     }
 
-    /// Returns the value for `replication-offset-checkpoint`, given the current one. A sole replica that
-    /// commits by itself needs none. The value never exceeds `durable_end`, because a power failure may lose later records
-    /// and even the partition directory.
+    /// Returns the value for `replication-offset-checkpoint`, given the current one. A sole replica whose commits have
+    /// no limit needs none, unless it already has one. The value never exceeds `durable_end`, because a power failure may
+    /// lose later records and even the partition directory.
     pub(crate) fn to_checkpoint(
         &self,
         checkpointed: Option<Offset>,

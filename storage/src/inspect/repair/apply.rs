@@ -99,8 +99,9 @@ fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf
     Ok(saved.into_files())
 }
 
-/// Uses the files of `partition_dir/split.rs`, so that startup completes or undoes an interrupted removal. The
-/// damage prevents a producer snapshot at the new start, so only a later one keeps the producers of the removed batches.
+/// Removes the batches before `start`, without saving them. It uses the files of `partition_dir/split.rs`, so that startup
+/// completes or undoes an interrupted removal. The damage prevents a producer snapshot at the new start, so only a later
+/// one keeps the producers of the removed batches.
 fn remove_start(fs: &dyn Fs, dir: &Path, start: &PlannedStart) -> io::Result<()> {
     let path = |suffix| names::path(dir, start.offset, suffix);
     if let Some((position, log)) = start.position.zip(start.removed.last()) {
