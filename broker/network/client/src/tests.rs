@@ -1,4 +1,4 @@
-//! Tests of the client against misbehaving peers. Those against a node are in the server's `client_tests.rs`.
+//! Tests of the client against misbehaving peers. Those against a node are in the server's `tests/client.rs`.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Tests of request routing that need no node. The others are in the server's `client_tests.rs`.
+//! Tests of request routing that need no node. The others are in the server's `tests/client.rs`.
 
 use protocol_codec::ErrorCode;
 
