@@ -104,7 +104,7 @@ pub use log_state::commit_state::CommitLimit;
 pub use log_state::lifecycle::Unwritable;
 pub use log_state::start_offsets::RemoteRange;
 pub use log_state::stored_offsets::START_OFFSETS_FILES;
-pub use log_state::views::{ReplicationView, RetentionView};
+pub use log_state::views::ReplicationView;
 pub use log_state::waiters::{
     AdvancedOffset, Durable, DurableCallback, NotDurable, OffsetListener,
 };

@@ -64,7 +64,7 @@ use crate::log_state::lifecycle::{Lifecycle, Stage, Unwritable};
 use crate::log_state::published::PublishedOffsets;
 use crate::log_state::start::LogStart;
 use crate::log_state::start_offsets::{RemoteRange, StartOffsets};
-use crate::log_state::views::{AtomicView, ReplicationView, RetentionView};
+use crate::log_state::views::{AtomicView, ReplicationView};
 use crate::log_state::waiters::CommitWaiters;
 use crate::log_state::{CountedProducers, LogState};
 use crate::partition_dir::PartitionDir;
@@ -81,7 +81,6 @@ pub struct Log {
     location: LogLocation,
     config: ArcSwap<LogConfig>,
     view: AtomicView,
-    retention_view: Mutex<RetentionView>,
 
     segments: ArcSwap<Vec<Arc<Segment>>>,
     offsets: PublishedOffsets,
@@ -160,7 +159,6 @@ impl Log {
             location: LogLocation::new(location),
             config: ArcSwap::new(config),
             view: AtomicView::new(ReplicationView::default()),
-            retention_view: Mutex::default(),
             segments: ArcSwap::from_pointee(segments),
             offsets: PublishedOffsets::new(&state),
             start: LogStart::new(start),
@@ -255,11 +253,6 @@ impl Log {
     /// [`Log::view`] must exclude the other callers.
     pub fn set_view(&self, view: ReplicationView) {
         self.view.store(view);
-    }
-
-    /// Reads or changes the exceptions to the log's retention. `access` must not call the log.
-    pub fn with_retention_view<T>(&self, access: impl FnOnce(&mut RetentionView) -> T) -> T {
-        access(&mut self.retention_view.lock())
     }
 
     /// Returns the offset of the next record to be appended.

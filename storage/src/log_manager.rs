@@ -20,6 +20,7 @@
 //! | `lost.rs` | missing partition directories |
 //! | `duplicates.rs` | two logs of one partition in different log directories |
 //! | `repair.rs` | reopening damaged logs, and setting a corrupt journal aside |
+//! | `retention.rs` | the exceptions to retention that the clock and tiered storage impose |
 //! | `delete.rs` | deletion and stray logs |
 //! | `moves.rs` | moving logs between log directories |
 //! | `truncate.rs` | truncating many logs at once |
@@ -43,6 +44,7 @@ mod open;
 mod open_dir;
 mod repair;
 mod report;
+mod retention;
 mod shutdown;
 #[cfg(test)]
 mod tests;
@@ -85,6 +87,7 @@ use moves::{MoveTable, Mover};
 pub use open::OpenError;
 pub use repair::{AllowedLoss, Reopening};
 pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
+use retention::RetentionExceptions;
 pub use tick::TickReport;
 use tick::TickSchedule;
 pub use truncate::Truncation;
@@ -172,6 +175,7 @@ pub struct LogManager {
     flush_timer: FlushTimer,
     /// The number of calls of [`LogManager::request_scrub`] that no complete scrub has followed.
     pub(crate) scrub_requests: AtomicUsize,
+    is_bucket_verified: AtomicBool,
     closed: AtomicBool,
     /// Released when the manager is dropped.
     _locks: Vec<DirLock>,
@@ -281,6 +285,13 @@ struct LogEntry {
     /// The broker has requested this log since startup. Until then retention and compaction skip it, because its topic
     /// may not exist and its config is unknown.
     is_claimed: bool,
+    retention: RetentionExceptions,
+}
+
+impl LogEntry {
+    fn unclaimed(log: Arc<Log>, topic_id: Option<Uuid>, dir: usize) -> Self {
+        Self { log, topic_id, dir, is_claimed: false, retention: RetentionExceptions::default() }
+    }
 }
 
 impl LogTable {
@@ -327,14 +338,6 @@ impl LogManager {
     /// Returns the number of producer state entries in all logs, whose limits control the eviction of idle producers.
     pub fn producer_count(&self) -> &Arc<ProducerCount> {
         &self.producer_count
-    }
-
-    /// Sets whether this broker knows that its bucket has the uploaded records. Until then, tiered logs delete only the
-    /// records below their log start offset.
-    pub fn set_bucket_verified(&self, is_verified: bool) {
-        for dir in &self.dirs {
-            dir.context.is_bucket_verified.store(is_verified, Ordering::Relaxed);
-        }
     }
 
     /// Returns the topic ID of the log of `partition`, if known.

@@ -10,7 +10,7 @@
 //! | `start.rs`, `start_offsets.rs`, `stored_offsets.rs` | the offsets that determine where the log starts | under their own lock |
 //! | `waiters.rs` | the callbacks that wait for a commit | under their own lock |
 //! | `lifecycle.rs` | whether the log is open, closed, failed or deleted | by any thread |
-//! | `views.rs` | the facts that replication, tiering and the clock pass in | by these components |
+//! | `views.rs` | the facts that replication passes in | by replication |
 //! | `checkpoint.rs`, `first_dirty.rs` | the progress of checkpoints and of compaction | by these tasks |
 
 mod atomic_offset;

@@ -7,7 +7,6 @@
 //! the end of their segment. Retention then selects the committed part of that segment.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset};
 use storage_types::LogConfig;
@@ -24,6 +23,24 @@ use crate::tiering::RemoteAgreement;
 /// A future timestamp causes a warning only if it is this far ahead, because records can arrive after a retention check
 /// has read the clock.
 const FUTURE_WARNING_MS: i64 = 60_000;
+
+/// The facts outside a log on which its retention depends. [`crate::LogManager::retention_inputs`] supplies them.
+#[derive(Clone, Copy, Debug)]
+pub struct RetentionInputs {
+    /// The time against which `retention.ms` is measured.
+    pub now: ClockReading,
+    /// The time against which `local.retention.ms` is measured.
+    pub local_now: ClockReading,
+    /// Whether the bucket is known to have the uploaded records, so that their local copies may be deleted.
+    pub has_uploads: bool,
+}
+
+/// Returns the inputs for an exact clock that shows `now_ms`, and an intact bucket.
+impl From<i64> for RetentionInputs {
+    fn from(now_ms: i64) -> Self {
+        Self { now: now_ms.into(), local_now: now_ms.into(), has_uploads: true }
+    }
+}
 
 /// The rules that select the segments to delete.
 #[derive(Debug)]
@@ -54,60 +71,38 @@ struct RetentionLimits {
 ///
 /// # Errors
 /// Fails on an I/O error or corruption, or if the log is not writable.
-pub fn delete_old_segments(log: &Log, now: impl Into<ClockReading>) -> Result<usize, ChangeError> {
-    let now: ClockReading = now.into();
-    if prepare_retention(log, now)? { apply_retention(log, now) } else { Ok(0) }
+pub fn delete_old_segments(
+    log: &Log,
+    inputs: impl Into<RetentionInputs>,
+) -> Result<usize, ChangeError> {
+    let inputs: RetentionInputs = inputs.into();
+    if prepare_retention(log, inputs)? { apply_retention(log, inputs) } else { Ok(0) }
 }
 
 /// Runs the part of [`delete_old_segments`] that needs no fsync. Returns whether anything can be deleted.
-pub(crate) fn prepare_retention(log: &Log, now: ClockReading) -> Result<bool, ChangeError> {
+pub(crate) fn prepare_retention(log: &Log, inputs: RetentionInputs) -> Result<bool, ChangeError> {
     let config = log.config();
     if config.remote_storage_enable && !config.remote_log_copy_disable {
-        roll_for_upload(log, &config, now.wall_ms)?;
+        roll_for_upload(log, &config, inputs.now.wall_ms)?;
     }
     if config.rolls_when_idle {
-        roll_for_cleaning(log, &config, now.wall_ms)?;
+        roll_for_cleaning(log, &config, inputs.now.wall_ms)?;
     }
-    Ok(!deletable(log, now)?.segments.is_empty() || expired_prefix(log, now)?.is_some())
+    Ok(!deletable(log, inputs)?.segments.is_empty() || expired_prefix(log, inputs)?.is_some())
 }
 
 /// Runs the rest of [`delete_old_segments`].
-pub(crate) fn apply_retention(log: &Log, now: ClockReading) -> Result<usize, ChangeError> {
-    if deletable(log, now)?.segments.is_empty() {
-        let Some(prefix) = expired_prefix(log, now)? else { return Ok(0) };
+pub(crate) fn apply_retention(log: &Log, inputs: RetentionInputs) -> Result<usize, ChangeError> {
+    if deletable(log, inputs)?.segments.is_empty() {
+        let Some(prefix) = expired_prefix(log, inputs)? else { return Ok(0) };
         return Maintenance::split_first_segment(log, &prefix).map(usize::from);
     }
     // A truncation or a compaction could change the selection, so it is made again.
     let maintenance = Maintenance::begin(log)?;
-    let deletion = deletable(log, now)?;
+    let deletion = deletable(log, inputs)?;
     maintenance.apply(SegmentChange::Delete(&deletion))?;
     let start = log.segment_list().first().map(|first| first.base_offset());
     Ok(deletion.segments.partition_point(|segment| Some(segment.base_offset()) < start))
-}
-
-/// Accepts a jump of the clock, which otherwise postpones retention, for each time limit that `next` lowers, because the
-/// operator wants that data deleted. `jump_ms` is the current [`ClockReading::jumped_to_ms`], so a later jump postpones
-/// the deletion again.
-pub fn accept_jump_for_lower_retention(log: &Log, next: &LogConfig, jump_ms: i64) {
-    let config = log.config();
-    // As an unsigned number, -1 is the highest limit.
-    let is_lower =
-        |limit: fn(&LogConfig) -> i64| limit(next).cast_unsigned() < limit(&config).cast_unsigned();
-    if is_lower(|it| it.retention_ms) {
-        log.with_retention_view(|view| view.accepted_jump_ms = Some(jump_ms));
-    }
-    if is_lower(LogConfig::effective_local_retention_ms) {
-        log.with_retention_view(|view| view.accepted_local_jump_ms = Some(jump_ms));
-    }
-}
-
-/// Returns the time against which `retention.ms` is measured for `log`, or `local.retention.ms` if `is_local` is set.
-/// See [`accept_jump_for_lower_retention`].
-pub fn retention_clock(log: &Log, now: ClockReading, is_local: bool) -> ClockReading {
-    let view = log.with_retention_view(|view| *view);
-    let accepted = if is_local { view.accepted_local_jump_ms } else { view.accepted_jump_ms };
-    let is_accepted = accepted == Some(now.jumped_to_ms);
-    if is_accepted { ClockReading { earliest_ms: now.wall_ms, ..now } } else { now }
 }
 
 /// Returns the epoch of the last deleted record. Returns `None` if `start` is not the log start offset, or if the
@@ -155,10 +150,10 @@ fn roll_for_cleaning(log: &Log, config: &LogConfig, now_ms: i64) -> Result<(), C
 
 /// Selects the oldest segments that may be deleted. Kafka checks start offset, size and age in separate passes, with the
 /// same result.
-pub(crate) fn deletable(log: &Log, now: ClockReading) -> Result<Deletion, SegmentError> {
+pub(crate) fn deletable(log: &Log, inputs: RetentionInputs) -> Result<Deletion, SegmentError> {
     let config = log.config();
-    let limits = retention_limits(log, &config, now)?;
-    let delay = Delay::new(now.wall_ms, config.file_delete_delay_ms);
+    let limits = retention_limits(log, &config, inputs)?;
+    let delay = Delay::new(inputs.now.wall_ms, config.file_delete_delay_ms);
     log.with_segments(|segments| deletable_of(log, segments, &limits, delay))
 }
 
@@ -204,13 +199,16 @@ fn deletable_of(
 }
 
 /// On a full disk, selects the committed part of the first segment if it may be deleted and the rest is uncommitted.
-fn expired_prefix(log: &Log, now: ClockReading) -> Result<Option<ExpiredPrefix>, SegmentError> {
+fn expired_prefix(
+    log: &Log,
+    inputs: RetentionInputs,
+) -> Result<Option<ExpiredPrefix>, SegmentError> {
     if !log.dir().is_full() || log.high_watermark() == log.log_end_offset() {
         return Ok(None);
     }
     let truncations = log.with_state(|state| state.durability.truncations());
     let high_watermark = log.high_watermark();
-    let limits = retention_limits(log, &log.config(), now)?;
+    let limits = retention_limits(log, &log.config(), inputs)?;
     log.with_segments(|segments| {
         let Some(segment) = segments.list().first().filter(|first| first.size() > 0) else {
             return Ok(None);
@@ -238,7 +236,7 @@ fn expired_prefix(log: &Log, now: ClockReading) -> Result<Option<ExpiredPrefix>,
 fn retention_limits(
     log: &Log,
     config: &LogConfig,
-    now: ClockReading,
+    inputs: RetentionInputs,
 ) -> Result<RetentionLimits, SegmentError> {
     let remote = log.remote().filter(|range| range.has_records());
     if !config.remote_storage_enable && remote.is_none() {
@@ -250,7 +248,7 @@ fn retention_limits(
             bytes: limit(config.retention_bytes),
             ms: limit(config.retention_ms),
             is_tiered: false,
-            now: retention_clock(log, now, false),
+            now: inputs.now,
             remote_end: None,
         });
     }
@@ -262,13 +260,11 @@ fn retention_limits(
         bytes: config.effective_local_retention_bytes(),
         ms: config.effective_local_retention_ms(),
         is_tiered: true,
-        now: retention_clock(log, now, true),
+        now: inputs.local_now,
         remote_end: Some(remote.map_or(log_start, |range| range.end_offset)),
     };
-    let is_upload_missing = log.with_retention_view(|view| view.is_upload_missing);
     if let Some(range) = remote
-        && log.context().is_bucket_verified.load(Ordering::Relaxed)
-        && !is_upload_missing
+        && inputs.has_uploads
         && tiering::check_remote(log, &range)? == RemoteAgreement::Agrees
     {
         limits.start_offset = limits.start_offset.max(log.start_offsets().min_local_offset(&range));

@@ -16,7 +16,6 @@ pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
         dir: Arc::new(LogDir::new(dir)),
         sync_queue: SyncQueue::new(),
         producer_count: Arc::default(),
-        is_bucket_verified: Arc::default(),
     };
     let partition = TopicPartition::new(name, 0);
     let path = dir.join(partition.dir_name());

@@ -89,7 +89,6 @@ impl TestDisk {
             open_files: self.open_files.clone(),
             sync_queue: SyncQueue::new(),
             producer_count: Arc::default(),
-            is_bucket_verified: Arc::new(true.into()),
         }
     }
 

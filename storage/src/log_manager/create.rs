@@ -151,12 +151,8 @@ impl LogManager {
         let log = Log::create(context, partition.clone(), topic_id, &path, config);
         logs.lost.remove(partition);
         logs.moves.preferred.remove(partition);
-        logs.insert(LogEntry {
-            log: Arc::clone(&log),
-            topic_id: Some(topic_id),
-            dir,
-            is_claimed: true,
-        });
+        let entry = LogEntry::unclaimed(Arc::clone(&log), Some(topic_id), dir);
+        logs.insert(LogEntry { is_claimed: true, ..entry });
         Ok(log)
     }
 

@@ -115,6 +115,7 @@ impl LogManager {
             mover: Mover::default(),
             flush_timer,
             scrub_requests: 0.into(),
+            is_bucket_verified: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             _locks: data_dirs.locks,
         };
@@ -184,7 +185,6 @@ impl ManagedDir {
                 open_files: open_files.clone(),
                 sync_queue,
                 producer_count: Arc::clone(producer_count),
-                is_bucket_verified: Arc::default(),
             }),
             directory_id: dir.directory_id,
             sync_threads: Mutex::new(Some(threads)),

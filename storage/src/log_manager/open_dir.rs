@@ -217,7 +217,7 @@ impl DirLoader<'_> {
         if recovery.bytes_truncated > 0 || log.log_end_offset() < open.high_watermark {
             self.has_lost_writes.store(true, Ordering::Relaxed);
         }
-        Ok(LogEntry { log, topic_id, dir: self.dir.index, is_claimed: false })
+        Ok(LogEntry::unclaimed(log, topic_id, self.dir.index))
     }
 
     /// Returns whether neither a clean shutdown nor a recovery point shows that the log was once fsynced.

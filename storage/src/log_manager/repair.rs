@@ -196,7 +196,7 @@ impl LogManager {
             return Ok(false);
         }
         log.set_changed(false);
-        logs.insert(LogEntry { log, topic_id: Some(*topic_id), dir: dir.index, is_claimed: false });
+        logs.insert(LogEntry::unclaimed(log, Some(*topic_id), dir.index));
         drop(logs);
         // With the old offsets, the next startup would report the truncation as new damage.
         if let Err(error) = self.purge_earlier_log(partition, *topic_id, dir.index) {

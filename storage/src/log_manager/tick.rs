@@ -160,7 +160,7 @@ impl LogManager {
         }
         (retention || log.dir().needs_space())
             && !log.dir().is_offline()
-            && retention::prepare_retention(log, now)
+            && retention::prepare_retention(log, self.retention_inputs(log, now))
                 .inspect_err(|error| warn_of(log, error))
                 .unwrap_or(false)
     }
@@ -170,7 +170,9 @@ impl LogManager {
     fn delete_segments(&self, logs: Vec<Arc<Log>>, now: ClockReading) {
         for_each(logs, self.config.sync_threads_per_data_dir, |log| {
             catch_panic(format_args!("retention of {}", log.topic_partition()), || {
-                if let Err(error) = retention::apply_retention(&log, now) {
+                if let Err(error) =
+                    retention::apply_retention(&log, self.retention_inputs(&log, now))
+                {
                     warn_of(&log, &error);
                 }
                 // Files without a delay must not wait for the next pass.

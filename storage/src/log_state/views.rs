@@ -1,4 +1,4 @@
-//! The facts that a log needs but cannot observe. Their owners pass them in as values, and the log never changes them.
+//! The facts about its partition that a log needs but cannot observe. Replication passes them in as one value.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,17 +28,6 @@ impl Default for ReplicationView {
             first_local_epoch: LeaderEpoch(0),
         }
     }
-}
-
-/// The exceptions to a log's retention that the clock and tiered storage impose. The default has none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RetentionView {
-    /// The [`ClockReading::jumped_to_ms`](crate::ClockReading::jumped_to_ms) that does not postpone `retention.ms`.
-    pub accepted_jump_ms: Option<i64>,
-    /// The same for `local.retention.ms`.
-    pub accepted_local_jump_ms: Option<i64>,
-    /// Whether this broker's bucket lacks the last upload. The log then keeps its copies of uploaded records.
-    pub is_upload_missing: bool,
 }
 
 /// A [`ReplicationView`] in one word, so that a reader needs no lock and never sees parts of two views.

@@ -6,7 +6,7 @@
 //! Invariant: the location changes only while the log is [frozen](crate::log::FrozenLog).
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::commit::SyncQueue;
@@ -26,8 +26,6 @@ pub struct LogContext {
     pub sync_queue: SyncQueue,
     /// The number of producer state entries in all logs, including those of other directories.
     pub producer_count: Arc<ProducerCount>,
-    /// Whether tiered logs may delete their local copies of uploaded records.
-    pub is_bucket_verified: Arc<AtomicBool>,
 }
 
 impl LogContext {

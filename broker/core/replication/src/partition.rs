@@ -33,7 +33,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use storage::fs::watch::IoMutex;
 use storage::{
     Admission, AdvancedOffset, AppendError, AppendInfo, AppendTime, EndTransaction, Log, LogConfig,
-    RequiredAcks, TopicPartition, repair, retention,
+    RequiredAcks, TopicPartition, repair,
 };
 use tokio::sync::Notify;
 
@@ -212,10 +212,6 @@ impl Partition {
     /// Applies a changed log config.
     pub fn update_config(&self, config: Arc<LogConfig>) {
         if let Some(log) = &self.log {
-            if let Some(Some(jump_ms)) = self.shared.clock.with_trust(|it| it.overridable_jump_ms())
-            {
-                retention::accept_jump_for_lower_retention(log, &config, jump_ms);
-            }
             log.update_config(config);
             self.schedule_isr_check();
         }

@@ -317,7 +317,15 @@ impl ReplicaManager {
         let topics = self.topics();
         let Some(topic) = topics.by_name(topic) else { return };
         let config = Arc::new(config.clone());
+        let jump_ms = self.shared.clock.with_trust(|it| it.overridable_jump_ms()).flatten();
         for partition in topic.partitions.iter().flatten() {
+            if let Some(jump_ms) = jump_ms {
+                self.logs.accept_jump_for_lower_retention(
+                    partition.topic_partition(),
+                    &config,
+                    jump_ms,
+                );
+            }
             partition.update_config(config.clone());
             let mut unopened = self.shared.repairs.unopened.lock();
             if let Some(log) = unopened.get_mut(partition.topic_partition()) {

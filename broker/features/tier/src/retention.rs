@@ -21,7 +21,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use protocol_codec::{ErrorCode, Offset};
 use storage::remote::Manifest;
-use storage::{Log, retention, tiering};
+use storage::{Log, tiering};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::policy::{Expiry, Limits, Span};
@@ -200,7 +200,7 @@ async fn check(
     candidate: Candidate,
     manifest: Option<Arc<Manifest>>,
 ) -> Result<Option<Expiry>, TierError> {
-    let now = retention::retention_clock(&candidate.partition.log, tier.now(), false);
+    let now = tier.logs().retention_inputs(&candidate.partition.log, tier.now()).now;
     tier.blocking(move || {
         let Candidate { partition, inputs: Inputs { pointer, limits, .. } } = candidate;
         let log = &partition.log;

@@ -1,7 +1,5 @@
 //! Tests of a tiered log: start offsets, local retention, exports and resets.
 
-use std::sync::atomic::Ordering;
-
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
@@ -105,13 +103,11 @@ fn only_uploaded_segments_of_an_agreeing_log_are_deleted() {
 #[test]
 fn without_a_verified_bucket_only_the_log_start_offset_deletes_segments() {
     let log = three_segments(&tiered(|config| config.local_retention_ms = 1));
-    let is_verified = Arc::clone(&log.context().is_bucket_verified);
-    is_verified.store(false, Ordering::Relaxed);
+    let unverified = retention::RetentionInputs { has_uploads: false, ..1000.into() };
     log.set_remote(Some(RemoteRange { min_local_offset: Offset(20), ..range(0, 30, 2) }));
-    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 0);
+    assert_eq!(retention::delete_old_segments(&log, unverified).unwrap(), 0);
     log.set_remote(Some(range(10, 30, 2)));
-    assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 1);
-    is_verified.store(true, Ordering::Relaxed);
+    assert_eq!(retention::delete_old_segments(&log, unverified).unwrap(), 1);
     assert_eq!(retention::delete_old_segments(&log, 1000).unwrap(), 2);
 }
 

@@ -87,8 +87,8 @@ impl Tier {
     fn set_missing(&self, image: &MetadataImage, key: PartitionKey, object: Option<String>) {
         let topic = image.topics.by_id(&key.0);
         let name = topic.map(|topic| TopicPartition::new(topic.name.clone(), key.1));
-        if let Some(log) = name.as_ref().and_then(|name| self.logs().get(name)) {
-            log.with_retention_view(|view| view.is_upload_missing = object.is_some());
+        if let Some(name) = &name {
+            self.logs().set_upload_missing(name, object.is_some());
         }
         let Some((name, object)) = name.zip(object) else {
             self.missing_uploads.lock().remove(&key);
