@@ -104,6 +104,20 @@ pub struct EndTransaction {
     pub fence: Option<MarkerFence>,
 }
 
+impl EndTransaction {
+    /// Rejects a transaction marker whose epochs or retry number are older than those in the producer's state.
+    pub(crate) fn check(&self, producers: &ProducerStateManager) -> Result<(), ProducerStateError> {
+        let marker = EndTxnMarker {
+            producer_id: self.producer_id,
+            producer_epoch: self.producer_epoch,
+            coordinator_epoch: self.marker.coordinator_epoch,
+            timestamp: 0,
+        };
+        producers.check_marker(&marker, self.version)?;
+        self.fence.map_or(Ok(()), |fence| producers.check_marker_attempt(&marker, fence.attempt))
+    }
+}
+
 /// The source of an append and the checks that apply to it.
 #[derive(Clone, Copy)]
 pub(crate) struct AppendSource<'a> {
@@ -170,7 +184,7 @@ impl LogState {
         charge: &mut Option<ProducerCharge>,
     ) -> Result<Option<BatchMetadata>, AppendError> {
         if let Some(end) = origin.end {
-            self.check_marker(end)?;
+            end.check(&self.producers)?;
             return Ok(None);
         }
         let entry =
@@ -235,19 +249,6 @@ impl LogState {
             self.durability.add_acks_all(info.base_offset);
         }
         self.unflushed.add(u64::try_from(header.records_count).unwrap_or(0), now_ms);
-    }
-
-    /// Rejects a transaction marker whose epochs or retry number are older than those in the producer's state.
-    pub(crate) fn check_marker(&self, end: &EndTransaction) -> Result<(), ProducerStateError> {
-        let marker = EndTxnMarker {
-            producer_id: end.producer_id,
-            producer_epoch: end.producer_epoch,
-            coordinator_epoch: end.marker.coordinator_epoch,
-            timestamp: 0,
-        };
-        self.producers.check_marker(&marker, end.version)?;
-        end.fence
-            .map_or(Ok(()), |fence| self.producers.check_marker_attempt(&marker, fence.attempt))
     }
 
     /// Applies a marker that has been appended to the active segment.

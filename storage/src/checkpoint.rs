@@ -13,13 +13,10 @@ use protocol_codec::Offset;
 use crate::commit::target::SyncTarget;
 use crate::files::names;
 use crate::log::{Log, Maintenance};
-use crate::log_state::LogState;
-use crate::log_state::checkpoint::CheckpointDraft;
 use crate::log_state::waiters::NotDurable;
-use crate::producer_state::snapshot;
 use crate::producers;
 use crate::producers::SNAPSHOT_SUFFIX;
-use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
+use crate::segment_change::{SegmentChange, StateChange};
 
 /// The minimum number of new bytes for which the indexes are saved again.
 pub(crate) const SAVE_BYTES_MIN: u64 = 1 << 20;
@@ -81,21 +78,7 @@ fn draft_if_due(log: &Log, maintenance: &Maintenance<'_>, interval_bytes: u64) {
     if bytes_since_checkpoint(log) < interval_bytes.max(active_position(log).1 / SAVE_SHARE) {
         return;
     }
-    let draft = maintenance.with_state(|LogState { active, next_offset, producers, .. }| {
-        // The segment is empty if it has just been rolled.
-        let indexes = active.encode_index_checkpoint(*next_offset).filter(|_| active.size() > 0)?;
-        Some(Box::new(CheckpointDraft {
-            offset: *next_offset,
-            base_offset: active.base_offset(),
-            size: active.size(),
-            indexes,
-            producers: log
-                .start_offsets()
-                .is_complete(producers)
-                .then(|| snapshot::encode(producers)),
-        }))
-    });
-    if let Ok(Some(draft)) = draft {
+    if let Ok(Some(draft)) = maintenance.draft_checkpoint() {
         log.with_checkpoint(|state| state.draft = Some(draft));
     }
 }
@@ -104,22 +87,10 @@ fn save_draft_if_durable(log: &Log, maintenance: &Maintenance<'_>) {
     let recovery_point = log.recovery_point();
     let draft = log.with_checkpoint(|state| state.draft.take_if(|it| it.offset <= recovery_point));
     let Some(draft) = draft else { return };
-    let fs = log.fs();
-    let snapshot_path = |offset| names::path(log.path(), offset, SNAPSHOT_SUFFIX);
-    let save = |content| producers::write(fs, &snapshot_path(draft.offset), content);
-    let save_producers = || draft.producers.as_deref().map_or(Ok(()), save);
-    // A roll or a shutdown may write a snapshot at the log end offset too, so they must wait for one at that offset.
-    let early = maintenance.with_state(|state| {
-        let is_active = draft.base_offset == state.active.base_offset();
-        is_active.then(|| (state.next_offset == draft.offset).then(save_producers))
-    });
-    let Ok(Some(early)) = early else { return };
-    let path = log.path().join(INDEX_CHECKPOINT_FILE);
-    let written = early.unwrap_or_else(save_producers);
-    if let Err(error) = written.and_then(|()| producers::write(fs, &path, &draft.indexes)) {
-        // The only consequence is a longer scan during recovery.
-        tracing::warn!(log = %log.topic_partition(), %error, "Failed to save a checkpoint");
-    }
+    let Ok(true) = maintenance.apply(SegmentChange::State(StateChange::SaveCheckpoint(&draft)))
+    else {
+        return;
+    };
     let old = log.with_checkpoint(|state| {
         state.saved = Some((draft.base_offset, draft.size));
         state.snapshot.replace(draft.offset)
@@ -127,6 +98,6 @@ fn save_draft_if_durable(log: &Log, maintenance: &Maintenance<'_>) {
     if let Some(old) =
         old.filter(|old| *old != draft.offset && !log.segment_offsets().contains(old))
     {
-        producers::remove(fs, &snapshot_path(old));
+        producers::remove(log.fs(), &names::path(log.path(), old, SNAPSHOT_SUFFIX));
     }
 }

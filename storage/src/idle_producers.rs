@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use crate::clock_reading::ClockReading;
 use crate::log::Log;
-use crate::log_state::LogState;
 use crate::producer_state::PRODUCERS_TARGET;
 use crate::producer_state::eviction::IdleHistogram;
 
@@ -17,9 +16,8 @@ pub(crate) fn remove_expired_producers(log: &Log, now: ClockReading, expiration_
 
 /// Counts one idle check for all producers.
 pub(crate) fn check_idle_producers(log: &Log) {
-    let is_leader =
-        |state: &LogState| (!state.producers.is_empty()).then(|| state.leader_epoch().is_some());
-    if let Some(is_leader) = log.with_state_unless_hung(is_leader).flatten() {
+    if let Some(snapshot) = log.snapshot_unless_hung().filter(|it| it.producers > 0) {
+        let is_leader = snapshot.commit.leader_epoch().is_some();
         log.update_producers(false, |it| it.check_idle(log.high_watermark(), is_leader));
     }
 }
@@ -39,7 +37,7 @@ pub(crate) fn limit_producers(log: &Arc<Log>) {
 }
 
 fn producer_count(log: &Log) -> usize {
-    log.with_state_unless_hung(|state| state.producers.len()).unwrap_or(0)
+    log.snapshot_unless_hung().map_or(0, |snapshot| snapshot.producers)
 }
 
 /// Evicts the producers of `logs` that have been idle longest, if their `count` exceeds `target`.
@@ -49,7 +47,9 @@ pub(crate) fn evict_longest_idle(logs: &[Arc<Log>], count: usize, target: usize)
     }
     let mut histogram = IdleHistogram::new();
     let has_idle = |log: &&Arc<Log>| {
-        log.with_state_unless_hung(|it| it.producers.count_idle(&mut histogram)) > Some(0)
+        let mut idle = 0;
+        log.update_producers(false, |it| idle = it.count_idle(&mut histogram));
+        idle > 0
     };
     let logs: Vec<&Arc<Log>> = logs.iter().filter(has_idle).collect();
     // The extra sixteenth amortizes the scan.

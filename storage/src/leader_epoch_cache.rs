@@ -5,6 +5,8 @@
 //!
 //! Invariant: epochs strictly increase from entry to entry, and start offsets increase.
 
+use std::sync::Arc;
+
 use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::files::checkpoint;
@@ -28,10 +30,10 @@ pub struct EpochEndOffset {
     pub end_offset: Offset,
 }
 
-/// The leader epochs of the records in a log.
+/// The leader epochs of the records in a log. Clones share the entries until one of them changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderEpochCache {
-    entries: Vec<EpochEntry>,
+    entries: Arc<Vec<EpochEntry>>,
 }
 
 impl LeaderEpochCache {
@@ -55,17 +57,18 @@ impl LeaderEpochCache {
         while let Some(latest) = self.latest()
             && (latest.epoch > epoch || latest.start_offset >= start_offset)
         {
-            self.entries.pop();
+            Arc::make_mut(&mut self.entries).pop();
         }
         // The previous epoch continues after an empty one, so it keeps its start offset.
         if self.latest().is_some_and(|latest| latest.epoch == epoch) {
             return true;
         }
-        if self.entries.is_empty() {
+        let entries = Arc::make_mut(&mut self.entries);
+        if entries.is_empty() {
             // Many logs keep a single epoch, and `push` would allocate four entries.
-            self.entries.reserve_exact(1);
+            entries.reserve_exact(1);
         }
-        self.entries.push(EpochEntry { epoch, start_offset });
+        entries.push(EpochEntry { epoch, start_offset });
         true
     }
 
@@ -101,7 +104,7 @@ impl LeaderEpochCache {
     pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
-        self.entries.truncate(kept);
+        Arc::make_mut(&mut self.entries).truncate(kept);
         changed
     }
 
@@ -113,8 +116,9 @@ impl LeaderEpochCache {
             return false;
         };
         let moved = self.entries.get(index).is_some_and(|e| e.start_offset < start_offset);
-        self.entries.drain(..index);
-        if let Some(first) = self.entries.first_mut() {
+        let entries = Arc::make_mut(&mut self.entries);
+        entries.drain(..index);
+        if let Some(first) = entries.first_mut() {
             first.start_offset = start_offset;
         }
         index > 0 || moved
@@ -122,7 +126,7 @@ impl LeaderEpochCache {
 
     /// Removes all epochs.
     pub fn clear(&mut self) {
-        self.entries = Vec::new();
+        self.entries = Arc::default();
     }
 
     /// Returns the latest epoch.

@@ -1,7 +1,7 @@
 //! The log of one partition (Kafka's `UnifiedLog`): a sequence of segments, of which the last is active.
 //!
 //! The fields of a [`Log`] are private to this module. Retention, compaction, truncation, repair, recovery, moves and
-//! tiering are its siblings. They read [`LogSegments`], and request a
+//! tiering are its siblings. They read [`LogSegments`] and a [snapshot](Log::snapshot) of the state, and request a
 //! [`SegmentChange`](crate::segment_change::SegmentChange).
 //!
 //! | file | contents |

@@ -29,8 +29,8 @@ use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES};
 use crate::fs::{File, read_exact_at};
 use crate::log::{Log, Maintenance};
 use crate::log_segments::with_next_base;
-use crate::log_state::LogState;
 use crate::log_state::lifecycle::Unwritable;
+use crate::log_state::snapshot::LogSnapshot;
 use crate::log_state::waiters::NotDurable;
 use crate::partition_dir::location::{LogContext, Peer};
 use crate::segment::{Segment, SegmentError};
@@ -158,22 +158,23 @@ impl SegmentCopy {
 }
 
 impl Pass {
-    /// Captures the segments of `log`. The caller excludes other maintenance, so no segment is being sealed or changed.
-    fn capture(log: &Log, state: &LogState) -> Self {
-        let list = log.segment_list();
+    /// Captures the segments of `snapshot`. The caller has excluded other maintenance since it took the snapshot, so only the
+    /// active segment can have changed.
+    fn capture(snapshot: &LogSnapshot) -> Self {
+        let list = Arc::clone(&snapshot.segments);
         let copy = |(segment, next_base): (&Arc<Segment>, Option<Offset>)| SegmentCopy {
             segment: Arc::clone(segment),
             truncations: segment.truncations(),
-            size: segment.size(),
-            end_offset: next_base.unwrap_or(state.next_offset),
+            size: if next_base.is_some() { segment.size() } else { snapshot.end.position },
+            end_offset: next_base.unwrap_or(snapshot.end.offset),
             has_file: segment.has_file(),
-            is_sealed: state.durability.is_sealed(segment.base_offset()),
+            is_sealed: segment.base_offset() < snapshot.first_unsealed,
             progress: Progress::default(),
         };
         let segments = with_next_base(&list, 0).map(copy).collect();
         let version = LogVersion {
-            truncations: state.durability.truncations(),
-            replacements: state.replacements,
+            truncations: snapshot.truncations,
+            replacements: snapshot.replacements,
             first_base_offset: list.first().map_or(Offset::ZERO, |first| first.base_offset()),
         };
         Self { version, list, segments }
@@ -236,7 +237,8 @@ impl LogCopy {
     }
 
     fn capture(&self) -> Result<Pass, CopyError> {
-        Ok(Maintenance::begin(&self.log)?.with_state(|state| Pass::capture(&self.log, state))?)
+        let maintenance = Maintenance::begin(&self.log)?;
+        Ok(Pass::capture(&maintenance.snapshot()?))
     }
 
     /// Keeps the progress of the segments that have only grown, and deletes the copies of the others.

@@ -7,6 +7,7 @@
 //! | `durability.rs` | the durable end offset, the recovery point, and the work of the next fsync | under the writer lock |
 //! | `unflushed.rs` | `flush.messages` and `flush.ms` | under the writer lock |
 //! | `published.rs`, `log_end.rs` | copies of these offsets for readers that take no lock | under the writer lock |
+//! | `snapshot.rs` | a copy of the state for the siblings of the log | never |
 //! | `start.rs`, `start_offsets.rs`, `stored_offsets.rs` | the offsets that determine where the log starts | under their own lock |
 //! | `waiters.rs` | the callbacks that wait for a commit | under their own lock |
 //! | `lifecycle.rs` | whether the log is open, closed, failed or deleted | by any thread |
@@ -21,6 +22,7 @@ pub(crate) mod first_dirty;
 pub(crate) mod lifecycle;
 pub(crate) mod log_end;
 pub(crate) mod published;
+pub(crate) mod snapshot;
 pub(crate) mod start;
 pub(crate) mod start_offsets;
 pub(crate) mod stored_offsets;
@@ -44,7 +46,7 @@ use crate::producer_state::eviction::ProducerCount;
 use crate::producer_state::verification::Verifications;
 use crate::segment::Segment;
 
-/// The state that appends change. Only the log has mutable access to it.
+/// The state that appends change. Only the log has access to it.
 #[derive(Debug)]
 pub(crate) struct LogState {
     pub(crate) active: Arc<Segment>,
@@ -188,14 +190,6 @@ impl LogState {
         offsets.uploaded().is_some()
             && start > offsets.log_start().min(self.next_offset)
             && start != self.restored_epochs_start
-    }
-
-    /// Returns the epoch in which this replica is the leader, even if it has resigned, or `None` on a follower.
-    pub(crate) fn leader_epoch(&self) -> Option<LeaderEpoch> {
-        match self.commit.role() {
-            ReplicaRole::Leader { epoch, .. } => Some(epoch),
-            ReplicaRole::Follower { .. } => None,
-        }
     }
 
     /// Returns the end offset of `epoch`. On a copying leader, every epoch after that of the last batch ends at the log end.

@@ -37,6 +37,7 @@ use crate::files::{names, partition_metadata};
 use crate::fs::{Fs, is_out_of_space, replace_file, replace_file_unsynced};
 use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log_state::LogState;
+use crate::log_state::checkpoint::CheckpointDraft;
 use crate::log_state::durability::{DirState, FlushPlan};
 use crate::log_state::start::LogStart;
 use crate::log_state::stored_offsets::{START_OFFSETS_FILES, StoredOffsets};
@@ -44,6 +45,7 @@ use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::producers;
 use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::Segment;
+use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 use crate::segment_change::ChangeError;
 
 /// A failed fsync or write, and a description of it.
@@ -276,11 +278,30 @@ impl<'a> PartitionDir<'a> {
         if let Err(error) = producers::write(self.fs(), &path, content) {
             tracing::warn!(path = %path.display(), %error, "Failed to write a producer snapshot");
             // An earlier snapshot at this offset may be intact, and the only copy of the state.
-            if producers::read(self.fs(), &path)
-                .is_err_and(|it| it.kind() == io::ErrorKind::InvalidData)
-            {
-                producers::remove(self.fs(), &path);
-            }
+            self.remove_corrupt_snapshot(offset);
+        }
+    }
+
+    /// Deletes the snapshot at `offset` if it is corrupt, and returns whether it was.
+    pub(crate) fn remove_corrupt_snapshot(&self, offset: Offset) -> bool {
+        let path = names::path(self.path(), offset, SNAPSHOT_SUFFIX);
+        let is_corrupt = producers::is_corrupt(self.fs(), &path);
+        if is_corrupt {
+            producers::remove(self.fs(), &path);
+        }
+        is_corrupt
+    }
+
+    /// Writes the producer snapshot of `draft`, calls `after_snapshot`, and writes its indexes. A failure is only logged,
+    /// because it only makes a recovery scan more.
+    pub(crate) fn write_checkpoint(&self, draft: &CheckpointDraft, after_snapshot: impl FnOnce()) {
+        let snapshot_path = names::path(self.path(), draft.offset, SNAPSHOT_SUFFIX);
+        let write = |path: &Path, content: &[u8]| producers::write(self.fs(), path, content);
+        let written = draft.producers.as_ref().map_or(Ok(()), |it| write(&snapshot_path, it));
+        after_snapshot();
+        let path = self.path().join(INDEX_CHECKPOINT_FILE);
+        if let Err(error) = written.and_then(|()| write(&path, &draft.indexes)) {
+            tracing::warn!(log = %self.partition, %error, "Failed to save a checkpoint");
         }
     }
 

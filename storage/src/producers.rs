@@ -165,6 +165,11 @@ pub(crate) fn read(fs: &dyn Fs, path: &Path) -> io::Result<Vec<ProducerStateEntr
     snapshot::decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
+/// Returns whether the snapshot at `path` exists and is invalid.
+pub(crate) fn is_corrupt(fs: &dyn Fs, path: &Path) -> bool {
+    read(fs, path).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+}
+
 pub(crate) fn remove(fs: &dyn Fs, path: &Path) {
     if let Err(error) = fs.remove_file(path) {
         tracing::warn!(path = %path.display(), %error, "Failed to delete a producer snapshot");

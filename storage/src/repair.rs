@@ -20,7 +20,6 @@ pub use check::{read_checked, read_for_patch};
 pub(crate) use check::{scrub_batches, scrub_unsealed};
 pub use patch::patch;
 
-use std::io;
 use std::sync::Arc;
 
 use protocol_codec::Offset;
@@ -32,12 +31,11 @@ use crate::files::sealed_checksums::SealedChecksums;
 use crate::files::{damaged, names};
 use crate::log::{Log, LogJob, Maintenance};
 use crate::log_segments::with_next_base;
-use crate::log_state::LogState;
 use crate::producers;
 use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::{Segment, SegmentError};
-use crate::segment_change::{ChangeError, Deletion, SegmentChange, SegmentRepair};
+use crate::segment_change::{ChangeError, Deletion, SegmentChange, SegmentRepair, StateChange};
 
 /// The files that [`inspect`] has found to be repaired, or has rebuilt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -219,21 +217,15 @@ pub fn expire_set_aside(
 /// Deletes the snapshot at `offset` if it is corrupt. It is rebuilt when it is needed.
 pub(crate) fn scrub_snapshot(log: &Log, offset: Offset) {
     let path = names::path(log.path(), offset, SNAPSHOT_SUFFIX);
-    let is_corrupt = || {
-        producers::read(log.fs(), &path).is_err_and(|it| it.kind() == io::ErrorKind::InvalidData)
-    };
-    if !is_corrupt() {
+    if !producers::is_corrupt(log.fs(), &path) {
         return;
     }
-    // The file may have been incomplete, because snapshots are overwritten in place during maintenance or an append.
     let Ok(maintenance) = Maintenance::begin(log) else { return };
-    let remove_if_corrupt = |_: &LogState| {
-        if is_corrupt() {
-            tracing::warn!(path = %path.display(), "The scrubber is deleting a corrupt producer snapshot");
-            producers::remove(log.fs(), &path);
-        }
-    };
-    let _closed = maintenance.with_state(remove_if_corrupt);
+    if let Ok(true) =
+        maintenance.apply(SegmentChange::State(StateChange::RemoveCorruptSnapshot(offset)))
+    {
+        tracing::warn!(path = %path.display(), "The scrubber is deleting a corrupt producer snapshot");
+    }
 }
 
 /// Returns the segments entirely below the recovery point, oldest first, each with the next base offset.

@@ -111,9 +111,7 @@ pub fn epoch_before_start(log: &Log, start: Offset) -> Option<LeaderEpoch> {
     if start != log.log_start_offset() {
         return None;
     }
-    log.with_state(|state| state.last_dropped)
-        .filter(|(last, _)| *last == start - 1)
-        .map(|(_, epoch)| epoch)
+    log.snapshot().last_dropped.filter(|(last, _)| *last == start - 1).map(|(_, epoch)| epoch)
 }
 
 /// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed
@@ -206,7 +204,7 @@ fn expired_prefix(
     if !log.dir().is_full() || log.high_watermark() == log.log_end_offset() {
         return Ok(None);
     }
-    let truncations = log.with_state(|state| state.durability.truncations());
+    let truncations = log.snapshot().truncations;
     let high_watermark = log.high_watermark();
     let limits = retention_limits(log, &log.config(), inputs)?;
     log.with_segments(|segments| {

@@ -14,6 +14,7 @@ use thiserror::Error;
 use crate::Violation;
 use crate::delay::Delay;
 use crate::leader_epoch_cache::LeaderEpochCache;
+use crate::log_state::checkpoint::CheckpointDraft;
 use crate::log_state::lifecycle::Unwritable;
 use crate::log_state::waiters::NotDurable;
 use crate::producer_state::ProducerStateManager;
@@ -68,6 +69,10 @@ pub(crate) enum StateChange<'a> {
     /// Raises the [compacted offset](crate::log_state::stored_offsets::StoredOffsets::compacted), at most to the
     /// recovery point.
     RaiseCompactedOffset(Offset),
+    /// Writes the files of a checkpoint whose records are durable, unless the log has rolled since the draft.
+    SaveCheckpoint(&'a CheckpointDraft),
+    /// Deletes the producer snapshot at this offset if it is corrupt.
+    RemoveCorruptSnapshot(Offset),
     /// Fsyncs the partition directory, so that deleted files do not reappear.
     SyncNames,
 }

@@ -22,7 +22,7 @@ pub use lost_markers::{
 use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::log::{Log, Maintenance};
-use crate::log_state::LogState;
+use crate::log_state::snapshot::LogSnapshot;
 use crate::log_state::start_offsets::RemoteRange;
 use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::producers;
@@ -54,7 +54,7 @@ impl RemoteAgreement {
 /// # Errors
 /// Fails on an I/O error or corruption.
 pub fn check_remote(log: &Log, range: &RemoteRange) -> Result<RemoteAgreement, SegmentError> {
-    let agreement = log.with_state(|state| compare_remote(log, state, range));
+    let agreement = compare_remote(&log.snapshot(), range);
     if agreement == RemoteAgreement::Diverged
         && log.with_segments(|segments| segments.is_in_gap(range.end_offset - 1))?
     {
@@ -66,19 +66,19 @@ pub fn check_remote(log: &Log, range: &RemoteRange) -> Result<RemoteAgreement, S
 /// Like [`check_remote`], but performs no I/O. Returns `None` if the log directory is hung, or if the leader
 /// epochs differ, because only a read can distinguish a divergence from a gap that compaction has left.
 pub fn try_check_remote(log: &Log, range: &RemoteRange) -> Option<RemoteAgreement> {
-    log.with_state_unless_hung(|state| compare_remote(log, state, range))
+    Some(compare_remote(&log.snapshot_unless_hung()?, range))
         .filter(|it| *it != RemoteAgreement::Diverged)
 }
 
-fn compare_remote(log: &Log, state: &LogState, range: &RemoteRange) -> RemoteAgreement {
-    if log.stored_start_offset() > range.end_offset {
+fn compare_remote(snapshot: &LogSnapshot, range: &RemoteRange) -> RemoteAgreement {
+    if snapshot.start.local().min(snapshot.end.offset) > range.end_offset {
         return RemoteAgreement::StartsLater;
     }
-    if log.log_end_offset() < range.end_offset {
+    if snapshot.end.offset < range.end_offset {
         return RemoteAgreement::Behind;
     }
     let remote = range.last_epoch.filter(|_| range.has_records());
-    let local = state.epochs.epoch_for_offset(range.end_offset - 1);
+    let local = snapshot.epochs.epoch_for_offset(range.end_offset - 1);
     if remote.zip(local).is_some_and(|(remote, local)| remote != local) {
         RemoteAgreement::Diverged
     } else {
@@ -88,32 +88,30 @@ fn compare_remote(log: &Log, state: &LogState, range: &RemoteRange) -> RemoteAgr
 
 /// Returns whether the leader epochs start before the first segment. Returns `false` if the directory is hung.
 pub(crate) fn has_remote_epochs(log: &Log) -> bool {
-    let first = log
-        .with_state_unless_hung(|state| state.epochs.entries().first().map(|it| it.start_offset))
-        .flatten();
-    first.zip(log.segment_list().first()).is_some_and(|(at, first)| at < first.base_offset())
+    log.snapshot_unless_hung().is_some_and(|snapshot| {
+        let first = snapshot.epochs.entries().first().zip(snapshot.segments.first());
+        first.is_some_and(|(entry, segment)| entry.start_offset < segment.base_offset())
+    })
 }
 
 /// Returns whether the log needs [`Log::restore_remote_epochs`], because recovery can rebuild only the leader epochs of
 /// local records. Returns `false` if the directory is hung.
 pub fn lacks_remote_epochs(log: &Log) -> bool {
-    log.with_state_unless_hung(|state| state.are_epochs_missing(&log.start_offsets())) == Some(true)
+    log.snapshot_unless_hung().is_some_and(|snapshot| snapshot.are_epochs_missing)
 }
 
 /// Returns whether this is a leader for which `epoch` may end among the remote records whose epochs it lacks.
 /// [`Log::end_offset_for_epoch`] is then only an upper bound, which would hide a divergence.
 pub fn is_epoch_end_unknown(log: &Log, epoch: LeaderEpoch) -> bool {
     let Some(range) = log.remote() else { return false };
-    log.with_state(|state| {
-        // The in-sync followers of a log without local records have this epoch, and must not depend on the bucket.
-        let ends_range =
-            range.last_epoch == Some(epoch) && range.end_offset == state.epochs_start();
-        let is_earlier = state.epochs.entries().first().is_none_or(|first| epoch < first.epoch);
-        state.leader_epoch().is_some()
-            && is_earlier
-            && !ends_range
-            && state.are_epochs_missing(&log.start_offsets())
-    })
+    let snapshot = log.snapshot();
+    // The in-sync followers of a log without local records have this epoch, and must not depend on the bucket.
+    let ends_range = range.last_epoch == Some(epoch) && range.end_offset == snapshot.epochs_start;
+    let is_earlier = snapshot.epochs.entries().first().is_none_or(|first| epoch < first.epoch);
+    snapshot.commit.leader_epoch().is_some()
+        && is_earlier
+        && !ends_range
+        && snapshot.are_epochs_missing
 }
 
 /// Returns whether the producer state covers all records in the bucket. It performs no I/O, and returns `false` if the
@@ -122,8 +120,7 @@ pub fn is_epoch_end_unknown(log: &Log, epoch: LeaderEpoch) -> bool {
 /// A state that is rebuilt without a snapshot starts at the first local segment. It would accept the retries of earlier
 /// records, and overlook their open transactions.
 pub fn has_remote_producers(log: &Log) -> bool {
-    log.with_state_unless_hung(|state| log.start_offsets().is_complete(&state.producers))
-        == Some(true)
+    log.snapshot_unless_hung().is_some_and(|snapshot| snapshot.are_producers_complete)
 }
 
 /// Replaces an incomplete producer state with the `snapshot` of a remote segment that ends at `offset`, and applies the

@@ -10,7 +10,7 @@ use crate::producer_state::{AppendOrigin, ProducerBatch, ProducerStateError};
 /// Returns the producer whose open transaction blocks `read_committed` consumers at `offset`. `None` means that no
 /// transaction is open there, although a marker may not be replicated yet.
 pub fn blocking_producer(log: &Log, offset: Offset) -> Option<ProducerId> {
-    let (first, producer_id) = log.with_state(|state| state.producers.first_undecided())?;
+    let (first, producer_id) = log.snapshot().first_undecided?;
     (first <= offset).then_some(producer_id)
 }
 
@@ -19,7 +19,8 @@ pub fn blocking_producer(log: &Log, offset: Offset) -> Option<ProducerId> {
 /// # Errors
 /// Fails if the marker is fenced or stale.
 pub fn check_end_transaction(log: &Log, end: &EndTransaction) -> Result<(), ProducerStateError> {
-    log.with_state(|state| state.check_marker(end))
+    let end = *end;
+    log.with_producers(move |producers| end.check(producers))
 }
 
 /// Checks that a coordinator may append to this producer's transaction.
@@ -28,14 +29,14 @@ pub fn check_end_transaction(log: &Log, end: &EndTransaction) -> Result<(), Prod
 /// `InvalidProducerEpoch` if the producer is fenced.
 pub fn check_producer(log: &Log, id: ProducerId, epoch: i16) -> Result<(), ProducerStateError> {
     let batch = ProducerBatch::of_coordinator(id, epoch);
-    log.with_state(|state| state.producers.check(&batch, AppendOrigin::Coordinator))
+    log.with_producers(move |producers| producers.check(&batch, AppendOrigin::Coordinator))
         .map(|_decision| ())
 }
 
 /// Returns the occupancy of the partition if a coordinator's write for this producer needs a charge. The append does not
 /// check this, because a rejected write reloads a coordinator.
 pub fn occupancy_if_uncharged(log: &Log, id: ProducerId) -> Option<Occupancy> {
-    log.with_state(|state| Occupancy::if_uncharged(&state.producers, state.producers.entry(id)))
+    log.with_producers(move |producers| Occupancy::if_uncharged(producers, producers.entry(id)))
 }
 
 /// Keeps `charge` until the producer is idle or its state is removed. Drops it if the producer is unknown.

@@ -26,6 +26,7 @@ use crate::cleaner::log_summary::LastRecord;
 use crate::clock_reading::ClockReading;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
+use crate::log_state::snapshot::LogSnapshot;
 use crate::segment::index::IndexEntry;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
@@ -161,8 +162,7 @@ impl CompactionRun<'_> {
     }
 
     fn clean(&self) -> Result<CleanedStats, CleanError> {
-        let truncations = self.log.with_state(|state| state.durability.truncations());
-        let segments = self.log.segment_list();
+        let LogSnapshot { segments, truncations, .. } = self.log.snapshot();
         let dirty = self.range.first_dirty_offset..self.range.first_uncleanable_offset;
         let aborted = self.log.aborted_transactions(dirty.start, dirty.end)?;
         let limits = self.limits;

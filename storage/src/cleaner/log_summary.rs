@@ -63,7 +63,7 @@ fn summary_of(
     let config = log.config();
     // An fsync that races with a roll can advance the recovery point to the end of a segment whose indexes are not
     // written yet. That segment must not be replaced, because they are written by file name.
-    let first_unsealed = log.with_state(|state| state.durability.unsealed().start);
+    let first_unsealed = log.snapshot().first_unsealed;
     let mut summary = LogSummary {
         segments: Vec::with_capacity(segments.len()),
         log_start_offset: log.stored_start_offset(),
@@ -102,7 +102,7 @@ pub(crate) fn last_records(log: &Log) -> HashMap<ProducerId, LastRecord> {
         let retriable_from = entry.batches().first().map(|batch| batch.base_offset());
         (entry.producer_id(), LastRecord { last_data_offset, retriable_from, producer_epoch })
     };
-    log.with_state(|state| state.producers.active_producers().map(last).collect())
+    log.with_producers(move |producers| producers.active_producers().map(last).collect())
 }
 
 /// Makes the producer snapshot at the start of `next` durable; `before` are the preceding segments. Recovery from
@@ -113,7 +113,7 @@ pub(crate) fn persist_producer_snapshot(
     next: &Segment,
 ) -> Result<(), ChangeError> {
     let maintenance = Maintenance::begin(log)?;
-    if maintenance.with_state(|state| state.producers.is_empty())? {
+    if maintenance.snapshot()?.producers == 0 {
         return Ok(());
     }
     let offset = next.base_offset();

@@ -20,12 +20,14 @@ use storage_types::LogConfig;
 use super::Log;
 use super::flush::{check_sync, invalidate_replaced};
 use super::replica::make_start_durable;
-use super::writer::Writer;
+use super::writer::{Writer, snapshot_of};
 use crate::files::damaged;
 use crate::files::names::{CLEANED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX};
 use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log_state::LogState;
+use crate::log_state::checkpoint::CheckpointDraft;
 use crate::log_state::lifecycle::Unwritable;
+use crate::log_state::snapshot::LogSnapshot;
 use crate::log_state::stored_offsets::StoredOffsets;
 use crate::partition_dir::location::{Location, LogContext};
 use crate::partition_dir::removal::DELETE;
@@ -136,8 +138,18 @@ impl<'a> Maintenance<'a> {
 
     /// Like [`Log::with_state`], but fails if the log has been closed since this maintenance began. No other thread writes
     /// a file of the log during `read`, which may therefore access one briefly.
-    pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Unwritable> {
+    fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Unwritable> {
         self.log.with_state(|state| self.check_open().map(|()| read(state)))
+    }
+
+    /// Like [`Log::snapshot`], but fails if the log has been closed since this maintenance began.
+    pub(crate) fn snapshot(&self) -> Result<LogSnapshot, Unwritable> {
+        self.with_state(|state| snapshot_of(self.log, state))
+    }
+
+    /// Captures the indexes of the active segment and the producer state. Returns `None` if the segment is empty.
+    pub(crate) fn draft_checkpoint(&self) -> Result<Option<Box<CheckpointDraft>>, Unwritable> {
+        self.with_state(|state| CheckpointDraft::of(state, &self.log.start.get()).map(Box::new))
     }
 
     /// Applies `change`. Returns `false` if the change was outdated or had no effect.
@@ -469,6 +481,11 @@ impl<'a> Maintenance<'a> {
             StateChange::SetProducers { state, snapshot, offsets } => {
                 return self.set_producers(state, snapshot, offsets);
             }
+            StateChange::SaveCheckpoint(draft) => return self.save_checkpoint(draft),
+            StateChange::RemoveCorruptSnapshot(offset) => {
+                // A roll overwrites a snapshot in place, which looks corrupt until it has finished.
+                return Ok(self.with_state(|_| files.remove_corrupt_snapshot(offset))?);
+            }
             StateChange::SyncNames => {
                 check_sync(self.log, files.sync_dir(files.path()))?;
                 return Ok(true);
@@ -484,6 +501,17 @@ impl<'a> Maintenance<'a> {
             }
         };
         stored.map(|()| true).map_err(|error| files.postponed(STORE, error))
+    }
+
+    fn save_checkpoint(&self, draft: &CheckpointDraft) -> Result<bool, ChangeError> {
+        let writer = Writer::to_write(self.log)?;
+        if writer.active.base_offset() != draft.base_offset {
+            return Ok(false);
+        }
+        // A roll or a shutdown may write a snapshot at the log end offset too, so they must wait for one at that offset.
+        let writer = (writer.next_offset == draft.offset).then_some(writer);
+        self.log.files().write_checkpoint(draft, || drop(writer));
+        Ok(true)
     }
 
     fn set_epochs(&self, mut epochs: LeaderEpochCache, end: Offset) -> Result<bool, ChangeError> {
@@ -507,7 +535,7 @@ impl<'a> Maintenance<'a> {
     ) -> Result<bool, ChangeError> {
         let files = self.log.files();
         let mut writer = Writer::to_write(self.log)?;
-        if writer.leader_epoch().is_some() {
+        if writer.commit.leader_epoch().is_some() {
             return Ok(false);
         }
         let appended = offsets.end..Offset::MAX;

@@ -168,7 +168,7 @@ impl Log {
     /// `leader_epoch`, because only a leader is known to continue the bucket. The next flush writes the result.
     pub fn restore_remote_epochs(&self, epochs: &[EpochEntry], leader_epoch: LeaderEpoch) {
         let Some(mut writer) = Writer::unless_hung(self) else { return };
-        if writer.leader_epoch() != Some(leader_epoch)
+        if writer.commit.leader_epoch() != Some(leader_epoch)
             || !writer.are_epochs_missing(&self.start.get())
         {
             return;

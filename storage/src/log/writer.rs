@@ -15,6 +15,7 @@ use crate::append_rules::roll::{Origin, RollPolicy};
 use crate::leader_epoch_cache::EpochEndOffset;
 use crate::log_state::commit_state::ReplicaRole;
 use crate::log_state::lifecycle::{Stage, Unwritable};
+use crate::log_state::snapshot::LogSnapshot;
 use crate::log_state::waiters::{AdvancedOffset, CommitWaiters, Notifications};
 use crate::log_state::{LogState, durability};
 use crate::partition_dir::removal::remove_segment;
@@ -57,15 +58,28 @@ impl Drop for Writer<'_> {
 }
 
 impl Log {
-    /// Runs `read` on the state of the log. Appends wait meanwhile, so `read` must not call a method of the log that
-    /// takes the writer lock.
-    pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
+    /// Runs `read` on the state of the log. Appends wait meanwhile, so `read` must not take the writer lock.
+    pub(super) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
         read(&self.state.lock())
     }
 
-    /// Like [`Log::with_state`], but returns `None` if the log is hung, or hangs during the wait.
-    pub(crate) fn with_state_unless_hung<T>(&self, read: impl FnOnce(&LogState) -> T) -> Option<T> {
-        self.state.lock_unless(|| self.is_hung()).map(|state| read(&state))
+    /// Returns a consistent copy of the state. It waits for a running append.
+    pub(crate) fn snapshot(&self) -> LogSnapshot {
+        snapshot_of(self, &self.state.lock())
+    }
+
+    /// Like [`Log::snapshot`], but returns `None` if the log is hung, or hangs during the wait.
+    pub(crate) fn snapshot_unless_hung(&self) -> Option<LogSnapshot> {
+        self.state.lock_unless(|| self.is_hung()).map(|state| snapshot_of(self, &state))
+    }
+
+    /// Runs `read` on the producer state, which is too large for a [`LogSnapshot`]. Appends wait meanwhile, so `read` cannot
+    /// borrow the log.
+    pub(crate) fn with_producers<T>(
+        &self,
+        read: impl FnOnce(&ProducerStateManager) -> T + 'static,
+    ) -> T {
+        read(&self.state.lock().producers)
     }
 
     /// Runs `change` on the producer state, unless the log has never had a producer, or is hung and `may_block` is not set.
@@ -117,7 +131,7 @@ impl Log {
 
     /// Returns the epoch in which this replica is the leader, even if it has resigned, or `None` on a follower.
     pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
-        self.state.lock().leader_epoch()
+        self.state.lock().commit.leader_epoch()
     }
 }
 
@@ -327,6 +341,11 @@ impl<'a> Writer<'a> {
         self.truncate_epochs_from_start(if log.is_tiered() { remote() } else { local });
         notify_start_listener(&log.waiters);
     }
+}
+
+/// Returns a snapshot of `log`, whose locked state is `state`.
+pub(super) fn snapshot_of(log: &Log, state: &LogState) -> LogSnapshot {
+    LogSnapshot::new(state, log.segment_list(), log.start.get())
 }
 
 /// Reports that the log start offset has advanced.

@@ -1,6 +1,5 @@
 //! Completes the copy of a log and makes it the log's location.
 //!
-
 //! All slow work is done in [`LogCopy::prepare`], without locks. [`LogCopy::freeze`] blocks appends, and proceeds only
 //! if the log has merely grown since then.
 
@@ -15,7 +14,6 @@ use crate::files::names::base_offset;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::{FrozenLog, Log, Maintenance};
-use crate::log_state::LogState;
 use crate::log_state::lifecycle::Unwritable;
 use crate::log_state::stored_offsets::{START_OFFSETS_FILES, StoredOffsets};
 use crate::producers;
@@ -49,21 +47,21 @@ impl LogCopy {
     pub(crate) fn prepare(&mut self) -> Result<Option<PreparedSwitch>, CopyError> {
         let log = Arc::clone(&self.log);
         log.flush()?;
-        let (pass, prepared) = Maintenance::begin(&log)?.with_state(|state| {
-            let pass = Pass::capture(&log, state);
-            let above = |offset: Offset, floor: Offset| (offset > floor).then_some(offset);
-            let prepared = PreparedSwitch {
-                version: pass.version,
-                recovery_point: above(log.recovery_point(), Offset::ZERO),
-                log_start_offset: above(log.stored_start_offset(), pass.version.first_base_offset),
-                first_dirty_offset: log.first_dirty_offset(),
-                high_watermark: above(
-                    state.commit.high_watermark().min(log.durable_end()),
-                    Offset::ZERO,
-                ),
-            };
-            (pass, prepared)
-        })?;
+        let maintenance = Maintenance::begin(&log)?;
+        let snapshot = maintenance.snapshot()?;
+        let pass = Pass::capture(&snapshot);
+        let above = |offset: Offset, floor: Offset| (offset > floor).then_some(offset);
+        let prepared = PreparedSwitch {
+            version: pass.version,
+            recovery_point: above(snapshot.recovery_point, Offset::ZERO),
+            log_start_offset: above(log.stored_start_offset(), pass.version.first_base_offset),
+            first_dirty_offset: log.first_dirty_offset(),
+            high_watermark: above(
+                snapshot.commit.high_watermark().min(snapshot.durable_end),
+                Offset::ZERO,
+            ),
+        };
+        drop(maintenance);
         let is_unchanged = pass.version == self.pass.version;
         self.start_pass(pass)?;
         if !is_unchanged {
@@ -93,7 +91,7 @@ impl LogCopy {
         let entries = log.fs().list(log.path()).map_err(failed)?;
         let names = entries.into_iter().map(|entry| entry.name).filter(is_needed).collect();
         self.future.mirror(log.fs(), log.path(), names)?;
-        let epochs = log.with_state(LogState::encode_epochs);
+        let epochs = log.snapshot().encode_epochs();
         self.write_epochs(epochs)
     }
 
@@ -135,12 +133,12 @@ impl LogCopy {
         let mut frozen = Maintenance::begin(log)?.freeze(&self.contexts)?;
         let closed = || Unwritable::Closed(log.topic_partition().clone());
         let destination = frozen.segment_dir(self.destination).ok_or_else(closed)?;
-        let state = frozen.state();
-        let pass = Pass::capture(log, state);
+        let snapshot = frozen.snapshot();
+        let pass = Pass::capture(&snapshot);
         let start_offset = prepared.log_start_offset.unwrap_or(pass.version.first_base_offset);
         let is_prepared = pass.version == prepared.version
             && log.stored_start_offset() <= start_offset
-            && (prepared.recovery_point.is_some() || state.next_offset == Offset::ZERO);
+            && (prepared.recovery_point.is_some() || snapshot.end.offset == Offset::ZERO);
         let is_far_behind = log.size().saturating_sub(self.copied_bytes()) > 2 * TAIL_BYTES_MAX;
         if !is_prepared || is_far_behind || log.is_hung() {
             return Ok(None);
@@ -148,7 +146,7 @@ impl LogCopy {
         self.peer = Some(frozen.add_peer(self.destination));
         self.start_pass(pass)?;
         self.complete_pass()?;
-        self.write_epochs(state.encode_epochs())?;
+        self.write_epochs(snapshot.encode_epochs())?;
         let stored = log.start_offsets().stored();
         if stored != StoredOffsets::NONE {
             for name in START_OFFSETS_FILES {

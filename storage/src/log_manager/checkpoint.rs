@@ -133,6 +133,7 @@ impl LogManager {
     fn write_log_start_offsets(&self, dir: &ManagedDir) -> bool {
         let mut listed = Vec::new();
         let is_written = self.write_offsets(dir, LOG_START_CHECKPOINT, |log| {
+            // A closed log has no append for which `has_remote_epochs` could wait.
             let is_needed = log.start_offsets().needs_checkpoint()
                 || self.is_closed() && tiering::has_remote_epochs(log);
             let start = is_needed.then(|| log.stored_start_offset())?;
@@ -218,7 +219,10 @@ fn entry_of(log: &Log, offset: Offset) -> OffsetEntry {
 fn high_watermark_entry(log: &Log, previous: &Offsets) -> Option<OffsetEntry> {
     let checkpointed =
         previous.get(log.topic_partition()).and_then(|it| it.offset_for(log.topic_id()));
-    log.with_state(|state| state.commit.to_checkpoint(checkpointed, log.durable_end()))
+    let snapshot = log.snapshot();
+    snapshot
+        .commit
+        .to_checkpoint(checkpointed, snapshot.durable_end)
         .map(|offset| entry_of(log, offset))
 }
 

@@ -21,7 +21,6 @@ use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::fs::is_out_of_space;
 use crate::log::Log;
-use crate::log_state::durability::DirState;
 use crate::random_id::random_uuid;
 
 /// A renamed partition directory that is scheduled for removal.
@@ -122,10 +121,7 @@ impl LogManager {
             // The log may have moved to another log directory since it was located.
             dir = self.dir_of(log).unwrap_or(dir);
             path = log.path();
-            is_unsynced |= log.with_state(|state| {
-                state.durability.dir() == DirState::Unsynced
-                    && state.is_on_disk(&log.segment_list())
-            });
+            is_unsynced |= log.snapshot().has_unsynced_dir;
             delay_ms = log.config().file_delete_delay_ms;
         }
         let renamed = match disposal {

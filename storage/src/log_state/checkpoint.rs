@@ -2,7 +2,10 @@
 
 use protocol_codec::Offset;
 
+use super::LogState;
+use super::start_offsets::StartOffsets;
 use crate::lazy_box::shared_default;
+use crate::producer_state::snapshot;
 
 /// The position of a log at its last checkpoint.
 #[derive(Debug, Default)]
@@ -27,4 +30,19 @@ pub(crate) struct CheckpointDraft {
     pub(crate) indexes: Vec<u8>,
     /// `None` if the producer state is incomplete.
     pub(crate) producers: Option<Vec<u8>>,
+}
+
+impl CheckpointDraft {
+    /// Captures `state`. Returns `None` if the active segment is empty, because it has just been rolled.
+    pub(crate) fn of(state: &LogState, start: &StartOffsets) -> Option<Self> {
+        let LogState { active, next_offset, producers, .. } = state;
+        let indexes = active.encode_index_checkpoint(*next_offset).filter(|_| active.size() > 0)?;
+        Some(Self {
+            offset: *next_offset,
+            base_offset: active.base_offset(),
+            size: active.size(),
+            indexes,
+            producers: start.is_complete(producers).then(|| snapshot::encode(producers)),
+        })
+    }
 }

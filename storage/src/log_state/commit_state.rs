@@ -54,7 +54,7 @@ impl ReplicaRole {
 }
 
 /// The role and the high watermark of a replica.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct CommitState {
     role: ReplicaRole,
     limit: CommitLimit,
@@ -71,6 +71,14 @@ impl CommitState {
     #[inline]
     pub(crate) fn role(&self) -> ReplicaRole {
         self.role
+    }
+
+    /// Returns the epoch in which this replica is the leader, even if it has resigned, or `None` on a follower.
+    pub(crate) fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        match self.role {
+            ReplicaRole::Leader { epoch, .. } => Some(epoch),
+            ReplicaRole::Follower { .. } => None,
+        }
     }
 
     #[inline]

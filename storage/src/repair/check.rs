@@ -11,7 +11,6 @@ use crate::files::sealed_checksums::checksum_file;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::log::Log;
 use crate::log_segments::{LogSlices, ReadEnd, ReadError};
-use crate::log_state::LogState;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::verify::{Expected, Verified};
 use crate::segment::{Segment, SegmentError};
@@ -120,7 +119,7 @@ pub(crate) fn scrub_unsealed(log: &Log, pace: &dyn Fn(usize) -> bool) -> Result<
     if let Some(active) = segments.last().filter(|active| active.size() > 0) {
         scrub_batches(log, active, pace)?;
     }
-    let epochs = log.with_state(|state| state.epochs.clone());
+    let epochs = log.snapshot().epochs;
     let start = log.local_log_start_offset();
     let edges = epochs.entries().iter().flat_map(|it| [it.start_offset - 1, it.start_offset]);
     for offset in edges.filter(|offset| *offset >= start) {
@@ -142,7 +141,7 @@ pub(crate) fn find_damage(
     differs: bool,
 ) -> Result<Option<Damage>, SegmentError> {
     let base = segment.base_offset();
-    let end = log.with_state(LogState::end);
+    let end = log.snapshot().end;
     let path = segment.path(LOG_SUFFIX);
     let is_active = end.segment_base == base;
     let size = if is_active { end.position } else { segment.size() };
@@ -204,8 +203,8 @@ fn verify_batches(
     offset: Offset,
     pace: &dyn Fn(usize) -> bool,
 ) -> Result<Verified, SegmentError> {
-    // An append publishes its bytes before its offsets, and `with_state` waits until it has published both.
-    let epochs = log.with_state(|state| state.epochs.clone());
+    // An append publishes its bytes before its offsets, and a snapshot waits until it has published both.
+    let epochs = log.snapshot().epochs;
     let is_compacted = cleaner::may_be_compacted(log);
     let has_epochs = !segment.has_unordered_epochs();
     let expected = Expected {

@@ -16,6 +16,7 @@ use crate::files::sealed_checksums::SealedChecksums;
 use crate::fs::{File, read_at_most};
 use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log::{Log, LogJob, Maintenance};
+use crate::log_state::snapshot::LogSnapshot;
 use crate::segment::Segment;
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment_change::{ChangeError, SegmentChange, SegmentRepair, StateChange};
@@ -68,7 +69,7 @@ pub fn patch(log: LogJob<'_>, offset: Offset, records: &Bytes) -> Result<bool, C
     if damage.kind == DamageKind::Unlocated {
         return Ok(false);
     }
-    let epochs = log.with_state(|state| state.epochs.clone());
+    let epochs = log.snapshot().epochs;
     let target = PatchTarget {
         file: &*segment.file(log.fs())?,
         damage: &damage,
@@ -171,7 +172,7 @@ impl PatchTarget<'_> {
 /// no space for that.
 fn remove_bad_blocks(log: &Log, segment: &Arc<Segment>) -> Result<bool, ChangeError> {
     // Only a sealed file can be replaced.
-    if log.with_state(|state| Arc::ptr_eq(&state.active, segment)) {
+    if log.snapshot().is_active(segment) {
         log.roll()?;
     }
     log.flush()?;
@@ -194,8 +195,8 @@ pub(super) fn accept_epochs(
     maintenance: &Maintenance<'_>,
     segment: &Arc<Segment>,
 ) -> Result<(), ChangeError> {
-    let (known, end) = maintenance.with_state(|state| (state.epochs.clone(), state.next_offset))?;
-    let segments = log.segment_list();
+    let LogSnapshot { segments, epochs: known, end, .. } = maintenance.snapshot()?;
+    let end = end.offset;
     let start = segments.first().map_or(Offset::ZERO, |first| first.base_offset());
     // Earlier epochs belong to the records in tiered storage.
     let earlier = known.entries().iter().filter(|entry| entry.start_offset < start);

@@ -14,6 +14,7 @@ use crate::fs::{FileRegion, Fs, read_exact_at};
 use crate::leader_epoch_cache::EpochEntry;
 use crate::log::{Log, Maintenance};
 use crate::log_segments::{LogSegments, ReadError, with_next_base};
+use crate::log_state::snapshot::LogSnapshot;
 use crate::producer_state::{ProducerStateManager, snapshot};
 use crate::producers;
 use crate::segment::{Segment, SegmentError};
@@ -224,8 +225,8 @@ fn describe_export(
     base_state: Option<&ProducerStateManager>,
 ) -> Result<Export, SegmentError> {
     let Range { start: base_offset, end: end_offset } = offsets;
-    let (mut epochs, committed) =
-        log.with_state(|state| (state.epochs.clone(), state.commit.high_watermark()));
+    let LogSnapshot { mut epochs, commit, .. } = log.snapshot();
+    let committed = commit.high_watermark();
     let markers_end = epochs.epoch_for_offset(committed - 1).map(|epoch| (committed, epoch));
     epochs.truncate_from_end(end_offset);
     epochs.truncate_from_start(base_offset);

@@ -14,7 +14,6 @@ use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
 use crate::append_rules::error::{AppendError, FollowerAppendError};
 use crate::log::{Log, LogJob};
-use crate::log_state::LogState;
 use crate::segment::SegmentError;
 use crate::segment_change::ChangeError;
 use crate::truncation;
@@ -118,18 +117,16 @@ pub fn has_uploaded_markers(log: &Log, leader_epoch: LeaderEpoch) -> bool {
     let Some(range) = log.remote().filter(|range| range.has_records() && !is_copying) else {
         return true;
     };
-    let has_markers = |state: &LogState| {
-        if state.producers.first_undecided_offset().is_some_and(|first| first < range.end_offset) {
-            return false;
-        }
-        let epoch_before =
-            |end: Offset| state.epochs.epoch_for_offset(end.min(state.next_offset) - 1);
-        range.markers_end.is_none_or(|(end, epoch)| {
-            // In the second case, the markers are those of a leader that has passed this check or restored them.
-            epoch_before(end) == Some(epoch) || epoch_before(Offset::MAX) >= range.commit_epoch
-        })
-    };
-    log.with_state_unless_hung(has_markers) == Some(true)
+    let Some(snapshot) = log.snapshot_unless_hung() else { return false };
+    if snapshot.first_undecided.is_some_and(|(first, _)| first < range.end_offset) {
+        return false;
+    }
+    let epoch_before =
+        |end: Offset| snapshot.epochs.epoch_for_offset(end.min(snapshot.end.offset) - 1);
+    range.markers_end.is_none_or(|(end, epoch)| {
+        // In the second case, the markers are those of a leader that has passed this check or restored them.
+        epoch_before(end) == Some(epoch) || epoch_before(Offset::MAX) >= range.commit_epoch
+    })
 }
 
 /// Returns whether the first marker of a producer at or after `from` is a commit, or may have been deleted.

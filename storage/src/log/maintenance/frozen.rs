@@ -8,9 +8,9 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 
 use crate::log::Log;
-use crate::log::writer::Writer;
-use crate::log_state::LogState;
+use crate::log::writer::{Writer, snapshot_of};
 use crate::log_state::checkpoint::CheckpointState;
+use crate::log_state::snapshot::LogSnapshot;
 use crate::partition_dir::location::{Locations, LogContext, Peer};
 use crate::segment::Segment;
 use crate::segment::lazy_files::SegmentDir;
@@ -38,8 +38,8 @@ impl<'a> FrozenLog<'a> {
         Self { is_switching: false, log, locations, writer, _guards: guards }
     }
 
-    pub(crate) fn state(&self) -> &LogState {
-        &self.writer
+    pub(crate) fn snapshot(&self) -> LogSnapshot {
+        snapshot_of(self.log, &self.writer)
     }
 
     /// Treats a hang of the log directory at `index` as a hang of the log. Call it before writing there.

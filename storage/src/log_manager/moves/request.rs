@@ -77,7 +77,7 @@ impl LogManager {
                     Ok(log_move) => created = Some(log_move),
                     Err(error) => break Err(error),
                 },
-                Ok(Request::Wait(entry)) if entry.log.with_state_unless_hung(|_| ()).is_some() => {}
+                Ok(Request::Wait(entry)) if entry.log.snapshot_unless_hung().is_some() => {}
                 Ok(Request::Wait(_)) => break Err(MoveLogError::LogUnavailable),
                 Err(error) => break Err(error),
             }
