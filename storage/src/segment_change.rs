@@ -156,7 +156,9 @@ pub enum ChangeError {
     /// The log directory is now offline, unless the cause was a lack of space or file descriptors, or a name in use.
     #[error("cannot {action} {log}: {source}")]
     Io { action: &'static str, log: String, source: io::Error },
-    /// A job was not completed. On a hung disk, it may still run.
-    #[error("the disk is full or does not respond")]
+    /// A job has panicked, or its disk is hung, in which case it may still run.
+    #[error(
+        "the operation did not complete, because the disk does not respond or a thread has panicked. It will be retried; if this persists, run `barnabas doctor`"
+    )]
     DiskUnavailable,
 }

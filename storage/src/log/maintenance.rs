@@ -423,7 +423,7 @@ impl<'a> Maintenance<'a> {
         let files = self.log.files();
         let end = position + bytes.len() as u64;
         if end > segment.size() && log.dir().is_full() {
-            return Err(ChangeError::DiskUnavailable);
+            return Err(files.postponed(REPAIR, io::ErrorKind::StorageFull.into()));
         }
         let file = segment.file(files.fs())?;
         let written =
