@@ -23,11 +23,11 @@ use storage_types::{LogConfig, TimestampType};
 
 use self::error::AppendError;
 use crate::log_state::LogState;
-use crate::producer_state::admission::{Admission, Occupancy, ProducerCharge};
+use crate::producer_state::admission::{Admission, Occupancy};
 use crate::producer_state::verification::Verification;
 use crate::producer_state::{
     AppendDecision, AppendOrigin, BatchMetadata, EndTxnMarker, MarkerFence, ProducerBatch,
-    ProducerStateError, ProducerStateManager, TransactionVersion,
+    ProducerCharge, ProducerStateError, ProducerStateManager, TransactionVersion,
 };
 use crate::segment::BatchInfo;
 

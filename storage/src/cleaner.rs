@@ -25,13 +25,14 @@
 //! | `obsolete.rs` | keyless and obsolete records of a log with a compaction filter | |
 //! | `group.rs` | grouping segments to merge | |
 //! | `status.rs` | metrics | |
+//! | `run.rs` | the inputs, the state and the errors of compacting one log | |
 //! | `clean.rs`: `mapping.rs`, then `rewrite.rs` | compacting one log in two passes | yes |
 //! | `stream.rs` | the same two passes over the bytes of remote segments, for tiered logs | |
 //!
 //! Scheduling, checkpoints and threads are in `log_manager/cleaning.rs`.
 
 pub(crate) mod choose;
-pub(crate) mod clean;
+mod clean;
 pub(crate) mod filter;
 pub(crate) mod group;
 pub(crate) mod key_hash;
@@ -41,6 +42,7 @@ mod mapping;
 mod obsolete;
 pub(crate) mod offset_map;
 mod rewrite;
+pub(crate) mod run;
 pub(crate) mod status;
 pub(crate) mod stream;
 pub(crate) mod transactions;
@@ -68,9 +70,9 @@ pub fn may_be_compacted(log: &Log) -> bool {
 }
 
 /// Returns one thread's share of the buffers.
-pub(crate) fn thread_limits(config: &CleanerConfig) -> clean::CleanerLimits {
+pub(crate) fn thread_limits(config: &CleanerConfig) -> run::CleanerLimits {
     let threads = config.threads.max(1);
-    clean::CleanerLimits {
+    run::CleanerLimits {
         // Kafka's buffer is a Java array, which limits its size.
         map_bytes: (config.dedupe_buffer_size / threads as u64).min(i32::MAX as u64),
         load_factor: config.io_buffer_load_factor,

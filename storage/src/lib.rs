@@ -109,11 +109,11 @@ pub use log_state::waiters::{
     AdvancedOffset, Durable, DurableCallback, NotDurable, OffsetListener,
 };
 pub use partition_dir::location::LogContext;
-pub use producer_state::admission::{Admission, Occupancy, ProducerCharge};
+pub use producer_state::admission::{Admission, Occupancy};
 pub use producer_state::eviction::ProducerCount;
 pub use producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use producer_state::{
-    MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
+    MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, ProducerCharge, TransactionVersion,
 };
 pub use protocol_codec::TopicPartition;
 pub use rate_limiter::RateLimiter;

@@ -32,9 +32,10 @@ use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
 use crate::clock_reading::ClockReading;
-use admission::ProducerCharge;
 
-pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_sequence};
+pub use entry::{
+    BATCHES_RETAINED, BatchMetadata, ProducerCharge, ProducerStateEntry, decrement_sequence,
+};
 pub use fence::{MarkerAttempt, MarkerFence, MarkerTarget};
 use protocol_codec::records::control::EndTransactionMarker;
 pub use version::TransactionVersion;

@@ -4,8 +4,8 @@ use protocol_codec::{Offset, ProducerId};
 
 use crate::append_rules::EndTransaction;
 use crate::log::Log;
-use crate::producer_state::admission::{Occupancy, ProducerCharge};
-use crate::producer_state::{AppendOrigin, ProducerBatch, ProducerStateError};
+use crate::producer_state::admission::Occupancy;
+use crate::producer_state::{AppendOrigin, ProducerBatch, ProducerCharge, ProducerStateError};
 
 /// Returns the producer whose open transaction blocks `read_committed` consumers at `offset`. `None` means that no
 /// transaction is open there, although a marker may not be replicated yet.

@@ -7,22 +7,14 @@ use protocol_codec::Offset;
 use protocol_codec::records::BatchView;
 use protocol_codec::records::compression::DecompressError;
 
-use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{FilterError, bounded_records, control_kind};
 use super::obsolete::FilterState;
 use super::offset_map::OffsetMap;
+use super::run::{
+    CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX, PlainSegment,
+};
 use super::transactions::CleanedTransactions;
 use crate::segment::Segment;
-
-/// A fully mapped, non-transactional segment in which every record has a key and a value. Such a record is retained
-/// exactly if it is the latest for its key.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct PlainSegment {
-    records: u64,
-    end_offset: Offset,
-    /// A producer's batch may have to be retained even if all its records are dropped.
-    has_producers: bool,
-}
 
 impl CompactionRun<'_> {
     /// Adds the keys of the dirty range to the offset map until it is full.

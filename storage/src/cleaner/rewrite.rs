@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{BatchFilter, FilterRules, Retained};
+use super::run::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use crate::cleaner::log_summary;
 use crate::delay::Delay;
 use crate::files::names::CLEANED_SUFFIX;

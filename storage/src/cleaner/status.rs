@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::clean::CleanedStats;
+use super::run::CleanedStats;
 
 /// Kafka's metrics of `kafka.log:type=LogCleaner` and `LogCleanerManager`.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -17,11 +17,11 @@ use storage_types::{AbortedTxn, LogConfig};
 use thiserror::Error;
 
 use super::choose::cleanable;
-use super::clean::DECOMPRESSED_BYTES_MAX;
 use super::filter::{BatchFilter, FilterError, FilterRules, Retained};
 use super::group::{GroupLimits, SegmentSizes, group};
 use super::mapping::map_batch;
 use super::offset_map::OffsetMap;
+use super::run::DECOMPRESSED_BYTES_MAX;
 use super::transactions::CleanedTransactions;
 use super::{CleanerConfig, thread_limits};
 use crate::cleaner::log_summary;

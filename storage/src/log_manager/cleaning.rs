@@ -14,7 +14,7 @@ use storage_types::CleanerConfig;
 
 use super::LogManager;
 use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
-use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
+use crate::cleaner::run::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
 use crate::cleaner::{CleanerStatus, log_summary, thread_limits, usable_cleaner_threads};
 use crate::clock_reading::ClockReading;

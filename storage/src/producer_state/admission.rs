@@ -1,11 +1,11 @@
 //! The broker's part in admitting a producer's batch: transaction verification and the limit on recent producers.
 
 use std::fmt;
-use std::sync::Arc;
 
 use super::verification::Verification;
 use super::{
-    EVICTED_AT_ONCE, PRODUCERS_MAX, ProducerBatch, ProducerStateEntry, ProducerStateManager,
+    EVICTED_AT_ONCE, PRODUCERS_MAX, ProducerBatch, ProducerCharge, ProducerStateEntry,
+    ProducerStateManager,
 };
 
 /// Charges a producer that becomes [recent](super::eviction) on this leader, or rejects its batch with a message for the
@@ -46,18 +46,6 @@ impl Occupancy {
         (!entry.is_some_and(is_exempt)).then(occupancy)
     }
 }
-
-/// A value that is dropped when a producer becomes idle or its state is removed. Clones are equal.
-#[derive(Clone, Debug)]
-pub struct ProducerCharge(pub Arc<dyn fmt::Debug + Send + Sync>);
-
-impl PartialEq for ProducerCharge {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Eq for ProducerCharge {}
 
 /// The broker's part of the checks for a client's batch.
 #[derive(Clone, Copy)]

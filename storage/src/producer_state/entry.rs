@@ -1,9 +1,11 @@
 //! The state of one producer in one partition: its epoch and its last few batches.
 
+use std::fmt;
+use std::sync::Arc;
+
 use protocol_codec::records::header::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP};
 use protocol_codec::{Offset, ProducerId};
 
-use super::admission::ProducerCharge;
 use super::{EndTxnMarker, MarkerAttempt, ProducerBatch};
 use crate::clock_reading::ClockReading;
 
@@ -18,6 +20,18 @@ const NO_COORDINATOR_EPOCH: i32 = -1;
 pub fn decrement_sequence(sequence: i32, count: i32) -> i32 {
     sequence.wrapping_sub(count) & i32::MAX
 }
+
+/// A value that is dropped when a producer becomes idle or its state is removed. Clones are equal.
+#[derive(Clone, Debug)]
+pub struct ProducerCharge(pub Arc<dyn fmt::Debug + Send + Sync>);
+
+impl PartialEq for ProducerCharge {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for ProducerCharge {}
 
 /// The sequence and offset range of an appended batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

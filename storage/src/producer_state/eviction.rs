@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
     use crate::producer_state::ProducerBatch;
-    use crate::producer_state::admission::ProducerCharge;
+    use crate::producer_state::ProducerCharge;
 
     #[test]
     fn the_broker_is_full_only_above_its_limit() {
