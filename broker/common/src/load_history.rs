@@ -20,9 +20,6 @@ pub const SAMPLES_MAX: usize = 720;
 /// The time that [`SAMPLES_MAX`] samples cover.
 pub const HISTORY_MS: i64 = 3_600_000;
 
-/// The version of the format that [`LoadHistory::encode`] writes.
-const FORMAT_VERSION: i16 = 0;
-
 /// The number of topics, and of groups, whose latest values are kept. Those with the highest values take precedence.
 pub const RESOURCES_MAX: usize = 10_000;
 
@@ -144,7 +141,6 @@ impl LoadHistory {
     /// # Errors
     /// A name exceeds the length of a Kafka string.
     pub fn encode(&self, writer: &mut Writer) -> Result<(), EncodeError> {
-        writer.i16(FORMAT_VERSION);
         let samples = Some(self.samples.iter().cloned().collect());
         Response { samples, ..Response::default() }.encode(writer, 0)?;
         self.topic_series.encode(writer)?;
@@ -154,12 +150,8 @@ impl LoadHistory {
     /// Reads the output of [`Self::encode`].
     ///
     /// # Errors
-    /// The bytes are malformed or have another version.
+    /// The bytes are malformed.
     pub fn decode(mut reader: Reader) -> Result<Self, DecodeError> {
-        let version = reader.i16()?;
-        if version != FORMAT_VERSION {
-            return Err(DecodeError::UnsupportedVersion { name: "The load history", version });
-        }
         let history = Self {
             samples: Response::decode(&mut reader, 0)?.samples.unwrap_or_default().into(),
             topic_series: SeriesTable::decode(&mut reader)?,

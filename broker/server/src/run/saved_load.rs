@@ -7,24 +7,25 @@ use broker_data_plane::broker::Broker;
 use bytes::BytesMut;
 use node_common::load_history::LoadHistory;
 use protocol_codec::wire::{Reader, Writer};
+use storage::files::envelope::Envelope;
 use storage::fs::{Fs, read_file, replace_file_unsynced};
 
-const FILE: &str = "barnabas-load-history";
-
-/// Twice the memory of a full history.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The limit is twice the memory of a full history.
+const FILE: Envelope = Envelope { name: "barnabas-load-history", version: 1, bytes_max: 16 << 20 };
 
 fn path(broker: &Broker) -> PathBuf {
-    broker.config().controller.metadata_log_dir.join(FILE)
+    broker.config().controller.metadata_log_dir.join(FILE.name)
 }
 
 /// Loads the history that the last clean shutdown has saved, if there is one, and removes the file. After a crash, the file
 /// would hide that the later samples are missing.
 pub(super) fn restore(broker: &Broker, fs: &dyn Fs) {
     let path = path(broker);
-    let decode =
-        |bytes: Vec<u8>| LoadHistory::decode(Reader::new(bytes.into())).map_err(io::Error::other);
-    let bytes = read_file(fs, &path, FILE_BYTES_MAX);
+    let decode = |bytes: Vec<u8>| {
+        let body = FILE.body(&bytes).map_err(io::Error::other)?;
+        LoadHistory::decode(Reader::new(body.to_vec().into())).map_err(io::Error::other)
+    };
+    let bytes = read_file(fs, &path, FILE.bytes_max);
     match fs.remove_file(&path).and(bytes).and_then(decode) {
         Ok(mut saved) => {
             saved.is_sampling = true;
@@ -46,7 +47,7 @@ pub(super) fn save(broker: &Broker, fs: &dyn Fs) {
     let mut writer = Writer::new(BytesMut::new());
     let encoded = broker.metrics().load.read().encode(&mut writer).map_err(io::Error::other);
     if let Err(error) =
-        encoded.and_then(|()| replace_file_unsynced(fs, &path, &writer.finish().buf))
+        encoded.and_then(|()| replace_file_unsynced(fs, &path, &FILE.wrap(writer.finish().buf)))
     {
         tracing::warn!(path = %path.display(), %error, "Failed to save the charts of the web console");
     }
