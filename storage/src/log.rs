@@ -412,7 +412,8 @@ impl Log {
         if switches.is_multiple_of(2) {
             switches
         } else {
-            self.with_state(|_| self.location.switches())
+            let _switch_has_ended = self.state.lock();
+            self.location.switches()
         }
     }
 

@@ -371,7 +371,7 @@ pub(super) fn invalidate_journal(log: &Log) -> Result<(), Unwritable> {
         let _file_guard = log.file_lock.lock();
         log.check_writable()?;
         let sequence = journal.last_sequence();
-        let first = log.with_state(|state| state.durability.durable().segment);
+        let first = log.state.lock().durability.durable().segment;
         let synced = sync_segments(segments_in(&log.segment_list(), first..Offset::MAX));
         check_sync(log, synced.and_then(|()| log.files().sync_dir(log.path())))?;
         journal.mark_flushed(key, sequence);

@@ -136,10 +136,11 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    /// Like [`Log::with_state`], but fails if the log has been closed since this maintenance began. No other thread writes
-    /// a file of the log during `read`, which may therefore access one briefly.
+    /// Runs `read` under the writer lock, unless the log has been closed since this maintenance began. No other thread
+    /// writes a file of the log during `read`, which may therefore access one briefly.
     fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Unwritable> {
-        self.log.with_state(|state| self.check_open().map(|()| read(state)))
+        let state = self.log.state.lock();
+        self.check_open().map(|()| read(&state))
     }
 
     /// Like [`Log::snapshot`], but fails if the log has been closed since this maintenance began.
@@ -189,7 +190,7 @@ impl<'a> Maintenance<'a> {
         let Some(next) = self.ensure_successor(deletion, count)? else { return Ok(false) };
         self.persist_remote_epochs()?;
         // Without a snapshot, a tiered log would need the bucket to learn that it has no producers.
-        if log.is_tiered() || log.with_state(|state| !state.producers.is_empty()) {
+        if log.is_tiered() || log.snapshot().producers > 0 {
             files.persist_producers(old, &next)?;
         }
 
@@ -271,7 +272,8 @@ impl<'a> Maintenance<'a> {
         let unwritten = |state: &LogState| {
             state.durability.has_unwritten_epochs().then(|| state.encode_epochs())
         };
-        let Some(content) = self.log.is_tiered().then(|| self.log.with_state(unwritten)).flatten()
+        let Some(content) =
+            self.log.is_tiered().then(|| unwritten(&self.log.state.lock())).flatten()
         else {
             return Ok(());
         };
@@ -287,7 +289,7 @@ impl<'a> Maintenance<'a> {
         if !log.files().can_split(prefix) {
             return Ok(false);
         }
-        if log.with_state(|state| Arc::ptr_eq(&state.active, &prefix.segment)) {
+        if log.snapshot().is_active(&prefix.segment) {
             log.roll()?;
         }
         log.flush()?;

@@ -58,11 +58,6 @@ impl Drop for Writer<'_> {
 }
 
 impl Log {
-    /// Runs `read` on the state of the log. Appends wait meanwhile, so `read` must not take the writer lock.
-    pub(super) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
-        read(&self.state.lock())
-    }
-
     /// Returns a consistent copy of the state. It waits for a running append.
     pub(crate) fn snapshot(&self) -> LogSnapshot {
         snapshot_of(self, &self.state.lock())
