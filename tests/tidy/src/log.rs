@@ -22,7 +22,8 @@ const METHODS_MAX: usize = 100;
 fn product_files() -> impl Iterator<Item = (&'static str, &'static str)> {
     let files =
         sources().iter().filter_map(|(path, text)| Some((path.strip_prefix(CRATE)?, &**text)));
-    files.filter(|(file, _)| !file.contains("test"))
+    let is_test = |part| matches!(part, "tests" | "testing" | "property_tests");
+    files.filter(move |(file, _)| !file.trim_end_matches(".rs").split('/').any(is_test))
 }
 
 /// Returns the number of methods in `impl Log` and `impl Trait for Log`.
@@ -63,6 +64,25 @@ fn the_fields_of_log_are_private() {
     let start = tokens.windows(3).position(|it| starts_with(it, &["struct", "Log", "{"])).unwrap();
     let mut fields = tokens[start..].iter().take_while(|token| token.text != "}");
     assert!(fields.all(|token| token.text != "pub"), "expected no public field in `Log`");
+}
+
+#[test]
+fn the_siblings_of_log_cannot_lock_its_state() {
+    let mut offenders = Vec::new();
+    for (file, text) in product_files().filter(|(file, _)| OWNERS.contains(file)) {
+        let tokens = product_code(text);
+        for rest in (0..tokens.len()).map(|at| &tokens[at..]) {
+            let is_exported = starts_with(rest, &["pub", "fn"])
+                || starts_with(rest, &["pub", "(", "crate", ")", "fn"]);
+            let mut signature = rest.iter().take_while(|token| token.text != "{");
+            if is_exported
+                && signature.any(|it| matches!(it.text, "LogState" | "Writer" | "MutexGuard"))
+            {
+                offenders.push(format!("{CRATE}{file}:{}", rest[0].line));
+            }
+        }
+    }
+    assert_no_offenders("return a copy of this state in `LogSnapshot` instead", &offenders);
 }
 
 #[test]

@@ -43,7 +43,7 @@ const STORAGE_LAYERS: [&str; 30] = [
 ];
 
 /// The directories of the crates in which siblings form no cycle at any depth. In the others, only the top level is checked.
-const ACYCLIC_AT_EVERY_DEPTH: &[&str] = &["broker/core/coordinator"];
+const ACYCLIC_AT_EVERY_DEPTH: &[&str] = &["broker/core/coordinator", "storage"];
 
 /// A path from the crate root.
 type Path = Vec<String>;

@@ -20,8 +20,10 @@ fn only_the_owners_of_partition_reach_its_fields() {
         let child = file.strip_prefix("partition/").and_then(|it| it.strip_suffix(".rs"));
         let is_new_child = child.is_some_and(|it| !PARTS.contains(&it) && !it.contains("tests"));
         let tokens = product_code(text);
-        let has_methods = (1..tokens.len())
-            .any(|at| tokens[at - 1].text == "impl" && opens_block_of(&tokens[at..], "Partition"));
+        let has_methods = (1..tokens.len()).any(|at| {
+            matches!(tokens[at - 1].text, "impl" | "for")
+                && opens_block_of(&tokens[at..], "Partition")
+        });
         if (is_new_child || has_methods) && !OWNERS.contains(&file) {
             offenders.push(path.clone());
         }
