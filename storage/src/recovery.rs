@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `scan.rs` | scanning the log after the recovery point |
 //! | `epochs.rs` | comparing the leader epoch checkpoint with the batches |
+//! | `last_batch.rs` | comparing the offsets of the last batch with the checkpoints |
 //! | `truncate.rs` | truncating at a corruption |
 //! | `leftovers.rs` | completing or undoing interrupted changes |
 //! | `holes.rs` | patching a log that has failed to open |
@@ -24,6 +25,7 @@
 
 mod epochs;
 pub(crate) mod holes;
+pub(crate) mod last_batch;
 mod leftovers;
 pub(crate) mod salvage;
 mod scan;
@@ -521,7 +523,7 @@ impl<'a> LogLoader<'a> {
             }
             let next_offset = last.activate(self.fs).map_err(failed)?;
             self.check_end(next_offset)?;
-            self.check_last_offsets(last, next_offset).map_err(failed)?;
+            self.check_last_offsets(next_offset, compacted).map_err(failed)?;
             if !self.has_outdated_epochs(next_offset) {
                 return Ok(next_offset);
             }
@@ -531,27 +533,11 @@ impl<'a> LogLoader<'a> {
         }
         let (first, next_offset) = self.scan(compacted)?;
         self.check_end(next_offset)?;
+        self.check_last_offsets(next_offset, compacted)
+            .map_err(|it| self.durable_data_error(it))?;
         producers::rebuild_stale(self.fs, self.path, &self.segments)?;
         self.sync(first)?;
         Ok(next_offset)
-    }
-
-    /// Fails if a damaged base offset has moved the end of a cleanly closed log beyond its recovery point.
-    fn check_last_offsets(&self, last: &Segment, next_offset: Offset) -> Result<(), SegmentError> {
-        let OpenLogParams { recovery_point, high_watermark, first_dirty_offset, .. } = *self.open;
-        let has_no_gaps = first_dirty_offset.is_none() && recovery_point > last.base_offset();
-        // A follower copies the gaps of a compacted log, but its checkpoints lie at the ends of batches.
-        let is_damage = |previous_end: Offset, end: Offset| {
-            let is_inside = |checkpoint| previous_end < checkpoint && checkpoint < end;
-            has_no_gaps
-                || end == next_offset && (is_inside(recovery_point) || is_inside(high_watermark))
-        };
-        if next_offset > recovery_point
-            && let Some(position) = salvage::find_gap(self.fs, last, is_damage)?
-        {
-            return Err(last.corrupt(position, "the batch does not continue the previous one"));
-        }
-        Ok(())
     }
 
     /// Fails if the log ends below its durable end offset.

@@ -78,6 +78,8 @@ struct PartitionCheckpoints {
     high_watermark: Option<Offset>,
     /// The first dirty offset, if this replica or its leader has been compacted.
     compacted_up_to: Option<Offset>,
+    /// The compacted offset in the partition directory, which compaction writes before the checkpoint.
+    stored_compacted: Option<Offset>,
     /// The directory was shut down cleanly and is not in use, so no write may be incomplete.
     is_clean: bool,
     is_live: bool,

@@ -11,6 +11,7 @@ use super::*;
 use crate::append_rules::RequiredAcks;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, PowerFailure, read_file};
+use crate::fs::{remove_if_exists, replace_file};
 use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryReport, repair};
 
 const PARTITION_DIR: &str = "/logs/orders-0";
@@ -383,4 +384,32 @@ fn a_stale_batch_after_the_damage_does_not_pass_for_the_start_of_the_log() {
     overwrite(&mem, SECOND, 2 * size + 70, b"!");
     overwrite(&mem, SECOND, 3 * size, &stale);
     assert!(matches!(plan(&fs).partitions[0].log, Some(LogRepair::Truncate(_))));
+}
+
+#[test]
+fn removes_a_last_batch_with_a_damaged_offset_from_a_compacted_log() {
+    for failed_starts in 0..3 {
+        let (mem, fs) = stopped();
+        let cleaned = Path::new("/logs/cleaner-offset-checkpoint");
+        remove_if_exists(&mem, Path::new("/logs/barnabas-cleaner-offset-checkpoint")).unwrap();
+        replace_file(&mem, cleaned, b"0\n1\norders 0 16\n").unwrap();
+        // The last batch gets offset 278 instead of 22.
+        let position = 3 * size_of_batch(&mem);
+        overwrite(&mem, "/logs/orders-0/00000000000000000016.log", position + 6, &[1]);
+        // Only the first startup follows a clean shutdown.
+        for _ in 0..failed_starts {
+            let (manager, report) = start(&fs);
+            assert_eq!(report.failed.len(), 1, "{failed_starts}");
+            assert!(!manager.close(2));
+        }
+
+        let repair = plan(&fs);
+        let [partition] = &repair.partitions[..] else { panic!("{repair:?}") };
+        let Some(LogRepair::Truncate(truncation)) = &partition.log else { panic!("{partition:?}") };
+        assert_eq!((truncation.offset, truncation.position), (Offset(22), position));
+        assert_eq!(partition.files, [], "the indexes are intact");
+        apply(&repair);
+        drop(repair);
+        assert_eq!(append(&log(&start(&fs).0), 1), 22);
+    }
 }

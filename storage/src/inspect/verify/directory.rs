@@ -87,6 +87,7 @@ impl Checkpoints {
             log_start: self.log_starts.get(partition).copied(),
             high_watermark: self.high_watermarks.get(partition).copied(),
             compacted_up_to: self.cleaned.get(partition).copied(),
+            stored_compacted: None,
             is_clean: self.is_clean,
             is_live: self.is_live,
         }

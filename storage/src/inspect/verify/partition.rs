@@ -25,6 +25,7 @@ use crate::inspect::FileKind;
 use crate::inspect::batch_file::{scan_file, segments};
 use crate::journal::JOURNAL_FILE;
 use crate::leader_epoch_cache::{EpochEntry, LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::log_state::stored_offsets::{START_OFFSETS_FILES, StoredOffsets};
 use crate::producers;
 use crate::recovery::EPOCHS_BYTES_MAX;
 use crate::segment::SegmentError;
@@ -96,6 +97,10 @@ impl Pass<'_> {
             // The offsets that it removed are unknown.
             self.checkpointed.compacted_up_to = Some(Offset::MAX);
         }
+        let stored =
+            |name| StoredOffsets::read(self.fs, &dir.join(name)).ok().map(|it| it.compacted);
+        self.checkpointed.stored_compacted =
+            START_OFFSETS_FILES.into_iter().filter_map(stored).max();
         let checksums = self.read_checksums();
         let epochs = self.read_epochs();
         // Startup removes the indexes that an interrupted compaction has left.

@@ -12,9 +12,10 @@ use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums, checksum_file};
 use crate::fs::{Crc, Fs};
 use crate::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::recovery::last_batch::EndCheckpoints;
 use crate::segment::health::DamageKind;
 use crate::segment::reader::BatchReader;
-use crate::segment::verify::indexes::{IndexState, IndexVerifier, OpenTransactions};
+use crate::segment::verify::indexes::{IndexFinding, IndexState, IndexVerifier, OpenTransactions};
 use crate::segment::verify::{Expected, Finding, Verified, verify};
 
 const CHANGED_SINCE_SEALED: &str = "the size or checksum differs from the one in barnabas-sealed (if Apache Kafka has \
@@ -77,12 +78,15 @@ impl LogVerifier<'_> {
         let mut indexes = IndexVerifier::open(self.fs, self.dir, base, state, &mut self.open);
         let mut crc = Crc::new();
         let mut end = base;
+        let mut last_gap = None;
         self.report.segments += 1;
         let verified = verify(&mut reader, &expected, &mut |batch, view| {
             if let Some(view) = view {
                 indexes.visit(batch, view);
                 crc.update(view.bytes());
             }
+            let gap = end..Offset(batch.header.base_offset);
+            last_gap = (!gap.is_empty()).then_some((batch.position, gap));
             end = Offset(batch.header.next_offset());
             self.report.batches += 1;
             self.report.records += u64::try_from(batch.header.records_count).unwrap_or(0);
@@ -98,13 +102,15 @@ impl LogVerifier<'_> {
             }
             return Ok(None);
         }
-        for found in indexes.finish() {
-            self.report.add_corruption(
-                &found.file,
-                found.position,
-                remedy(&found.file),
-                found.reason,
-            );
+        if let Some((position, gap)) = last_gap.filter(|_| next_base.is_none())
+            && known.end_checkpoints().contradict(gap.start..end)
+        {
+            let reason = format!("the batch has offset {}, expected {}", gap.end, gap.start);
+            self.report.add_corruption(file, Some(position), Remedy::RepairLog, reason);
+            return Ok(None);
+        }
+        for IndexFinding { file, position, reason } in indexes.finish() {
+            self.report.add_corruption(&file, position, remedy(&file), reason);
         }
         let checksum = FileChecksum { bytes: reader.position(), crc: crc.value() };
         // The last segment is still writable.
@@ -170,6 +176,15 @@ impl LogVerifier<'_> {
 }
 
 impl PartitionCheckpoints {
+    fn end_checkpoints(&self) -> EndCheckpoints {
+        EndCheckpoints {
+            recovery_point: self.recovery_point.unwrap_or_default(),
+            high_watermark: self.high_watermark.unwrap_or_default(),
+            compacted: self.compacted_up_to.max(self.stored_compacted).unwrap_or_default(),
+            is_clean: self.is_clean,
+        }
+    }
+
     /// Returns the state of the indexes of the segment before `next_base`.
     pub(super) fn index_state(&self, next_base: Option<Offset>) -> IndexState {
         match next_base {

@@ -235,6 +235,11 @@ fn offsets_may_be_missing_only_where_the_log_was_compacted() {
     }
     let message = only_corruption(&fs);
     assert!(message.contains("the batch has offset 78, expected 70"), "{message}");
+    // Unlike a damaged offset, compaction leaves the recovery point at the end of a batch.
+    fs.remove_file(Path::new("/logs/barnabas-recovery-point-offset-checkpoint")).unwrap();
+    let recovery_points = Path::new("/logs/recovery-point-offset-checkpoint");
+    replace_file(&fs, recovery_points, b"0\n1\norders 0 80\n").unwrap();
+    assert_eq!(only_corruption(&fs).split(" (").next(), message.split(" (").next());
     // After a crash the checkpoint may be older than the last compaction.
     let marker = Path::new("/logs/.kafka_cleanshutdown");
     fs.remove_file(marker).unwrap();

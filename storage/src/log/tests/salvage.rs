@@ -105,6 +105,27 @@ fn either_checkpoint_reveals_a_damaged_offset_of_the_last_batch() {
 }
 
 #[test]
+fn only_the_recovery_point_reveals_a_damaged_offset_after_a_crash() {
+    // The last batch ends at 24 instead of 8. In the last case, compaction has passed an outdated recovery point.
+    for (recovery_point, first_dirty_offset, is_damage) in
+        [(8, 2, true), (7, 2, false), (0, 2, false), (8, 24, false)]
+    {
+        let disk = four_segments();
+        flip(&disk, 7, BASE_OFFSET);
+        let open = OpenLogParams {
+            recovery_point: Offset(recovery_point),
+            high_watermark: Offset(8),
+            first_dirty_offset: Some(Offset(first_dirty_offset)),
+            clean_shutdown: false,
+            ..disk.open_log()
+        };
+        let error = crate::recovery::open(disk.context(), &open).err();
+        let is_gap = error.map(|error| error.to_string().contains("does not continue"));
+        assert_eq!(is_gap, is_damage.then_some(true), "{open:?}");
+    }
+}
+
+#[test]
 fn keeps_the_segments_before_a_lost_one() {
     for (lost, later_batches) in [(2, 4), (4, 2)] {
         let disk = four_segments();
