@@ -24,7 +24,8 @@ use crate::segment::remove_indexes;
 impl Repair {
     /// Applies the plan. Calls `on_repaired` for each partition, with the files that hold the removed bytes.
     ///
-    /// The plan assumes that the journal is first replayed and closed, so that it cannot restore truncated data later.
+    /// The journal is replayed first, so that it cannot restore removed bytes later. It is closed only if the plan may
+    /// lower a log end offset, because recovery needs its durable end offsets to tell corruption from a torn write.
     ///
     /// # Errors
     /// Fails on an I/O or journal error, or if there is no space to save the removed bytes.
@@ -35,7 +36,11 @@ impl Repair {
         let fs = &*self.fs;
         let failed = io_error(&self.dir);
         let was_clean = clean_shutdown::read(fs, &self.dir).map_err(failed)?.is_some();
-        Journal::start(&self.fs, &Arc::new(LogDir::new(self.dir.clone())), was_clean, None)?;
+        let mut logs = self.partitions.iter().filter_map(|repair| repair.log.as_ref());
+        let keeps_log_ends = logs.all(|log| matches!(log, LogRepair::RemoveStart(_)));
+        // Any capacity leaves the journal open, and a repair adds no frames.
+        let capacity = keeps_log_ends.then_some(u64::MAX);
+        Journal::start(&self.fs, &Arc::new(LogDir::new(self.dir.clone())), was_clean, capacity)?;
         if self.is_empty() {
             return Ok(());
         }

@@ -9,9 +9,11 @@ use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
 use crate::append_rules::RequiredAcks;
+use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, PowerFailure, read_file};
 use crate::fs::{remove_if_exists, replace_file};
+use crate::journal::{Journal, PartitionKey};
 use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryReport, repair};
 
 const PARTITION_DIR: &str = "/logs/orders-0";
@@ -412,4 +414,42 @@ fn removes_a_last_batch_with_a_damaged_offset_from_a_compacted_log() {
         drop(repair);
         assert_eq!(append(&log(&start(&fs).0), 1), 22);
     }
+}
+
+#[test]
+fn keeps_the_durable_end_offsets_of_the_journal_unless_it_shortens_a_log() {
+    let segment = "/logs/orders-0/00000000000000000016.log";
+    for is_start_damaged in [false, true] {
+        let (mem, fs) = stopped();
+        let (manager, _) = start(&fs);
+        let log = log(&manager);
+        log.delete_records_before(Offset(12)).unwrap();
+        assert!(manager.close(2));
+        drop((log, manager));
+        mem.remove_file(Path::new("/logs/.kafka_cleanshutdown")).unwrap();
+        mem.remove_file(Path::new("/logs/recovery-point-offset-checkpoint")).unwrap();
+        journal_durable_end(&fs, Offset(24));
+        if is_start_damaged {
+            corrupt(&mem);
+        }
+        let size = size_of_batch(&mem);
+        let repair = plan(&fs);
+        assert_eq!(repair.is_empty(), !is_start_damaged);
+        apply(&repair);
+        drop(repair);
+
+        overwrite(&mem, segment, size + 70, b"!");
+        let (_, report) = start(&fs);
+        let [(_, failed)] = &report.failed[..] else { panic!("{is_start_damaged}: {report:?}") };
+        assert!(failed.reason.contains("before offset 24 were durable"), "{failed:?}");
+    }
+}
+
+/// Leaves an open journal with the durable end offset of the log, as a crash does.
+fn journal_durable_end(fs: &Arc<dyn Fs>, end: Offset) {
+    let dir = Arc::new(LogDir::new("/logs"));
+    let journal = Journal::start(fs, &dir, false, Some(1 << 20)).unwrap().journal.unwrap();
+    let key = PartitionKey { topic_id: Uuid::ONE, partition: 0 };
+    journal.note_durable_end(key, &Arc::from("orders"), end);
+    journal.write_durable_ends().unwrap();
 }
