@@ -218,6 +218,7 @@ pub fn open(
     loader.add_lost_start(&checksums, start_offset)?;
     let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
     repair::compare_with_checksums(&segments, &checksums, &names);
+    sync::request_missing_indexes(&segments, recovery.segments_scanned, &names);
     if recovery.bytes_saved > 0 || names.iter().any(|name| is_set_aside(name)) {
         context.dir.report_suspect(open.topic_partition.clone());
     }

@@ -2,12 +2,14 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use protocol_codec::Offset;
 
 use super::{LogLoader, OpenLogError, io_error};
 use crate::checkpoint::SAVE_BYTES_MIN;
 use crate::files::checkpoint::epochs;
+use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX};
 use crate::files::partition_metadata;
 use crate::fs::{OpenMode, is_out_of_space, replace_file, replace_file_unsynced, rewrite_at};
 use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -100,5 +102,18 @@ impl LogLoader<'_> {
         let file = self.fs.open(path, OpenMode::ReadWrite)?;
         rewrite_at(&*file, &self.epoch_file, 0)?;
         if self.open.sync_later { Ok(()) } else { file.sync_data() }
+    }
+}
+
+/// Requests an inspection, which writes the indexes, of each sealed segment that has no index among the sorted `names`.
+/// Recovery has written those of the last `scanned` segments, and a read rebuilds the others only in memory.
+pub(super) fn request_missing_indexes(segments: &[Arc<Segment>], scanned: usize, names: &[String]) {
+    for segment in segments.iter().rev().skip(scanned.max(1)).filter(|it| it.size() > 0) {
+        let is_missing = |suffix| {
+            names.binary_search(&format!("{:020}{suffix}", segment.base_offset())).is_err()
+        };
+        if is_missing(OFFSET_INDEX_SUFFIX) || is_missing(TIME_INDEX_SUFFIX) {
+            segment.request_inspection();
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::task::Waker;
 
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
@@ -452,4 +453,25 @@ fn journal_durable_end(fs: &Arc<dyn Fs>, end: Offset) {
     let key = PartitionKey { topic_id: Uuid::ONE, partition: 0 };
     journal.note_durable_end(key, &Arc::from("orders"), end);
     journal.write_durable_ends().unwrap();
+}
+
+#[test]
+fn the_broker_writes_the_indexes_of_the_segment_after_a_removed_start() {
+    let (mem, fs) = stopped();
+    let (manager, _) = start(&fs);
+    log(&manager).delete_records_before(Offset(12)).unwrap();
+    assert!(manager.close(2));
+    drop(manager);
+    corrupt(&mem);
+    apply(&plan(&fs));
+    let (manager, _) = start(&fs);
+    assert_eq!(manager.take_suspects(Waker::noop()), [TopicPartition::new("orders", 0)]);
+    assert_eq!(repair::inspect(&log(&manager)).unwrap().indexes, 1);
+    assert!(manager.close(3));
+    drop(manager);
+
+    let again = plan(&fs);
+    assert!(again.is_empty() && again.unrepaired.is_empty(), "{again:?}");
+    drop(again);
+    assert_eq!(start(&fs).0.take_suspects(Waker::noop()), []);
 }
