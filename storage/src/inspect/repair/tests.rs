@@ -14,6 +14,7 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, PowerFailure, read_file};
 use crate::fs::{remove_if_exists, replace_file};
+use crate::inspect::verify::{VerifyOptions, verify};
 use crate::journal::{Journal, PartitionKey};
 use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryReport, repair};
 
@@ -474,4 +475,20 @@ fn the_broker_writes_the_indexes_of_the_segment_after_a_removed_start() {
     assert!(again.is_empty() && again.unrepaired.is_empty(), "{again:?}");
     drop(again);
     assert_eq!(start(&fs).0.take_suspects(Waker::noop()), []);
+}
+
+#[test]
+fn a_truncation_below_the_log_start_offset_leaves_nothing_to_repair() {
+    let (mem, fs) = stopped();
+    let (manager, _) = start(&fs);
+    log(&manager).delete_records_before(Offset(11)).unwrap();
+    assert!(manager.close(2));
+    drop(manager);
+    corrupt(&mem);
+    apply(&plan(&fs));
+
+    let report = verify(&fs, Path::new("/logs"), VerifyOptions::default(), &mut |_| {}).unwrap();
+    assert_eq!(report.corruptions, []);
+    assert!(report.notes.iter().any(|note| note.contains("start offset 11")), "{report:?}");
+    assert_eq!(append(&log(&start(&fs).0), 1), 11);
 }

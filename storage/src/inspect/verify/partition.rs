@@ -222,12 +222,13 @@ impl Pass<'_> {
         let known = self.checkpointed;
         let partition = self.partition;
         // Durable offsets must always exist. The others may exceed the end after an unclean shutdown.
+        let log_start = known.log_start.filter(|_| known.is_clean);
         let high_watermark = known.high_watermark.filter(|_| known.is_clean);
         let compacted = known.compacted_up_to.filter(|end| known.is_clean && *end < Offset::MAX);
         for (offset, name, remedy) in [
             (known.recovery_point, RECOVERY_POINT_CHECKPOINT, Remedy::RepairLog),
             (known.journal_end, JOURNAL_FILE, Remedy::RepairLog),
-            (known.log_start, LOG_START_CHECKPOINT, Remedy::DeleteLogStarts),
+            (log_start, LOG_START_CHECKPOINT, Remedy::DeleteLogStarts),
             (high_watermark, REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint),
             (compacted, CLEANER_CHECKPOINT, Remedy::DeleteCheckpoint),
         ] {
@@ -235,6 +236,12 @@ impl Pass<'_> {
             let text =
                 format!("it has offset {offset} for {partition}, which ends at offset {end}");
             self.add(&self.dir.with_file_name(name), remedy, text);
+        }
+        if let Some(start) = known.log_start.filter(|start| *start > end && !known.is_clean) {
+            self.report.note(format!(
+                "{partition} ends at offset {end}, before its start offset {start}; the next \
+                 startup restarts the log there"
+            ));
         }
         if let Some(EpochEntry { epoch, start_offset }) = epochs.latest()
             && start_offset > end
