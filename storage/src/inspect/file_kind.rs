@@ -7,7 +7,8 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::TopicPartition;
 use crate::data_dirs::format_version;
-use crate::files::checkpoint::offsets::OFFSET_CHECKPOINTS;
+use crate::files::checkpoint::epochs::EPOCHS_COPY_FILE;
+use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS};
 use crate::files::clean_shutdown::CLEAN_SHUTDOWN_FILE;
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::files::names::{
@@ -34,7 +35,11 @@ pub enum FileKind {
     /// A KRaft metadata snapshot, which contains record batches like a log.
     MetadataSnapshot,
     LeaderEpochs,
+    /// The copy of the leader epochs, which has a checksum.
+    LeaderEpochsCopy,
     OffsetCheckpoint,
+    /// The copy of an offset checkpoint, which has a checksum and the topic IDs.
+    OffsetCheckpointCopy,
     PartitionMetadata,
     MetaProperties,
     CleanShutdown,
@@ -53,12 +58,14 @@ impl FileKind {
             .or_else(|| with(SNAPSHOT_SUFFIX, Self::ProducerSnapshot));
         let by_name = || match name {
             LEADER_EPOCH_CHECKPOINT => Some(Self::LeaderEpochs),
+            EPOCHS_COPY_FILE => Some(Self::LeaderEpochsCopy),
             PARTITION_METADATA_FILE => Some(Self::PartitionMetadata),
             META_PROPERTIES_FILE => Some(Self::MetaProperties),
             CLEAN_SHUTDOWN_FILE => Some(Self::CleanShutdown),
             SEALED_CHECKSUMS_FILE | INDEX_CHECKSUMS_FILE => Some(Self::SealedChecksums),
             JOURNAL_FILE => Some(Self::Journal),
             name if OFFSET_CHECKPOINTS.contains(&name) => Some(Self::OffsetCheckpoint),
+            name if offsets::is_copy(name) => Some(Self::OffsetCheckpointCopy),
             name => metadata_snapshot_id(name).map(|_| Self::MetadataSnapshot),
         };
         by_suffix.or_else(by_name)
@@ -126,6 +133,11 @@ mod tests {
         );
         assert_eq!(kind("replication-offset-checkpoint"), Some(FileKind::OffsetCheckpoint));
         assert_eq!(kind("barnabas-sealed"), Some(FileKind::SealedChecksums));
+        assert_eq!(
+            kind("barnabas-cleaner-offset-checkpoint"),
+            Some(FileKind::OffsetCheckpointCopy)
+        );
+        assert_eq!(kind("barnabas-leader-epochs"), Some(FileKind::LeaderEpochsCopy));
         for other in ["42.log", "00000000000000000042.log.deleted", "30-1.checkpoint", ".lock"] {
             assert_eq!(kind(other), None, "{other}");
         }

@@ -7,7 +7,7 @@
 use std::io;
 use std::path::Path;
 
-use crate::files::envelope::Envelope;
+use crate::files::envelope::{Envelope, FileError};
 use crate::fs::{Fs, OpenMode, is_out_of_space, remove_if_exists, write_whole};
 
 /// The name of the copy in a partition directory.
@@ -17,6 +17,14 @@ const COPY_FORMAT: Envelope = Envelope { name: EPOCHS_COPY_FILE, version: 1, byt
 /// Returns the contents of the copy of a checkpoint with these `contents`.
 pub(crate) fn encode_copy(contents: &[u8]) -> Vec<u8> {
     COPY_FORMAT.wrap(contents)
+}
+
+/// Returns the contents of the checkpoint in the contents of its `copy`.
+///
+/// # Errors
+/// Fails if the copy is corrupt or has a newer format.
+pub fn decode_copy(copy: &[u8]) -> Result<&[u8], FileError> {
+    COPY_FORMAT.body(copy)
 }
 
 /// Returns the contents of the checkpoint at `path` according to its copy, if that is intact.

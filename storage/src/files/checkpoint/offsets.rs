@@ -35,6 +35,8 @@ pub const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 pub const OFFSET_CHECKPOINTS: [&str; 4] =
     [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, LOG_START_CHECKPOINT, CLEANER_CHECKPOINT];
 
+const COPY_PREFIX: &str = "barnabas-";
+
 /// The format of the copies. The size is enough for half a million topics with the longest names.
 const COPY_FORMAT: Envelope =
     Envelope { name: "barnabas-offsets", version: 1, bytes_max: 160 << 20 };
@@ -66,7 +68,12 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, OffsetEntry>;
 
 /// Returns the path of the private copy of the checkpoint `name` in the log directory `dir`.
 pub fn copy_path(dir: &Path, name: &str) -> PathBuf {
-    dir.join(format!("barnabas-{name}"))
+    dir.join(format!("{COPY_PREFIX}{name}"))
+}
+
+/// Returns whether `name` is the file name of the private copy of a checkpoint.
+pub(crate) fn is_copy(name: &str) -> bool {
+    name.strip_prefix(COPY_PREFIX).is_some_and(|name| OFFSET_CHECKPOINTS.contains(&name))
 }
 
 fn encode(offsets: &Offsets) -> Vec<u8> {
@@ -92,6 +99,15 @@ pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, Offset>, FileError>
     Ok(super::decode(file, parse)?.into_iter().collect())
 }
 
+/// Parses a private copy, and returns the offset and the topic ID of each partition. An unknown ID is zero.
+///
+/// # Errors
+/// Fails if the file is corrupt or has a newer format.
+pub fn decode_copy(file: &[u8]) -> Result<Vec<(TopicPartition, Offset, Uuid)>, FileError> {
+    let entries = parse_copy(COPY_FORMAT.text(file)?)?.into_iter();
+    Ok(entries.map(|(partition, entry)| (partition, entry.offset, entry.topic_id)).collect())
+}
+
 pub(crate) fn without_ids(offsets: &Offsets) -> HashMap<TopicPartition, Offset> {
     offsets.iter().map(|(partition, entry)| (partition.clone(), entry.offset)).collect()
 }
@@ -110,10 +126,12 @@ fn parse_with_id(line: &str) -> Option<(TopicPartition, OffsetEntry)> {
     Some((partition, OffsetEntry { offset, topic_id: topic_id.parse().ok()? }))
 }
 
+fn parse_copy(body: &str) -> Result<Offsets, FileError> {
+    body.lines().map(|line| parse_with_id(line).ok_or_else(|| FileError::malformed(line))).collect()
+}
+
 fn read_copy(fs: &dyn Fs, dir: &Path, name: &str) -> Result<Option<Offsets>, FileError> {
-    let entry = |line: &str| parse_with_id(line).ok_or_else(|| FileError::malformed(line));
-    let body = COPY_FORMAT.read(fs, &copy_path(dir, name))?;
-    body.map(|body| body.lines().map(entry).collect()).transpose()
+    COPY_FORMAT.read(fs, &copy_path(dir, name))?.as_deref().map(parse_copy).transpose()
 }
 
 /// Reads the checkpoint `name` in the log directory `dir`, without the offsets whose partition directory belongs to
@@ -252,6 +270,14 @@ mod tests {
         let dir = Path::new("/");
         write(&fs, dir, NAME, &with_topic_ids()).unwrap();
         (fs, dir, [dir.join(NAME), copy_path(dir, NAME)])
+    }
+
+    #[test]
+    fn decodes_the_copy() {
+        let entries = decode_copy(&encode_copy(&with_topic_ids())).unwrap();
+        assert_eq!(entries.len(), 3);
+        assert_eq!(entries[0], (TopicPartition::new("t", 0), Offset(42), Uuid::ONE));
+        assert!(decode_copy(&encode(&with_topic_ids())).is_err());
     }
 
     #[test]

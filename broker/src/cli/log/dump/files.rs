@@ -5,7 +5,7 @@ use std::path::Path;
 
 use protocol_codec::Offset;
 use storage::AbortedTxn;
-use storage::files::checkpoint::offsets;
+use storage::files::checkpoint::{epochs, offsets};
 use storage::files::clean_shutdown;
 use storage::files::meta_properties::MetaProperties;
 use storage::files::partition_metadata;
@@ -120,7 +120,24 @@ pub(super) fn producers<W: Write>(
 
 /// Dumps a leader epoch checkpoint.
 pub(super) fn epochs<W: Write>(fs: &dyn Fs, dump: &mut DumpWriter<'_, W>) -> Result<(), DumpError> {
-    let epochs = LeaderEpochCache::decode(&read(fs, dump.file)?).map_err(corrupt)?;
+    let checkpoint = read(fs, dump.file)?;
+    epoch_entries(dump, &checkpoint)
+}
+
+/// Dumps the copy of a leader epoch checkpoint.
+pub(super) fn epochs_copy<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    let copy = read(fs, dump.file)?;
+    epoch_entries(dump, epochs::decode_copy(&copy).map_err(corrupt)?)
+}
+
+fn epoch_entries<W: Write>(
+    dump: &mut DumpWriter<'_, W>,
+    checkpoint: &[u8],
+) -> Result<(), DumpError> {
+    let epochs = LeaderEpochCache::decode(checkpoint).map_err(corrupt)?;
     for entry in epochs.entries() {
         let fields =
             [("epoch", Value::from(entry.epoch)), ("startOffset", Value::from(entry.start_offset))];
@@ -142,6 +159,24 @@ pub(super) fn offsets<W: Write>(
             ("topic", Value::from(&*partition.topic)),
             ("partition", Value::from(partition.partition)),
             ("offset", Value::from(offset)),
+        ];
+        dump.line("checkpoint", &fields)?;
+    }
+    Ok(())
+}
+
+/// Dumps the copy of an offset checkpoint, sorted by partition.
+pub(super) fn offsets_copy<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    let entries = offsets::decode_copy(&read(fs, dump.file)?).map_err(corrupt)?;
+    for (partition, offset, topic_id) in entries {
+        let fields = [
+            ("topic", Value::from(&*partition.topic)),
+            ("partition", Value::from(partition.partition)),
+            ("offset", Value::from(offset)),
+            ("topicId", Value::from(topic_id)),
         ];
         dump.line("checkpoint", &fields)?;
     }
