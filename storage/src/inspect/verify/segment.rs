@@ -41,7 +41,8 @@ impl LogVerifier<'_> {
     pub(super) fn segment(&mut self, base: Offset, next_base: Option<Offset>) -> Option<Offset> {
         let file = path(self.dir, base, LOG_SUFFIX);
         match self.read_segment(&file, base, next_base) {
-            Ok(end) => return end,
+            Ok(Some(end)) => return Some(end),
+            Ok(None) => {}
             // A running broker has deleted the segment since it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.checkpointed.is_live => {}
             Err(error) => {
@@ -49,6 +50,8 @@ impl LogVerifier<'_> {
                 self.report.add_corruption(&file, None, Remedy::RestoreFile, description);
             }
         }
+        // The unread batches may have started or ended any transaction.
+        self.open = OpenTransactions::complete_from(Offset::MAX);
         None
     }
 

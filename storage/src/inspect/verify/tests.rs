@@ -376,6 +376,28 @@ fn transaction_index_must_match_aborts() {
 }
 
 #[test]
+fn an_invalid_batch_does_not_discredit_the_next_transaction_index() {
+    let (fs, _) = transactions();
+    let first = file("00000000000000000000.log");
+    let mut log = read(&fs, &first);
+    // In the next segment, producer 1 aborts another transaction at offset 9, while that of producer 2 is open.
+    let mut next = log.clone();
+    let mut positions = vec![0];
+    for offset in 6..12 {
+        let start = positions[positions.len() - 1];
+        next[start + 7] = offset;
+        positions.push(start + 12 + usize::from(next[start + 11]));
+    }
+    let entry = [&[0, 0][..], &[1_i64, 6, 9, 7].map(i64::to_be_bytes).concat()].concat();
+    replace_file(&fs, &file("00000000000000000006.log"), &next).unwrap();
+    replace_file(&fs, &file("00000000000000000006.txnindex"), &entry).unwrap();
+    // The damage hides the markers of the first two transactions.
+    log[positions[3] - 1] ^= 1;
+    replace_file(&fs, &first, &log).unwrap();
+    assert!(only_corruption(&fs).starts_with("/logs/orders-0/00000000000000000000.log"));
+}
+
+#[test]
 fn ignores_files_deleted_by_running_broker() {
     let fs = directory(false);
     // The segment is rolled but not flushed, so recovery would rebuild its index.
