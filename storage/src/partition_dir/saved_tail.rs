@@ -113,6 +113,7 @@ impl SavedTail {
 impl fmt::Display for SavedTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.files.as_slice() {
+            [] if self.is_incomplete() => write!(f, "no file")?,
             [] => write!(f, "no file, because there was no data")?,
             [first, rest @ ..] => {
                 write!(f, "{}", first.display())?;
@@ -238,5 +239,13 @@ mod tests {
             assert_eq!((tail.bytes(), tail.is_incomplete()), (saved, is_incomplete));
             assert_eq!(fs.metadata(&tail.into_files()[0]).unwrap().len, saved);
         }
+    }
+
+    #[test]
+    fn states_why_there_is_no_file() {
+        assert_eq!(SavedTail::default().to_string(), "no file, because there was no data");
+        let lost = Some((7, "the disk is full".to_owned()));
+        let tail = SavedTail { lost, ..SavedTail::default() };
+        assert_eq!(tail.to_string(), "no file (7 bytes were not saved: the disk is full)");
     }
 }
