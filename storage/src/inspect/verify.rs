@@ -22,10 +22,12 @@
 //! | file | contents |
 //! |---|---|
 //! | `report.rs` | findings, remedies and the report |
-//! | `directory.rs` | a log directory: subdirectories and checkpoints |
+//! | `checkpoints.rs` | the checkpoints of a log directory |
+//! | `directory.rs` | a log directory: its subdirectories and small files |
 //! | `partition.rs` | one partition: its segment list and small files |
 //! | `segment.rs` | the remedies for the findings of `crate::segment::verify` |
 
+mod checkpoints;
 mod directory;
 mod partition;
 mod report;
@@ -47,7 +49,7 @@ use crate::fs::Fs;
 use crate::inspect::list_logs;
 use crate::journal::pending::ReplayView;
 use crate::journal::{JOURNAL_FILE, JournalError};
-use directory::Checkpoints;
+use checkpoints::Checkpoints;
 
 pub use report::{Corruption, Remedy, VerifyReport};
 pub(crate) use segment::check_sealed;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use protocol_codec::Offset;
 
-use super::directory::Checkpoints;
+use super::checkpoints::Checkpoints;
 use super::report::{Remedy, VerifyReport};
 use super::segment::LogVerifier;
 use super::{Corruption, PartitionCheckpoints, ProgressMeter};
