@@ -98,8 +98,7 @@ impl LogManager {
         }
         // A node without log directories is only a controller.
         if !dirs.is_empty() && !dirs.iter().any(ManagedDir::is_online) {
-            let reasons: Vec<String> =
-                report.offline.into_iter().map(|(_, reason)| reason).collect();
+            let reasons: Vec<_> = report.offline.into_iter().map(|(_, reason)| reason).collect();
             return Err(OpenError::AllOffline { reasons: reasons.join("; ") });
         }
         let manager = Self {

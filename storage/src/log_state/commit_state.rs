@@ -150,7 +150,7 @@ impl CommitState {
     /// no limit needs none, unless it already has one. The value never exceeds `durable_end`, because a power failure may
     /// lose later records and even the partition directory.
     pub(crate) fn to_checkpoint(
-        &self,
+        self,
         checkpointed: Option<Offset>,
         durable_end: Offset,
     ) -> Option<Offset> {
