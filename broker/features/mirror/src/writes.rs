@@ -31,6 +31,9 @@ const READ_INTERVAL_MS: i64 = 1_000;
 /// At most this much of the time between two successful reads counts. Producers cannot write during an outage either.
 const READ_GAP_MAX_MS: i64 = 5_000;
 
+/// A longer time between two reads exceeds the default `request.timeout.ms`, so producers must reconnect afterwards.
+const LONG_OUTAGE_MS: i64 = 30_000;
+
 /// A pause is remembered for this many times its duration.
 const MEMORY_FACTOR: i64 = 10;
 
@@ -89,6 +92,8 @@ pub(crate) struct History {
     ends: Vec<End>,
     /// The total duration of the outages. It is subtracted from the monotonic clock for all other times.
     outages_ms: i64,
+    /// The end of the last outage of more than [`LONG_OUTAGE_MS`].
+    recovered_at_ms: Option<i64>,
     /// When the last successful request was sent.
     read_ms: i64,
     unfenced_since_ms: i64,
@@ -115,7 +120,11 @@ impl History {
         self.error = ends.as_ref().err().cloned();
         let Ok(ends) = ends else { return };
         if !self.ends.is_empty() {
-            self.outages_ms = self.outages_ms.max(sent_ms - self.read_ms - READ_GAP_MAX_MS);
+            let gap_ms = sent_ms - self.outages_ms - self.read_ms;
+            self.outages_ms += (gap_ms - READ_GAP_MAX_MS).max(0);
+            if gap_ms > LONG_OUTAGE_MS {
+                self.recovered_at_ms = Some(received_ms - self.outages_ms);
+            }
         }
         let sent_ms = sent_ms - self.outages_ms;
         let received_ms = received_ms - self.outages_ms;
@@ -248,6 +257,7 @@ impl History {
             observed_ms: (self.read_ms - self.unfenced_since_ms).max(0),
             state_epoch,
             state_ms: (self.read_ms - state_since_ms).max(0),
+            recovered_ms: self.recovered_at_ms.map(|at_ms| (self.read_ms - at_ms).max(0)),
             producer_count: listed.len(),
             producers: listed.into_iter().take(LISTED_MAX).map(|(_, producer)| producer).collect(),
             ..SourceTopic::default()

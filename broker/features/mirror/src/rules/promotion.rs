@@ -351,6 +351,8 @@ fn not_idle(topic: &TopicFacts, promotion: Promotion) -> Option<String> {
     let draining_ms =
         if source.state_epoch == topic.mirrored.state_epoch { source.state_ms } else { 0 };
     let quiet_ms = source.writes.map_or(draining_ms, |writes| writes.idle_ms.min(draining_ms));
+    // A producer can need longer than the mirror to reconnect.
+    let quiet_ms = quiet_ms.min(source.recovered_ms.unwrap_or(i64::MAX));
     let idle_ms = i64::try_from(promotion.idle_ms).unwrap_or(i64::MAX);
     if quiet_ms < idle_ms {
         let mut producers = source.producers.clone();

@@ -100,6 +100,16 @@ fn a_producer_that_reconnects_after_the_mirror_does_not_look_stopped() {
 }
 
 #[test]
+fn only_a_long_outage_has_a_recovery() {
+    let mut source = Source::default();
+    source.run(5, &[(1, 1)]);
+    source.now_ms += 20_000;
+    assert_eq!(source.run(1, &[]).recovered_ms, None);
+    source.now_ms += 60_000;
+    assert_eq!(source.run(4, &[]).recovered_ms, Some(3_000));
+}
+
+#[test]
 fn a_way_back_leaves_neither_a_pause_nor_a_producer() {
     let mut source = Source::default();
     source.run(5, &[(1, 1)]);

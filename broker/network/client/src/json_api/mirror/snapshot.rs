@@ -50,6 +50,8 @@ pub struct SourceTopic {
     /// The state epoch of the mirror topic at the last read, and for how long the source has been observed in it.
     pub state_epoch: u64,
     pub state_ms: i64,
+    /// The time since the end of the last long outage of the source, or `None` if there was none.
+    pub recovered_ms: Option<i64>,
     /// At most 20, ordered by an open transaction, then by being within their usual pause, and then by the last write.
     pub producers: Vec<Producer>,
     /// The number of recent producers, including those that `producers` omits.
