@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_client::json_api::mirror::groups::GroupState;
+use broker_client::json_api::mirror::snapshot::Producer;
 use broker_client::json_api::mirror::status::SourceUse;
 use broker_client::json_api::mirror::{
     CutoverPlan, Obstacles, PartitionProgress, PromotionOptions,
@@ -354,6 +355,19 @@ fn not_idle(topic: &TopicFacts, promotion: Promotion) -> Option<String> {
     // A producer can need longer than the mirror to reconnect.
     let quiet_ms = quiet_ms.min(source.recovered_ms.unwrap_or(i64::MAX));
     let idle_ms = i64::try_from(promotion.idle_ms).unwrap_or(i64::MAX);
+    let mut slow = topic.active_producers(0);
+    slow.retain(|Producer { writes, has_open_transaction, .. }| {
+        writes.idle_ms < draining_ms
+            && writes.pause_ms.saturating_mul(PAUSE_FACTOR) > idle_ms
+            && !has_open_transaction
+    });
+    if promotion.is_idle_estimated && !slow.is_empty() {
+        return Some(format!(
+            "these producers may write to the source again: {}; stop or move them, and the promotion continues when \
+             each has been silent for twice its pause",
+            describe_all(&slow)
+        ));
+    }
     if quiet_ms < idle_ms {
         let mut producers = source.producers.clone();
         producers.retain(|producer| producer.writes.idle_ms < idle_ms.min(draining_ms));
@@ -364,15 +378,7 @@ fn not_idle(topic: &TopicFacts, promotion: Promotion) -> Option<String> {
         };
         return Some(format!("the source has not been idle for {} yet{advice}", age(idle_ms)));
     }
-    let mut slow = topic.active_producers(0);
-    slow.retain(|producer| producer.writes.idle_ms < draining_ms && !producer.has_open_transaction);
-    (promotion.is_idle_estimated && !slow.is_empty()).then(|| {
-        format!(
-            "these producers may write to the source again: {}; stop or move them, and the promotion continues when \
-             each has been silent for twice its pause",
-            describe_all(&slow)
-        )
-    })
+    None
 }
 
 /// Returns a reason for which the final sync is bound to fail. With a fence, neither cluster would then accept writes.

@@ -75,6 +75,9 @@ pub(super) fn of_topic(facts: &Facts, topic: &TopicFacts) -> TopicStatus {
     }
 }
 
+/// Half of the time for which a Java producer retries by default.
+const LATE_PROMOTION_MS: i64 = 60_000;
+
 fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
     topic.mirrored.promotion?;
     let fence_error = topic.view().and_then(|view| view.error.clone());
@@ -84,9 +87,13 @@ fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
     let is_fence_due = topic.wants_fence() && !topic.is_fenced();
     let reason = if is_fence_due { step_error.or(obstacle) } else { obstacle.or(step_error) };
     let reason = reason.or(fence_error);
-    Some(reason.unwrap_or_else(|| {
+    let reason = reason.unwrap_or_else(|| {
         "the other topics, the fence or the final sync are not complete yet".to_owned()
-    }))
+    });
+    let is_late = topic.source.state_epoch == topic.mirrored.state_epoch
+        && topic.source.state_ms >= LATE_PROMOTION_MS;
+    let warning = "; the producers that have moved fail their writes after delivery.timeout.ms, by default 2 minutes in Java";
+    Some(if is_late { reason + warning } else { reason })
 }
 
 /// Returns the remaining work of `topics` together.
