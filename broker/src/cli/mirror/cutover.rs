@@ -78,8 +78,17 @@ impl PromoteArgs {
             },
             dry_run,
         };
-        let prompt = "Will all producers of these topics have stopped on the source or moved within a minute?";
-        let Some(plan) = self.change.begin(cluster, &request, prompt).await? else { return Ok(()) };
+        let prompt = |plan: &CutoverPlan| match plan.idle_ms {
+            0 => "Have all producers of these topics stopped on the source?".to_owned(),
+            ms => format!(
+                "The cutover begins after {} without a write. Have you stopped the producers that pause for longer, and \
+                 will you move all others at once?",
+                time_left(ms)
+            ),
+        };
+        let Some(plan) = self.change.begin(cluster, &request, &prompt).await? else {
+            return Ok(());
+        };
         let count = counted(
             plan.topics.iter().filter(|it| it.state != TopicState::Writable).count(),
             "topic",
@@ -106,11 +115,14 @@ impl TopicsTarget {
             mirror: self.target.name.clone(),
             topics: self.selected.selection(),
         };
-        match submit::<Vec<String>>(cluster, &request).await?.len() {
-            0 => print_done("No selected topic has an operation that can still be cancelled."),
-            count => {
-                print_done(&format!("Cancelled the operation of {}.", counted(count, "topic")))
-            }
+        let topics = submit::<Vec<String>>(cluster, &request).await?;
+        if topics.is_empty() {
+            print_done("No selected topic has an operation that can still be cancelled.");
+        } else {
+            print_done(&format!(
+                "Cancelled the operation of these topics: {}.",
+                abbreviate(&topics)
+            ));
         }
         Ok(())
     }
@@ -134,8 +146,10 @@ impl ChangeArgs {
             topics: selected.selection(),
             dry_run,
         };
-        let prompt = "Make these topics writable, without the records that are not copied yet?";
-        match self.begin(cluster, &request, prompt).await? {
+        let prompt = |_: &_| {
+            "Make these topics writable, without the records that are not copied yet?".to_owned()
+        };
+        match self.begin(cluster, &request, &prompt).await? {
             Some(plan) => self.finish(cluster, &plan, target.cluster.timeout()).await,
             None => Ok(()),
         }
@@ -146,7 +160,7 @@ impl ChangeArgs {
         &self,
         cluster: &Cluster,
         request: &dyn Fn(bool) -> MirrorRequest,
-        prompt: &str,
+        prompt: &dyn Fn(&CutoverPlan) -> String,
     ) -> Result<Option<CutoverPlan>, Failure> {
         let plan: CutoverPlan = submit(cluster, &request(!self.confirm.is_confirmed())).await?;
         if self.confirm.is_confirmed() || self.confirm.cannot_ask() {
@@ -156,7 +170,7 @@ impl ChangeArgs {
         if self.confirm.is_confirmed() {
             return Ok(Some(plan));
         }
-        if !self.confirm.confirm(&plan, &self.output, prompt)? {
+        if !self.confirm.confirm(&plan, &self.output, &prompt(&plan))? {
             return Ok(None);
         }
         submit(cluster, &request(false)).await.map(Some)
