@@ -117,12 +117,13 @@ impl History {
         sent_ms: i64,
         received_ms: i64,
     ) {
-        self.error = ends.as_ref().err().cloned();
+        let has_failed = std::mem::replace(&mut self.error, ends.as_ref().err().cloned()).is_some();
         let Ok(ends) = ends else { return };
         if !self.ends.is_empty() {
             let gap_ms = sent_ms - self.outages_ms - self.read_ms;
             self.outages_ms += (gap_ms - READ_GAP_MAX_MS).max(0);
-            if gap_ms > LONG_OUTAGE_MS {
+            // Without an error, the reads of other topics may have caused the gap.
+            if has_failed && gap_ms > LONG_OUTAGE_MS {
                 self.recovered_at_ms = Some(received_ms - self.outages_ms);
             }
         }

@@ -103,10 +103,20 @@ fn a_producer_that_reconnects_after_the_mirror_does_not_look_stopped() {
 fn only_a_long_outage_has_a_recovery() {
     let mut source = Source::default();
     source.run(5, &[(1, 1)]);
-    source.now_ms += 20_000;
-    assert_eq!(source.run(1, &[]).recovered_ms, None);
-    source.now_ms += 60_000;
-    assert_eq!(source.run(4, &[]).recovered_ms, Some(3_000));
+    for (gap_ms, has_failed, recovered_ms) in
+        [(20_000, true, None), (60_000, false, None), (60_000, true, Some(3_000))]
+    {
+        source.now_ms += gap_ms;
+        if has_failed {
+            source.history.observe_ends(
+                &source.topic,
+                Err("refused".into()),
+                source.now_ms,
+                source.now_ms,
+            );
+        }
+        assert_eq!(source.run(4, &[]).recovered_ms, recovered_ms);
+    }
 }
 
 #[test]
