@@ -90,8 +90,10 @@ fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
     let reason = reason.unwrap_or_else(|| {
         "the other topics, the fence or the final sync are not complete yet".to_owned()
     });
-    let is_late = topic.source.state_epoch == topic.mirrored.state_epoch
-        && topic.source.state_ms >= LATE_PROMOTION_MS;
+    let source = &topic.source;
+    // The time of an outage is not observed.
+    let is_late = source.error.is_some()
+        || source.state_epoch == topic.mirrored.state_epoch && source.state_ms >= LATE_PROMOTION_MS;
     let warning = "; the producers that have moved fail their writes after delivery.timeout.ms, by default 2 minutes in Java";
     Some(if is_late { reason + warning } else { reason })
 }
