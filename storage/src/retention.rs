@@ -76,7 +76,7 @@ pub fn delete_old_segments(
     inputs: impl Into<RetentionInputs>,
 ) -> Result<usize, ChangeError> {
     let inputs: RetentionInputs = inputs.into();
-    if prepare_retention(log, inputs)? { apply_retention(log, inputs) } else { Ok(0) }
+    if prepare_retention(log, inputs)? { apply_retention(log, || inputs) } else { Ok(0) }
 }
 
 /// Runs the part of [`delete_old_segments`] that needs no fsync. Returns whether anything can be deleted.
@@ -91,15 +91,18 @@ pub(crate) fn prepare_retention(log: &Log, inputs: RetentionInputs) -> Result<bo
     Ok(!deletable(log, inputs)?.segments.is_empty() || expired_prefix(log, inputs)?.is_some())
 }
 
-/// Runs the rest of [`delete_old_segments`].
-pub(crate) fn apply_retention(log: &Log, inputs: RetentionInputs) -> Result<usize, ChangeError> {
-    if deletable(log, inputs)?.segments.is_empty() {
-        let Some(prefix) = expired_prefix(log, inputs)? else { return Ok(0) };
+/// Runs the rest of [`delete_old_segments`]. `inputs` returns the current inputs.
+pub(crate) fn apply_retention(
+    log: &Log,
+    inputs: impl Fn() -> RetentionInputs,
+) -> Result<usize, ChangeError> {
+    if deletable(log, inputs())?.segments.is_empty() {
+        let Some(prefix) = expired_prefix(log, inputs())? else { return Ok(0) };
         return Maintenance::split_first_segment(log, &prefix).map(usize::from);
     }
-    // A truncation or a compaction could change the selection, so it is made again.
+    // A truncation, a compaction or new inputs could change the selection, so it is made again.
     let maintenance = Maintenance::begin(log)?;
-    let deletion = deletable(log, inputs)?;
+    let deletion = deletable(log, inputs())?;
     maintenance.apply(SegmentChange::Delete(&deletion))?;
     let start = log.segment_list().first().map(|first| first.base_offset());
     Ok(deletion.segments.partition_point(|segment| Some(segment.base_offset()) < start))

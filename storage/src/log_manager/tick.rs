@@ -171,7 +171,7 @@ impl LogManager {
         for_each(logs, self.config.sync_threads_per_data_dir, |log| {
             catch_panic(format_args!("retention of {}", log.topic_partition()), || {
                 if let Err(error) =
-                    retention::apply_retention(&log, self.retention_inputs(&log, now))
+                    retention::apply_retention(&log, || self.retention_inputs(&log, now))
                 {
                     warn_of(&log, &error);
                 }
