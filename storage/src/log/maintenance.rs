@@ -506,13 +506,14 @@ impl<'a> Maintenance<'a> {
     }
 
     fn save_checkpoint(&self, draft: &CheckpointDraft) -> Result<bool, ChangeError> {
-        let writer = Writer::to_write(self.log)?;
-        if writer.active.base_offset() != draft.base_offset {
+        let state = self.log.state.lock();
+        self.check_open()?;
+        if state.active.base_offset() != draft.base_offset {
             return Ok(false);
         }
         // A roll or a shutdown may write a snapshot at the log end offset too, so they must wait for one at that offset.
-        let writer = (writer.next_offset == draft.offset).then_some(writer);
-        self.log.files().write_checkpoint(draft, || drop(writer));
+        let state = (state.next_offset == draft.offset).then_some(state);
+        self.log.files().write_checkpoint(draft, || drop(state));
         Ok(true)
     }
 
