@@ -91,9 +91,11 @@ fn waiting_for(facts: &Facts, topic: &TopicFacts) -> Option<String> {
         "the other topics, the fence or the final sync are not complete yet".to_owned()
     });
     let source = &topic.source;
-    // The time of an outage is not observed.
-    let is_late = source.error.is_some()
-        || source.state_epoch == topic.mirrored.state_epoch && source.state_ms >= LATE_PROMOTION_MS;
+    // `state_ms` omits the time of outages.
+    let has_outage =
+        source.error.is_some() || source.recovered_ms.is_some_and(|ms| ms < source.state_ms);
+    let is_late = source.state_epoch == topic.mirrored.state_epoch
+        && (has_outage || source.state_ms >= LATE_PROMOTION_MS);
     let warning = "; the producers that have moved fail their writes after delivery.timeout.ms, by default 2 minutes in Java";
     Some(if is_late { reason + warning } else { reason })
 }
