@@ -63,6 +63,8 @@ impl HangDetector {
         let DiskSample { calls, is_probing, is_hung } = sample;
         let has_probed = !is_probing && mem::take(&mut self.has_probe);
         let calls_or_probe = if has_probed { Calls::Completed } else { calls };
+        // A stall of another directory also starts a probe.
+        self.has_probe |= is_probing;
         self.advance(calls_or_probe);
         if has_probed {
             self.past_stalls = (self.past_stalls.1, Duration::ZERO);
@@ -153,6 +155,17 @@ mod tests {
     #[test]
     fn a_long_fsync_on_a_disk_that_completes_probes_is_not_a_hang() {
         assert_eq!(transitions(|_| Calls::Stalled, |_| 20), []);
+    }
+
+    #[test]
+    fn a_probe_that_another_directory_has_caused_counts_as_progress() {
+        let mut detector = HangDetector::new(Duration::from_secs(6));
+        for now in 1..=32 {
+            // Each of the two probes takes 4 s.
+            let sample =
+                DiskSample { calls: Calls::Stalled, is_probing: now != 16, is_hung: false };
+            assert_ne!(detector.observe(sample), Some(MarkHung), "sample {now}");
+        }
     }
 
     #[test]
