@@ -29,8 +29,8 @@ impl World {
         let clean_points: Vec<_> =
             self.partitions.iter().map(|p| p.log.first_dirty_offset()).collect();
         self.power().toggle_compaction();
-        // A failing log ends a round and is skipped in the next one.
-        let mut rounds = 0..PARTITIONS + 1;
+        // A failing log ends a round and is skipped in the next one. Each concurrent step can abort a round too.
+        let mut rounds = 0..PARTITIONS + 1 + concurrent.len();
         loop {
             for partition in &mut self.partitions {
                 partition.model.mark_cleanable(&partition.log, now_ms);
