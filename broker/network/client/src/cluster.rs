@@ -122,6 +122,30 @@ impl RawResponse {
     }
 }
 
+/// Connects to a bootstrap server, and reads its API versions.
+async fn connect_to_seed(address: &Address, config: &ClientConfig) -> Result<Broker, ClusterError> {
+    let broker = Broker::new(Client::connect(address.clone(), config.clone()));
+    with_resends(config, || async { broker.versions().await.map(|_| ()) }).await?;
+    Ok(broker)
+}
+
+/// Runs `send` again after its connection has closed, as often as [`ClientConfig::resends_max`] allows.
+async fn with_resends<T, F: Future<Output = Result<T, ClusterError>>>(
+    config: &ClientConfig,
+    send: impl Fn() -> F,
+) -> Result<T, ClusterError> {
+    let started = Instant::now();
+    let mut resends = config.resends_max;
+    loop {
+        let result = send().await;
+        let is_closed = matches!(result, Err(ClusterError::Call(ClientError::Disconnected { .. })));
+        if !is_closed || resends == 0 || started.elapsed() >= config.request_timeout {
+            return result;
+        }
+        resends -= 1;
+    }
+}
+
 impl Cluster {
     /// Connects to the first bootstrap server that responds.
     ///
@@ -136,9 +160,8 @@ impl Cluster {
         for Seed { address, security } in seeds.iter().cloned() {
             let config = ClientConfig { security, ..config.clone() };
             attempts.spawn(async move {
-                let broker = Broker::new(Client::connect(address.clone(), config.clone()));
-                let result = broker.versions().await.map(|_| ());
-                result.map(|()| (address.clone(), broker, config)).map_err(|e| (address, e))
+                let result = connect_to_seed(&address, &config).await;
+                result.map(|broker| (address.clone(), broker, config)).map_err(|e| (address, e))
             });
         }
         let mut failures = Vec::new();
@@ -252,21 +275,13 @@ impl Cluster {
                 SendTo::Broker(id) => Some(id),
                 SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
             };
-            let started = Instant::now();
-            let mut resends = self.0.config.resends_max;
-            loop {
-                let result = match id {
+            let send = || async {
+                match id {
                     Some(id) => self.broker(id).await?.exchange(version, request).await,
                     None => self.exchange_with_any(version, request).await,
-                };
-                let is_closed =
-                    matches!(result, Err(ClusterError::Call(ClientError::Disconnected { .. })));
-                if !is_closed || resends == 0 || started.elapsed() >= self.0.config.request_timeout
-                {
-                    return result;
                 }
-                resends -= 1;
-            }
+            };
+            with_resends(&self.0.config, send).await
         })
     }
 

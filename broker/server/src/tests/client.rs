@@ -59,26 +59,36 @@ async fn routes_requests_to_every_kind_of_target() {
     node.stop().await;
 }
 
+/// Starts a proxy for one connection at a time. It closes the one with the index `closed` at its first request.
+async fn closing_proxy(node: &TestNode, closed: usize) -> ([Seed; 1], TaskSet<()>) {
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let target = node.address();
+    let seeds = [seed(proxy.local_addr().unwrap())];
+    let mut tasks = TaskSet::default();
+    tasks.spawn(async move {
+        for number in 0.. {
+            let (mut client, _) = proxy.accept().await.unwrap();
+            if number == closed {
+                client.peek(&mut [0]).await.unwrap();
+            } else {
+                let mut broker = TcpStream::connect(target).await.unwrap();
+                _ = tokio::io::copy_bidirectional(&mut client, &mut broker).await;
+            }
+        }
+    });
+    (seeds, tasks)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn resends_after_a_closed_connection_only_if_configured() {
     let node = TestNode::start(&[]).await;
     for resends_max in [0, 1] {
-        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let target = node.address();
-        let seeds = [seed(proxy.local_addr().unwrap())];
-        let mut tasks = TaskSet::default();
-        tasks.spawn(async move {
-            for number in 0..3 {
-                let (mut client, _) = proxy.accept().await.unwrap();
-                if number == 1 {
-                    client.peek(&mut [0]).await.unwrap();
-                } else {
-                    let mut broker = TcpStream::connect(target).await.unwrap();
-                    _ = tokio::io::copy_bidirectional(&mut client, &mut broker).await;
-                }
-            }
-        });
         let config = ClientConfig { resends_max, ..Default::default() };
+        let (seeds, _proxy) = closing_proxy(&node, 0).await;
+        let bootstrap = Cluster::connect(&seeds, Route::ViaBootstrap, config.clone()).await;
+        assert_eq!(bootstrap.is_ok(), resends_max > 0);
+
+        let (seeds, _proxy) = closing_proxy(&node, 1).await;
         let first = Cluster::connect(&seeds, Route::ViaBootstrap, config).await.unwrap();
         let second = first.with_new_connections();
         drop(first);
