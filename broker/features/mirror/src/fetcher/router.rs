@@ -109,6 +109,7 @@ impl Router {
                 }
             }
             Err(error) => {
+                tracing::debug!(mirror = %self.shared.name, error, "Failed to find the source's leaders");
                 for leader in due {
                     let mut status = leader.status.lock();
                     if is_routable(&status) && !status.is_assigned {
