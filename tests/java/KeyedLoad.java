@@ -1,8 +1,11 @@
+import static java.util.stream.Collectors.joining;
+
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -35,6 +38,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  */
 public class KeyedLoad {
     private static final int VALUE_BYTES = 1024;
+    /** A run is divided into this many equal intervals, each with its own p99. */
+    private static final int INTERVALS = 60;
     private static final Duration CONSUME_TIMEOUT = Duration.ofSeconds(120);
 
     private static final Map<String, Object> configs = new HashMap<>();
@@ -95,7 +100,7 @@ public class KeyedLoad {
         consumer.assign(all);
         all.forEach(partition -> consumer.seek(partition, 0));
         for (Sender sender : senders) {
-            all.forEach(partition -> sender.send(partition.partition(), System.nanoTime()));
+            all.forEach(partition -> sender.send(partition.partition(), System.nanoTime(), 0));
             sender.producer.flush();
         }
         consumerThread.start();
@@ -103,8 +108,9 @@ public class KeyedLoad {
     }
 
     /**
-     * Returns the number of records, the seconds until the last acknowledgement, and the p50 and p99 in ms of the publish
-     * latency and then of the end-to-end latency. The rate applies to each producer, and 0 means no limit.
+     * Returns the number of records, the seconds until the last acknowledgement, the p50, p99 and p99.9 of the publish
+     * latency and then of the end-to-end latency, and the p99 of the publish latency in each interval. Latencies are in ms.
+     * The rate applies to each producer, and 0 means no limit.
      */
     private String run(double seconds, int rate) throws InterruptedException {
         endToEndNanos.reset();
@@ -118,19 +124,28 @@ public class KeyedLoad {
         double elapsed = (System.nanoTime() - start) / 1e9;
         awaitConsumer();
         var publishNanos = new Histogram(3);
-        senders.forEach(sender -> publishNanos.add(sender.latencyNanos));
-        return (sent.get() - sentBefore) + " " + elapsed + " " + percentiles(publishNanos) + " " + percentiles(endToEndNanos);
+        String overTime = "";
+        for (int interval = 0; interval < INTERVALS; interval++) {
+            var nanos = new Histogram(3);
+            for (Sender sender : senders) {
+                nanos.add(sender.latencyNanos[interval]);
+            }
+            publishNanos.add(nanos);
+            overTime += percentiles(nanos, 99);
+        }
+        return (sent.get() - sentBefore) + " " + elapsed + percentiles(publishNanos, 50, 99, 99.9)
+            + percentiles(endToEndNanos, 50, 99, 99.9) + overTime;
     }
 
-    private static String percentiles(Histogram nanos) {
-        return nanos.getValueAtPercentile(50) / 1e6 + " " + nanos.getValueAtPercentile(99) / 1e6;
+    private static String percentiles(Histogram nanos, double... percentiles) {
+        return Arrays.stream(percentiles).mapToObj(it -> " " + nanos.getValueAtPercentile(it) / 1e6).collect(joining());
     }
 
     /** A producer. Each value starts with the time of its scheduled send. */
     private class Sender {
         final KafkaProducer<byte[], byte[]> producer =
             new KafkaProducer<>(configs, new ByteArraySerializer(), new ByteArraySerializer());
-        final Histogram latencyNanos = new Histogram(3);
+        final Histogram[] latencyNanos = new Histogram[INTERVALS];
         /** The producer copies the value before `send` returns, so one buffer serves all records. */
         private final ByteBuffer value = ByteBuffer.allocate(VALUE_BYTES);
         /** With compression, half of each value is new, so that a batch shrinks to about half of its size. */
@@ -139,24 +154,25 @@ public class KeyedLoad {
 
         Sender() {
             new Random(1).nextBytes(value.array());
+            Arrays.setAll(latencyNanos, interval -> new Histogram(3));
         }
 
         void run(long start, double seconds, int rate) {
-            latencyNanos.reset();
+            Arrays.stream(latencyNanos).forEach(Histogram::reset);
             long records = 0;
             for (long now = start; now - start < seconds * 1e9; now = System.nanoTime()) {
                 long due = rate == 0 ? now : start + records * 1_000_000_000 / rate;
                 if (due > now) {
                     LockSupport.parkNanos(1_000_000);
                 } else {
-                    send(null, due);
+                    send(null, due, (int) ((due - start) * INTERVALS / (seconds * 1e9)));
                     records++;
                 }
             }
             producer.flush();
         }
 
-        void send(Integer partition, long due) {
+        void send(Integer partition, long due, int interval) {
             byte[] key = ByteBuffer.allocate(Long.BYTES).putLong(sent.incrementAndGet()).array();
             value.putLong(0, due);
             for (int at = Long.BYTES; at < changingBytes; at += Long.BYTES) {
@@ -166,7 +182,7 @@ public class KeyedLoad {
                 if (error != null) {
                     fail(error);
                 }
-                latencyNanos.recordValue(System.nanoTime() - due);
+                latencyNanos[interval].recordValue(System.nanoTime() - due);
             });
         }
     }

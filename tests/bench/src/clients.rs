@@ -15,6 +15,9 @@ pub use self::librdkafka::LibrdkafkaClients;
 /// The size of each record's value.
 pub const VALUE_BYTES: usize = 1024;
 
+/// The number of equal parts of a run that have their own p99.
+pub const INTERVALS: usize = 60;
+
 /// The result of [`Clients::run`].
 #[derive(Clone, Copy, Debug)]
 pub struct Produced {
@@ -25,6 +28,10 @@ pub struct Produced {
     pub p50_ms: f64,
     /// The 99th percentile of that time.
     pub p99_ms: f64,
+    /// The 99.9th percentile of that time.
+    pub p999_ms: f64,
+    /// The 99th percentile of the records that were due in each part of the run. Only the Java clients measure it.
+    pub p99_ms_over_time: Option<[f64; INTERVALS]>,
     /// The median and the 99th percentile of the time from the scheduled send until the consumer has the record. Only
     /// the Java clients measure them.
     pub end_to_end_ms: Option<[f64; 2]>,

@@ -14,6 +14,8 @@ const COLOURS: [&str; 3] = ["#4493f8", "#db6d28", "#3fb950"];
 /// A chart with one panel for each quantity. All panels have the same time axis.
 #[derive(Debug)]
 pub struct Timeline {
+    /// The program that generates the chart.
+    pub generator: &'static str,
     /// The alternative text.
     pub description: &'static str,
     /// One line of text below the panels.
@@ -62,7 +64,7 @@ impl Timeline {
             top += PANEL_PITCH;
         }
         body += &format!("  <text class=\"note\" x=\"16\" y=\"{top}\">{}</text>\n", self.note);
-        document("soak", self.description, top + 15, &body)
+        document(self.generator, self.description, top + 15, &body)
     }
 }
 

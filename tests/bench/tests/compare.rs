@@ -131,8 +131,10 @@ fn java_clients_run_with_tls_fsync_follower_fetching_and_zones() {
         "end-to-end p99 ms",
         "3 nodes, 1 partition: relay with 2 ms round trip",
         "limit MB/s",
+        "3 nodes, 100 partitions at 5,000 records/s: no fsync, plus a plain fsync",
+        "p99 ms over time",
     ];
-    let groups =
-        "java-secured/12p java-fsync/1p-fsync java-followers/paced-follower java-zones/1p-2ms";
+    let groups = "java-secured/12p java-fsync/1p-fsync tail-fsync/paced-limit \
+                  java-followers/paced-follower java-zones/1p-2ms";
     assert_measures(&format!("--only barnabas {groups}"), &rows);
 }

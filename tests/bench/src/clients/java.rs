@@ -66,7 +66,9 @@ impl Clients for JavaClients {
             seconds: result[1],
             p50_ms: result[2],
             p99_ms: result[3],
-            end_to_end_ms: Some([result[4], result[5]]),
+            p999_ms: result[4],
+            p99_ms_over_time: Some(result[8..].try_into().expect("a p99 for each interval")),
+            end_to_end_ms: Some([result[5], result[6]]),
         }
     }
 

@@ -127,8 +127,16 @@ impl Sender {
         let seconds = start.elapsed().as_secs_f64();
         let (latencies, error) = std::mem::take(&mut *self.producer.context().0.lock().unwrap());
         assert_eq!(latencies.len() as u64, records, "records are not acknowledged: {error:?}");
-        let [p50_ms, p99_ms] = [0.5, 0.99].map(|fraction| quantile(&latencies, fraction));
-        Produced { records, seconds, p50_ms, p99_ms, end_to_end_ms: None }
+        let [p50_ms, p99_ms, p999_ms] = [0.5, 0.99, 0.999].map(|it| quantile(&latencies, it));
+        Produced {
+            records,
+            seconds,
+            p50_ms,
+            p99_ms,
+            p999_ms,
+            p99_ms_over_time: None,
+            end_to_end_ms: None,
+        }
     }
 }
 

@@ -2,18 +2,25 @@
 //!
 //! Each configuration is measured once, and [`table`] pairs the results, also across groups.
 
+mod background;
 pub(crate) mod session;
 pub(crate) mod table;
+pub(crate) mod tail_chart;
 
 use self::Library::{Java, Librdkafka};
 use self::Variant::{
-    Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
+    Delayed, Flush, FollowerFetching, FsyncAll, Limit, NoFsync, OneNode, Relayed, Slow, SlowFlush,
+    Untuned,
 };
 
 pub(crate) const WRITTEN_BACK: &str = "MB/s with writeback";
 pub(crate) const CPU_PER_RECORD: &str = "CPU µs/record";
 pub(crate) const DISK_BYTES: &str = "disk bytes/byte";
 pub(crate) const DISK_WRITES: &str = "disk writes/s";
+pub(crate) const P999: &str = "p99.9 ms";
+/// Its samples are consecutive intervals of one round.
+pub(crate) const P99_OVER_TIME: &str = "p99 ms over time";
+pub(crate) const SECONDS: &str = "seconds";
 pub(crate) const END_TO_END: [&str; 2] = ["end-to-end p50 ms", "end-to-end p99 ms"];
 pub(crate) const ROUND_TRIP: &str = "round trip ms";
 pub(crate) const WINDOW_LIMIT: &str = "limit MB/s";
@@ -53,6 +60,8 @@ pub(crate) enum Variant {
     OneNode,
     /// Every replica fsyncs before a record is acknowledged.
     FsyncAll,
+    /// Like `NoFsync`, with the time of a plain fsync on the same disk added to each latency.
+    Limit,
     /// The relays add no delay.
     Relayed,
     /// The relays add a round trip of 2 ms.
@@ -72,6 +81,7 @@ impl Variant {
             SlowFlush => "slow-flush",
             OneNode => "one-node",
             FsyncAll => "fsync",
+            Limit => "limit",
             Relayed => "0ms",
             Delayed => "2ms",
             FollowerFetching => "follower",
@@ -88,6 +98,7 @@ impl Variant {
             SlowFlush => "flush.messages=1, slow fsync",
             OneNode => "one node without fsync",
             FsyncAll => "fsync on every replica",
+            Limit => "no fsync, plus a plain fsync",
             Relayed => "relay without delay",
             Delayed => "relay with 2 ms round trip",
             FollowerFetching => "follower fetching",
@@ -105,7 +116,7 @@ pub(crate) struct Load {
     /// The number of producers. Only the Java clients support more than one.
     producers: usize,
     records_per_second: Option<u32>,
-    /// Whether one long round replaces the usual ones, so that it includes the tasks that run once a minute.
+    /// Whether one long round with [`background`] work replaces the usual ones.
     is_long: bool,
 }
 
@@ -151,6 +162,8 @@ const REPLICATED_PACED: Load = Load {
     records_per_second: Some(5000),
     ..Load::unthrottled("paced", "3 nodes, 100 partitions at 5,000 records/s", 100)
 };
+
+const REPLICATED_LONG: Load = Load { is_long: true, ..REPLICATED_PACED };
 
 const EIGHT_PRODUCERS: [Load; 3] = [
     Load { producers: 8, ..Load::unthrottled("1p", "8 producers, 1 partition", 1) },
@@ -202,20 +215,27 @@ const ZONES: Suite = Suite {
 };
 const CLOUD: Suite =
     Suite { setup: Setup::Cloud, loads: &[UNTHROTTLED[1], UNTHROTTLED[3], SPARSE], ..PARTITIONS };
+const TAIL_LOCAL: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned, Limit], ..HEADLINE };
+const TAIL_CLOUD: Suite = Suite { setup: Setup::Cloud, ..TAIL_LOCAL };
+const TAIL_FSYNC: Suite =
+    Suite { loads: &[REPLICATED_LONG], barnabas: &[FsyncAll, Limit], ..FSYNC };
 
 /// Groups with the same setup are adjacent, because they share a warm Kafka.
 pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[
     ("java", Java, HEADLINE),
     ("java-durability", Java, DURABILITY),
     ("java-partitions", Java, PARTITIONS),
+    ("tail-local", Java, TAIL_LOCAL),
     ("java-producers", Java, PRODUCERS),
     ("librdkafka", Librdkafka, LIBRDKAFKA),
     ("java-secured", Java, SECURED),
     ("java-cluster", Java, CLUSTER),
     ("java-fsync", Java, FSYNC),
+    ("tail-fsync", Java, TAIL_FSYNC),
     ("java-followers", Java, FOLLOWERS),
     ("java-zones", Java, ZONES),
     ("java-cloud", Java, CLOUD),
+    ("tail-cloud", Java, TAIL_CLOUD),
 ];
 
 pub(crate) fn is_group(name: &str) -> bool {

@@ -9,6 +9,7 @@ use std::fs;
 use bench::chart::number;
 
 use crate::clients::table::Merged;
+use crate::clients::tail_chart;
 use crate::results::{Contestant, Results, Row, Table};
 use crate::{chart, clients};
 
@@ -31,6 +32,10 @@ const LINE_WIDTH: usize = 120;
 pub(crate) fn render(results: &Results) {
     let path = format!("docs/pictures/{}", chart::FILE);
     fs::write(path, chart::svg(results)).expect("the chart is writable");
+    if let Some(svg) = tail_chart::svg(results) {
+        let path = format!("docs/pictures/{}", tail_chart::FILE);
+        fs::write(path, svg).expect("the chart is writable");
+    }
     for (path, pictures) in DOCUMENTS {
         let section = |name: &str| {
             if name == chart::FILE {

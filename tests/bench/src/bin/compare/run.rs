@@ -73,9 +73,13 @@ impl<'a> Run<'a> {
         samples: &[(&str, f64)],
     ) {
         let mut line = format!("{key} {}:", contestant.key());
-        for (unit, value) in samples {
-            self.table.add(contestant, name, unit, *value);
-            line += &format!("  {} {unit}", bench::chart::number(*value));
+        for series in samples.chunk_by(|(unit, _), (next, _)| unit == next) {
+            line += " ";
+            for (unit, value) in series {
+                self.table.add(contestant, name, unit, *value);
+                line += &format!(" {}", bench::chart::number(*value));
+            }
+            line += &format!(" {}", series[0].0);
         }
         self.progress(&line);
     }

@@ -52,6 +52,7 @@ impl Recorder {
         let mut panels = Vec::from(QUANTITIES.map(panel));
         panels.push(Panel { title: "Bucket", unit: "MB", lines: vec![Line::new("cluster")] });
         let timeline = Timeline {
+            generator: "soak",
             description: "The resources and latencies of three Barnabas nodes under churn and faults.",
             note: format!(
                 "Vertical lines mark the faults. Node {} is paused, but never restarted.",

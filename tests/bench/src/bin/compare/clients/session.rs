@@ -8,17 +8,19 @@ use std::time::{Duration, Instant};
 use bench::clients::{Clients, JavaClients, LibrdkafkaClients, Produced, VALUE_BYTES};
 use tests::cluster::rack;
 use tests::disk::{DiskLimits, FsyncDelay, SlowDisk};
-use tests::load::measure::disk_writes;
+use tests::load::measure::{disk_writes, quantile};
 use tests::relay::Relay;
 use tests::secured::Secured;
 use tests::tool::output_of;
 
 use super::Variant::{
-    self, Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Slow, SlowFlush, Untuned,
+    self, Delayed, Flush, FollowerFetching, FsyncAll, Limit, NoFsync, OneNode, Slow, SlowFlush,
+    Untuned,
 };
 use super::{
-    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Library, Load, ROUND_TRIP,
-    Setup, Suite, UNTHROTTLED, WINDOW_LIMIT, WRITTEN_BACK,
+    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Library, Load,
+    P99_OVER_TIME, P999, ROUND_TRIP, SECONDS, Setup, Suite, UNTHROTTLED, WINDOW_LIMIT,
+    WRITTEN_BACK, background,
 };
 use crate::deployment::{Deployment, compiler_cpu_seconds};
 use crate::results::Contestant;
@@ -41,6 +43,11 @@ const CLOUD_MEBIBYTES: u64 = 12 << 10;
 
 /// One partition causes the most requests, and many partitions cause the most batches.
 const WARM_UP_LOADS: [Load; 2] = [UNTHROTTLED[0], UNTHROTTLED[2]];
+
+/// A long round takes this many times as long as all rounds of another load, so 180 s by default.
+const LONG_ROUND_FACTOR: u32 = 6;
+/// A long round starts with this fraction (1/n) of its duration, which is not measured.
+const LEAD_IN_DIVISOR: u32 = 12;
 
 /// The processes and the disk that outlive a group. The disk is declared last, so that it is dropped after its users.
 #[derive(Default)]
@@ -75,6 +82,8 @@ struct Pass {
     client_compiler_cores: f64,
     /// The mean time in seconds that the relays added to a round trip, if there are any.
     round_trip: Option<f64>,
+    /// The milliseconds of each plain fsync during the pass, for the variant `Limit`.
+    fsync_ms: Vec<f64>,
 }
 
 impl Session {
@@ -91,8 +100,7 @@ impl Session {
         for load in suite.loads {
             let rounds = run.options.rounds;
             let duration = run.options.client_duration;
-            // The default of three rounds of 10 s becomes one of 65 s.
-            let long = (1, duration * rounds as u32 * 65 / 30);
+            let long = (1, duration * rounds as u32 * LONG_ROUND_FACTOR);
             let (rounds, duration) = if load.is_long { long } else { (rounds, duration) };
             for round in 0..rounds {
                 // Each entrant goes first in turn.
@@ -128,7 +136,8 @@ impl Session {
                 let nodes = if is_kafka {
                     self.warm_kafka(run, library)
                 } else {
-                    self.start(run, contestant, variant)
+                    let configs = if load.is_long { background::BARNABAS_CONFIGS } else { &[] };
+                    self.start(run, contestant, variant, configs)
                 };
                 let entrant = Entrant { contestant, variant, nodes, library };
                 let started = Instant::now();
@@ -140,7 +149,14 @@ impl Session {
         entrants
     }
 
-    fn start(&self, run: &Run<'_>, contestant: Contestant, variant: Variant) -> Rc<Deployment> {
+    /// Starts the nodes. Secured nodes and zones ignore `configs`.
+    fn start(
+        &self,
+        run: &Run<'_>,
+        contestant: Contestant,
+        variant: Variant,
+        configs: &[(&str, &str)],
+    ) -> Rc<Deployment> {
         let binary = run.binary(contestant);
         if let Some(secured) = &self.secured {
             return Rc::new(Deployment::one_secured_node(binary.as_deref(), secured));
@@ -148,25 +164,22 @@ impl Session {
         if self.setup == Some(Setup::Zones) {
             return Rc::new(Deployment::three_zones(binary.as_deref()));
         }
+        let mut properties = [background::BROKER_CONFIGS, configs].concat();
+        properties.extend(match (variant, contestant) {
+            (FsyncAll, Contestant::Barnabas | Contestant::Baseline) => {
+                Some(("barnabas.durability", "fsync"))
+            }
+            (NoFsync | OneNode | Limit, _) => Some(("barnabas.durability", "kafka")),
+            (FollowerFetching, _) => Some(("replica.selector.class", RACK_AWARE)),
+            _ => None,
+        });
         if self.setup == Some(Setup::Cluster) && variant != OneNode {
-            let properties: &[_] = match (variant, contestant) {
-                (FsyncAll, Contestant::Barnabas) => &[("barnabas.durability", "fsync")],
-                // Every build supports this key.
-                (FsyncAll, _) => &[("log.flush.interval.messages", "1")],
-                (FollowerFetching, _) => &[("replica.selector.class", RACK_AWARE)],
-                _ => &[],
-            };
-            return Rc::new(Deployment::three_nodes_with(binary.as_deref(), properties));
+            return Rc::new(Deployment::three_nodes_with(binary.as_deref(), &properties));
         }
-        let log_dir = self
-            .cloud_disk
-            .as_ref()
-            .map(|disk| disk.path().join(contestant.key()).display().to_string());
-        let mut properties: Vec<(&str, &str)> =
-            log_dir.iter().map(|path| ("log.dirs", path.as_str())).collect();
-        if matches!(variant, NoFsync | OneNode) {
-            properties.push(("barnabas.durability", "kafka"));
-        }
+        let name = format!("{}-{}", contestant.key(), variant.key());
+        let log_dir =
+            self.cloud_disk.as_ref().map(|disk| disk.path().join(name).display().to_string());
+        properties.extend(log_dir.iter().map(|path| ("log.dirs", path.as_str())));
         let runner = self.fsync_delay.runner();
         let runner = runner.each_ref().map(String::as_str);
         // One Kafka serves all variants.
@@ -185,8 +198,12 @@ impl Session {
         }
         let contestant = Contestant::Kafka;
         let variant = Untuned;
-        let entrant =
-            Entrant { contestant, variant, nodes: self.start(run, contestant, variant), library };
+        let entrant = Entrant {
+            contestant,
+            variant,
+            nodes: self.start(run, contestant, variant, &[]),
+            library,
+        };
         let limit = self.warm_up_limit(run);
         let duration = run.options.client_duration / 2;
         run.warm_up(&WARM_UP_LOADS.map(|load| load.key), limit, |index| {
@@ -206,7 +223,12 @@ impl Session {
         limit: Duration,
     ) {
         // Creating more partitions would take longer than the pass.
-        let load = Load { partitions: load.partitions.min(100), records_per_second: None, ..*load };
+        let load = Load {
+            partitions: load.partitions.min(100),
+            records_per_second: None,
+            is_long: false,
+            ..*load
+        };
         let started = Instant::now();
         let duration = run.options.client_duration / 5;
         loop {
@@ -237,6 +259,9 @@ impl Session {
         let directory = self.directory();
         let is_slow = matches!(entrant.variant, Slow | SlowFlush);
         let (pass, writeback_seconds, writes) = self.with_topic(entrant, load, |session| {
+            if load.is_long {
+                session.pass(entrant, load, duration / LEAD_IN_DIVISOR);
+            }
             // The second file system holds the image of the cloud disk.
             write_back(&[directory.as_path(), std::env::temp_dir().as_path()]);
             session.limit_disk(CLOUD_LIMITS, FSYNC_DELAY * u32::from(is_slow));
@@ -256,6 +281,7 @@ impl Session {
         let Produced { records, seconds, .. } = pass.produced;
         let megabytes = records as f64 * VALUE_BYTES as f64 / 1e6;
         let mut samples = pass.rates_and_latencies(load, entrant.variant);
+        samples.extend(load.is_long.then_some((SECONDS, seconds)));
         if load.records_per_second.is_none() {
             samples.push((WRITTEN_BACK, megabytes / (seconds + writeback_seconds)));
         }
@@ -288,8 +314,12 @@ impl Session {
         // One Kafka serves all variants, so the topic selects its fsyncs.
         let flushes = entrant.contestant == Contestant::Kafka
             && matches!(entrant.variant, Flush | SlowFlush | FsyncAll);
-        let configs: &[_] = if flushes { &[("flush.messages", "1")] } else { &[] };
-        nodes.create_empty_with(&name, load.partitions, configs);
+        let segment_ms = background::segment_ms(load.partitions);
+        let mut configs = Vec::from_iter(flushes.then_some(("flush.messages", "1")));
+        if load.is_long {
+            configs.extend(background::topic_configs(&segment_ms));
+        }
+        nodes.create_empty_with(&name, load.partitions, &configs);
         for relay in &nodes.relays {
             relay.set_round_trip(ZONE_ROUND_TRIP * u32::from(entrant.variant == Delayed));
         }
@@ -318,8 +348,11 @@ impl Session {
     }
 
     fn pass(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> Pass {
-        let clients = self.clients(entrant.library);
         let nodes = &entrant.nodes;
+        let log_dirs = nodes.brokers().log_dirs;
+        let _writeback = load.is_long.then(|| background::imitate_writeback(log_dirs));
+        let probe = (entrant.variant == Limit).then(|| background::time_fsyncs(&self.directory()));
+        let clients = self.clients(entrant.library);
         let before = compiler_cpu_seconds(clients.pid());
         for relay in &nodes.relays {
             relay.take_totals();
@@ -333,6 +366,7 @@ impl Session {
             compiler_share,
             client_compiler_cores: (compiler_cpu_seconds(clients.pid()) - before) / usage.wall,
             round_trip: round_trip(nodes, produced.records),
+            fsync_ms: probe.map(background::Task::stop).unwrap_or_default(),
         }
     }
 
@@ -358,13 +392,14 @@ impl Session {
 
 impl Pass {
     fn rates_and_latencies(&self, load: &Load, variant: Variant) -> Samples {
-        let Produced { records, seconds, p50_ms, p99_ms, end_to_end_ms } = self.produced;
+        let Produced { records, seconds, end_to_end_ms, .. } = self.produced;
         let rate = records as f64 / seconds;
         let megabytes_per_record = VALUE_BYTES as f64 / 1e6;
         let mut samples = vec![(MB_PER_SECOND, rate * megabytes_per_record), ("records/s", rate)];
         // Without a fixed rate, the latency is only the time in the producer's queue.
         if load.records_per_second.is_some() {
-            samples.extend([(P50, p50_ms), (P99, p99_ms)]);
+            samples.extend(self.latencies(load));
+            let end_to_end_ms = end_to_end_ms.filter(|_| variant != Limit);
             samples.extend(END_TO_END.into_iter().zip(end_to_end_ms.into_iter().flatten()));
         }
         if let Some(round_trip) = self.round_trip {
@@ -376,6 +411,23 @@ impl Pass {
         }
         samples.push((CPU_PER_RECORD, self.cpu_micros * (1.0 - self.compiler_share)));
         samples.push(("final consumer lag s", self.lag_seconds));
+        samples
+    }
+
+    /// Returns the quantiles of the producer's latency. Each includes the same quantile of the plain fsyncs, if any.
+    fn latencies(&self, load: &Load) -> Samples {
+        let Produced { p50_ms, p99_ms, p999_ms, p99_ms_over_time, .. } = self.produced;
+        let fsync_ms = |fraction| {
+            if self.fsync_ms.is_empty() { 0.0 } else { quantile(&self.fsync_ms, fraction) }
+        };
+        let mut samples = vec![(P50, p50_ms + fsync_ms(0.5)), (P99, p99_ms + fsync_ms(0.99))];
+        if !self.fsync_ms.is_empty() {
+            samples.extend([("fsync p50 ms", fsync_ms(0.5)), ("fsync p99 ms", fsync_ms(0.99))]);
+        }
+        if load.is_long {
+            samples.push((P999, p999_ms + fsync_ms(0.999)));
+            samples.extend(p99_ms_over_time.into_iter().flatten().map(|ms| (P99_OVER_TIME, ms)));
+        }
         samples
     }
 }

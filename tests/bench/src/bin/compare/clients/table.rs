@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use bench::chart::number;
 
 use super::Variant::{
-    self, Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Relayed, Slow, SlowFlush,
-    Untuned,
+    self, Delayed, Flush, FollowerFetching, FsyncAll, Limit, NoFsync, OneNode, Relayed, Slow,
+    SlowFlush, Untuned,
 };
 use super::{
-    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, GROUPS, Load, ROUND_TRIP,
-    WINDOW_LIMIT, WRITTEN_BACK,
+    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, GROUPS, Load, P999,
+    ROUND_TRIP, WINDOW_LIMIT, WRITTEN_BACK,
 };
 use crate::report::{markdown_row, paragraph};
 use crate::results::Contestant::{self, Barnabas, Kafka};
@@ -21,7 +21,7 @@ use crate::scenarios::{MB_PER_SECOND, P50, P99};
 pub(crate) type Side = (Contestant, Variant);
 
 /// The name, the dividend and the divisor of each comparison.
-const CASES: [(&str, Side, Side); 12] = [
+const CASES: [(&str, Side, Side); 14] = [
     ("Defaults", (Barnabas, Untuned), (Kafka, Untuned)),
     ("Slow fsync", (Barnabas, Slow), (Kafka, Untuned)),
     ("Neither fsyncs", (Barnabas, NoFsync), (Kafka, Untuned)),
@@ -30,6 +30,8 @@ const CASES: [(&str, Side, Side); 12] = [
     ("Against one node", (Barnabas, Untuned), (Barnabas, OneNode)),
     ("Every replica fsyncs", (Barnabas, FsyncAll), (Kafka, FsyncAll)),
     ("Against no fsync", (Barnabas, FsyncAll), (Barnabas, Untuned)),
+    ("Against the limit", (Barnabas, Untuned), (Barnabas, Limit)),
+    ("Against the limit", (Barnabas, FsyncAll), (Barnabas, Limit)),
     ("No delay", (Barnabas, Relayed), (Kafka, Relayed)),
     ("2 ms round trip", (Barnabas, Delayed), (Kafka, Delayed)),
     ("Against no delay", (Barnabas, Delayed), (Barnabas, Relayed)),
@@ -48,7 +50,7 @@ const THROUGHPUT_UNITS: [&str; 7] = [
 ];
 
 /// The columns of the second table. Only the loads with a fixed rate have latencies.
-const LATENCY_UNITS: [&str; 4] = [P50, P99, END_TO_END[0], END_TO_END[1]];
+const LATENCY_UNITS: [&str; 5] = [P50, P99, P999, END_TO_END[0], END_TO_END[1]];
 
 pub(crate) const NOT_WARM: &str = "not warm";
 
@@ -77,6 +79,10 @@ impl<'a> Merged<'a> {
         let name = load.row_name(variant);
         let mut rows = self.tables.iter().copied().flat_map(|table| &table.rows);
         rows.find(|row| row.name == name && row.unit == unit)
+    }
+
+    pub(crate) fn samples(&self, load: &Load, (contestant, variant): Side, unit: &str) -> &[f64] {
+        self.row(load, variant, unit).map_or(&[], |row| row.samples(contestant))
     }
 
     pub(crate) fn median(
