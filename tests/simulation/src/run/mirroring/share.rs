@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_admin::groups::{self, GroupDescription, GroupKind};
+use broker_client::configs::{self, ConfigTarget};
 use broker_records::offsets::Offsets;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::{share_acknowledge, share_fetch, share_group_heartbeat};
@@ -18,6 +19,7 @@ use crate::run::world::{World, eventually};
 
 pub(super) const SHARE_GROUP: &str = "workers";
 
+const ADAPTIVE_ACQUISITION: &str = "barnabas.share.adaptive.acquisition.enable";
 const GROUP_RESOURCE: i8 = 32;
 const VERSION: i16 = 2;
 const ACCEPT: i8 = 1;
@@ -47,12 +49,12 @@ fn partition() -> TopicPartition {
     TopicPartition::new(Topic::Plain.name(), 0)
 }
 
-/// Creates the group at offset 0 of the source, and waits until the destination has it.
+/// Creates the group at offset 0 of the source, and waits until the destination has it with its configs.
 pub(super) async fn create(source: &'static World, destination: &World) {
     // The faults of a run are too few to exhaust this limit, so the group may archive no record.
     let limit = ("share.delivery.count.limit", "10");
     // Each member fetches only once, and would get a single record.
-    let configs = [limit, ("barnabas.share.adaptive.acquisition.enable", "false")];
+    let configs = [limit, (ADAPTIVE_ACQUISITION, "false")];
     let mut operator = Operator::new(source);
     eventually(async || operator.alter_configs(GROUP_RESOURCE, SHARE_GROUP, &configs).await).await;
     let group = description();
@@ -63,6 +65,20 @@ pub(super) async fn create(source: &'static World, destination: &World) {
     })
     .await;
     eventually(async || check_reached(destination, 0).await).await;
+    // They are copied after the offsets, and a failover does not wait for them.
+    eventually(async || check_configured(destination).await).await;
+}
+
+async fn check_configured(world: &World) -> Result<(), String> {
+    let cluster = connect(world).await?;
+    let keys = [ADAPTIVE_ACQUISITION];
+    let described =
+        configs::describe(&cluster, ConfigTarget::Group, &[SHARE_GROUP], Some(&keys)).await;
+    let described =
+        described.map_err(|error| format!("cannot describe the share group's configs: {error}"))?;
+    let mut configs = described.into_values().flatten().flatten();
+    let is_copied = configs.any(|it| it.value.as_deref() == Some("false"));
+    is_copied.then_some(()).ok_or_else(|| format!("the share group lacks {ADAPTIVE_ACQUISITION}"))
 }
 
 async fn check_reached(world: &World, offset: i64) -> Result<(), String> {
