@@ -74,7 +74,8 @@ pub(super) fn imitate_writeback(log_dirs: &[PathBuf]) -> Task<()> {
                 if size != *written
                     && now - *changed.get_or_insert(now) >= DIRTY_EXPIRY - WRITEBACK_INTERVAL / 2
                 {
-                    (*written, *changed) = (size, None);
+                    *written = size;
+                    *changed = None;
                     start_writeback(&path);
                 }
             }
