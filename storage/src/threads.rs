@@ -90,11 +90,13 @@ pub(crate) fn for_each<T: Send, R: Send>(
         let items = iter::from_fn(|| queue.lock().next());
         items.filter_map(|item| catch_panic("a parallel log operation", || work(item))).collect()
     };
-    if threads == 1 {
-        return run();
-    }
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(run)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect()
+        // Fast work ends before all threads have started. If none can start, the caller does all the work.
+        let start = || thread::Builder::new().spawn_scoped(scope, run).ok();
+        let needed = (1..threads).take_while(|_| queue.lock().len() > 0);
+        let others: Vec<_> = needed.map_while(|_| start()).collect();
+        let mut results = run();
+        results.extend(others.into_iter().flat_map(|thread| thread.join().unwrap_or_default()));
+        results
     })
 }
