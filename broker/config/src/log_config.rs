@@ -53,6 +53,9 @@ pub(super) fn defaults(layers: &Layers) -> LogConfig {
             set(&mut config, key.name, &value);
         }
     }
+    if table::broker_synonyms("log.roll.jitter.ms").iter().all(|name| layers.get(name).is_none()) {
+        config.segment_jitter_ms = None;
+    }
     if let Ok(Some(Value::Number(ms))) = layers.value("barnabas.tier.max.lag.ms") {
         config.tier_max_lag_ms = ms;
     }
@@ -112,7 +115,7 @@ fn set_number(config: &mut LogConfig, name: &str, number: i64) {
     match name {
         "segment.bytes" => config.segment_bytes = int,
         "segment.ms" => config.segment_ms = number,
-        "segment.jitter.ms" => config.segment_jitter_ms = number,
+        "segment.jitter.ms" => config.segment_jitter_ms = Some(number),
         "segment.index.bytes" => config.segment_index_bytes = int,
         "index.interval.bytes" => config.index_interval_bytes = int,
         "retention.ms" => config.retention_ms = number,
@@ -247,6 +250,15 @@ mod tests {
         assert_eq!(log.flush_ms, 9);
         let log = config(&["log.flush.scheduler.interval.ms=9", "log.flush.interval.ms=8"]).log;
         assert_eq!(log.flush_ms, 8);
+    }
+
+    #[test]
+    fn an_explicit_jitter_of_zero_differs_from_none() {
+        assert_eq!(config(&[]).log_config([]).segment_jitter_ms, None);
+        assert_eq!(config(&[]).log_config([("segment.jitter.ms", "0")]).segment_jitter_ms, Some(0));
+        for setting in ["log.roll.jitter.ms=0", "log.roll.jitter.hours=0"] {
+            assert_eq!(config(&[setting]).log_config([]).segment_jitter_ms, Some(0), "{setting}");
+        }
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! Rolling a new segment, by Kafka's rules.
 //!
-//! One rule differs for copied batches. A replica can copy years of a compacted log in a second, and rolling by their
-//! timestamps would give each batch its own segment. Such batches therefore do not roll a segment that is small and new,
-//! unless they would delay the expiry of its records.
+//! The partitions of a topic reach `segment.ms` together, and each roll needs several fsyncs. Unlike in Kafka, a long
+//! `segment.ms` therefore has a jitter by default.
+//!
+//! Another rule differs for copied batches. A replica can copy years of a compacted log in a second, and rolling by
+//! their timestamps would give each batch its own segment. Such batches therefore do not roll a segment that is small and
+//! new, unless they would delay the expiry of its records.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -16,6 +19,10 @@ const SMALL_SEGMENT_DIVISOR: u64 = 16;
 
 /// A copy may delay the expiry of a record by `retention.ms` divided by this, or by `segment.ms` if that is longer.
 const RETENTION_DIVISOR: i64 = 16;
+
+/// The default jitter is the segment's time limit divided by this, if that limit is at least [`JITTERED_MS_MIN`].
+const JITTER_DIVISOR: i64 = 16;
+const JITTERED_MS_MIN: i64 = 10 * 60 * 1000;
 
 /// The way in which a batch reaches the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +62,7 @@ impl RollPolicy<'_> {
             _ => now_ms.saturating_sub(created_ms),
         };
         size > 0
-            && waited_ms > self.max_span_ms(active)
+            && self.exceeds_span(active, waited_ms)
             && (origin == Origin::Producer
                 || self.delays_expiry(waited_ms)
                 || self.may_copy_roll(active, size, batch, now_ms))
@@ -80,6 +87,13 @@ impl RollPolicy<'_> {
             && span_ms > retention_ms / RETENTION_DIVISOR
     }
 
+    /// Returns whether `span_ms` exceeds [`Self::max_span_ms`]. Most appends are too early to need the hash.
+    #[inline]
+    fn exceeds_span(&self, active: &Segment, span_ms: i64) -> bool {
+        span_ms > segment_ms(self.config).saturating_sub(jitter_max_ms(self.config))
+            && span_ms > self.max_span_ms(active)
+    }
+
     /// Returns the maximum time between a segment's first and last batch, after jitter.
     fn max_span_ms(&self, active: &Segment) -> i64 {
         segment_ms(self.config).saturating_sub(self.jitter_ms(active.base_offset()))
@@ -96,14 +110,13 @@ impl RollPolicy<'_> {
         let mut size = active.size() + first.size;
         let size_max = u64::try_from(self.config.segment_bytes).unwrap_or(0);
         let begin = active.first_timestamp().unwrap_or(first.max_timestamp);
-        let latest = begin.saturating_add(self.max_span_ms(active));
         // The age of a segment that has just been rolled starts with this call.
         active.created_ms(now_ms);
         let fits = |batch: &BatchInfo| {
+            let span_ms = batch.max_timestamp.saturating_sub(begin);
             let is_late = begin >= 0
-                && batch.max_timestamp > latest
-                && (self.delays_expiry(batch.max_timestamp - begin)
-                    || self.may_copy_roll(active, size, batch, now_ms));
+                && self.exceeds_span(active, span_ms)
+                && (self.delays_expiry(span_ms) || self.may_copy_roll(active, size, batch, now_ms));
             size += batch.size;
             size <= size_max
                 && relative(active.base_offset(), batch.last_offset).is_some()
@@ -112,15 +125,24 @@ impl RollPolicy<'_> {
         batches.take_while(fits).count()
     }
 
-    /// Returns the segment's jitter: a deterministic pseudorandom value below `segment.jitter.ms`.
+    /// Returns the segment's jitter: a deterministic pseudorandom value below [`jitter_max_ms`].
     pub(crate) fn jitter_ms(&self, base_offset: Offset) -> i64 {
-        let range = self.config.segment_jitter_ms.min(self.config.segment_ms);
+        let range = jitter_max_ms(self.config);
         if range <= 0 {
             return 0;
         }
         let mut hasher = DefaultHasher::new();
         (self.partition, base_offset).hash(&mut hasher);
         (hasher.finish() % range.unsigned_abs()) as i64
+    }
+}
+
+/// Returns `segment.jitter.ms`, capped at `segment.ms`, or the default if it is not set.
+fn jitter_max_ms(config: &LogConfig) -> i64 {
+    match (config.segment_jitter_ms, segment_ms(config)) {
+        (Some(jitter_ms), _) => jitter_ms.min(config.segment_ms),
+        (None, limit_ms @ JITTERED_MS_MIN..) => limit_ms / JITTER_DIVISOR,
+        (None, _) => 0,
     }
 }
 

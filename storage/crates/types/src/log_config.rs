@@ -15,8 +15,9 @@ pub struct LogConfig {
     pub segment_bytes: i32,
     /// A segment is rolled when its records span more than this time.
     pub segment_ms: i64,
-    /// Maximum random time subtracted from `segment_ms`, so that logs do not all roll at once.
-    pub segment_jitter_ms: i64,
+    /// Maximum random time subtracted from `segment_ms`, so that logs do not all roll at once. `None` means that
+    /// the operator has set no value, so the log chooses one.
+    pub segment_jitter_ms: Option<i64>,
     /// The largest size of an index file.
     pub segment_index_bytes: i32,
     /// Approximate number of bytes between index entries.
@@ -152,7 +153,7 @@ impl Default for LogConfig {
         Self {
             segment_bytes: 1 << 30,
             segment_ms: 7 * 24 * 60 * 60 * 1000,
-            segment_jitter_ms: 0,
+            segment_jitter_ms: None,
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             retention_ms: 7 * 24 * 60 * 60 * 1000,

@@ -163,7 +163,7 @@ fn segments_roll_when_an_index_is_full() {
 fn jitter_is_bounded_and_deterministic() {
     let log = TestDisk::with(|config| {
         config.segment_ms = 1000;
-        config.segment_jitter_ms = 500;
+        config.segment_jitter_ms = Some(500);
     })
     .create();
     let config = log.config();
@@ -173,6 +173,33 @@ fn jitter_is_bounded_and_deterministic() {
     assert!((0..500).contains(&jitter));
     assert_eq!(jitter, policy.jitter_ms(Offset(0)));
     assert!((1..20).any(|base| policy.jitter_ms(Offset(base)) != jitter));
+}
+
+#[test]
+fn logs_that_start_together_roll_at_different_times_unless_the_jitter_is_set() {
+    const HOUR: i64 = 3_600_000;
+    // Returns how many of 64 segments roll for a batch that is `span_ms` later than their first one.
+    let rolls = |jitter_ms, compaction_lag_ms, span_ms: i64| {
+        let disk = TestDisk::with(|config| {
+            config.segment_ms = 16 * HOUR;
+            config.segment_jitter_ms = jitter_ms;
+            config.cleanup_policy.compact = true;
+            config.max_compaction_lag_ms = compaction_lag_ms;
+        });
+        let log = disk.create();
+        let is_rolled = |_: &i32| {
+            log.roll().unwrap();
+            append(&log, &batch(1, 0));
+            let before = log.segment_offsets().len();
+            append(&log, &batch(1, span_ms));
+            log.segment_offsets().len() > before
+        };
+        (0..64).filter(is_rolled).count()
+    };
+    assert_eq!([15 * HOUR, 16 * HOUR + 1].map(|span| rolls(None, i64::MAX, span)), [0, 64]);
+    assert!((16..48).contains(&rolls(None, i64::MAX, 15 * HOUR + HOUR / 2)));
+    assert_eq!(rolls(Some(0), i64::MAX, 16 * HOUR), 0);
+    assert_eq!([rolls(None, HOUR, HOUR - HOUR / 16), rolls(None, 60_000, 60_000)], [0, 0]);
 }
 
 #[test]
