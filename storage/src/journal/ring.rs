@@ -10,10 +10,12 @@ use super::format::BLOCK_BYTES;
 
 /// The file grows in zero-filled steps of this size, so that later fsyncs need not write file metadata.
 const GROWTH_BYTES: u64 = 1 << 20;
-/// Beyond this size, a frame of at least [`UNFILLED_FRAME_BYTES_MIN`] extends the file by itself. The file metadata
-/// costs the disk less than writing the whole space twice.
-const ZERO_FILLED_BYTES_MAX: u64 = 64 << 20;
-const UNFILLED_FRAME_BYTES_MIN: u64 = 32 << 10;
+/// Beyond this size, the directory is busy, and each write of file metadata delays its appends. The steps are then
+/// larger. A frame of at least [`UNFILLED_FRAME_BYTES_MIN`] extends the file by itself, because its metadata costs the
+/// disk less than writing the space twice.
+const SMALL_FILE_BYTES_MAX: u64 = 64 << 20;
+const BUSY_GROWTH_BYTES: u64 = 4 << 20;
+const UNFILLED_FRAME_BYTES_MIN: u64 = 512 << 10;
 /// One in this many bytes of the journal is reserved for the frames that free space.
 const RESERVE_DIVISOR: u64 = 16;
 const RESERVE_BYTES_MAX: u64 = 4 << 20;
@@ -135,8 +137,11 @@ impl FrameRing {
 
     fn grown(&self, position: u64, bytes: u64) -> Option<FrameAllocation> {
         let end = position + bytes;
-        let is_unfilled = end > ZERO_FILLED_BYTES_MAX && bytes >= UNFILLED_FRAME_BYTES_MIN;
-        let step = if is_unfilled { BLOCK_BYTES } else { GROWTH_BYTES };
+        let step = match (end > SMALL_FILE_BYTES_MAX, bytes >= UNFILLED_FRAME_BYTES_MIN) {
+            (false, _) => GROWTH_BYTES,
+            (true, false) => BUSY_GROWTH_BYTES,
+            (true, true) => BLOCK_BYTES,
+        };
         let filled = end.next_multiple_of(step).min(self.capacity);
         (end <= self.capacity).then_some(FrameAllocation { position, filled })
     }
