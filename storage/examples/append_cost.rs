@@ -112,7 +112,8 @@ fn durable(dir: &std::path::Path) {
     const IN_FLIGHT: usize = 50;
     let log = log(dir, "durable", LogConfig::default());
     let context_queue = log.context().sync_queue.clone();
-    let threads = SyncThreads::start(&context_queue, 2).expect("failed to start the fsync threads");
+    let threads =
+        SyncThreads::start(&context_queue, 2, 64).expect("failed to start the fsync threads");
     let (sender, receiver) = mpsc::channel();
     let start = Instant::now();
     for round in 0..ROUNDS * IN_FLIGHT {

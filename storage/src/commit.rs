@@ -2,13 +2,15 @@
 //!
 //! One thread commits all queued logs together (`group.rs`); the next group accumulates while it waits for the disk.
 //! The other threads fsync files: for the running commit, for logs with too much data for a commit, for all logs if
-//! there is no journal, and for logs that are dirty in the journal. They all see a log only as a [`SyncTarget`].
+//! there is no journal, and for logs that are dirty in the journal (`flush_round.rs`). They all see a log only as a
+//! [`SyncTarget`].
 //!
 //! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
 //! afterwards, so two threads never contend for one log.
 
 pub(crate) mod deferred_wakes;
 mod finish_queue;
+mod flush_round;
 pub(crate) mod flush_timer;
 mod group;
 mod policy;
@@ -37,10 +39,6 @@ use self::target::{CommitOutcome, DirtySync, SyncState, SyncTarget};
 use self::threads::FsyncPool;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
-
-/// The flushes of expired logs are spread over about this many ticks, with at least [`EXPIRED_LOGS_MIN`] in each.
-const EXPIRY_TICKS: usize = 60;
-const EXPIRED_LOGS_MIN: usize = 32;
 
 /// A handle to the sync queue. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -72,17 +70,10 @@ struct PendingSyncs {
     segments: Weak<SegmentSyncs>,
     /// Logs whose own files must be fsynced.
     files: VecDeque<Arc<dyn SyncTarget>>,
-    /// Dirty logs to flush in the background.
-    dirty: VecDeque<Arc<dyn SyncTarget>>,
-    /// The number of logs in `dirty`, plus those being flushed.
-    dirty_remaining: usize,
-    /// Whether a log in `files` has overtaken those in `dirty`.
-    is_turn_of_dirty: bool,
-    /// Whether the last flush of `dirty` frees the journal's space at once. Otherwise the next commit does so at no
-    /// cost.
-    must_reclaim: bool,
-    /// The newest frame at the last call of [`SyncQueue::expire_dirty`].
-    expired_sequence: u64,
+    /// The next round of background flushes, until a thread takes it.
+    round: Option<Round>,
+    /// Whether a round is waiting or running.
+    is_flushing: bool,
     policy: CommitPolicy,
     totals: CommitTotals,
     pool: FsyncPool,
@@ -119,11 +110,19 @@ struct CommitReport {
     new_requests: usize,
 }
 
+/// Dirty logs to flush in the background.
+#[derive(Debug)]
+struct Round {
+    logs: Vec<Arc<dyn SyncTarget>>,
+    /// Whether the journal's space is freed at once afterwards. Otherwise the next commit does so at no cost.
+    must_reclaim: bool,
+}
+
 /// A task for a thread that fsyncs files.
 enum SyncTask {
     Commit(Arc<SegmentSyncs>),
     Sync(Arc<dyn SyncTarget>),
-    FlushDirty(Arc<dyn SyncTarget>),
+    FlushDirty(Round),
 }
 
 impl SyncQueue {
@@ -236,7 +235,7 @@ impl SyncQueue {
     /// Returns whether [`SyncQueue::run_pending`] has work to do.
     pub fn has_pending(&self) -> bool {
         let queue = self.shared.queue.lock();
-        !(queue.to_commit.is_empty() && queue.files.is_empty() && queue.dirty.is_empty())
+        !(queue.to_commit.is_empty() && queue.files.is_empty() && queue.round.is_none())
     }
 
     /// Drops the queued work, as in a crash. This breaks the reference cycle between the queue and its logs.
@@ -248,7 +247,7 @@ impl SyncQueue {
         drop(queue);
     }
 
-    /// Flushes all dirty logs on the calling thread, which must hold no log's lock. An error takes the directory
+    /// Flushes all dirty logs, and waits for that. The caller must hold no log's lock. An error takes the directory
     /// offline.
     pub fn flush_all_dirty(&self) {
         let Some(journal) = self.journal() else { return };
@@ -257,26 +256,20 @@ impl SyncQueue {
 
     /// Marks the logs that are dirty now for [`SyncQueue::flush_expired`].
     pub(crate) fn expire_dirty(&self) {
-        let sequence = self.journal().map_or(0, |journal| journal.last_sequence());
-        self.shared.queue.lock().expired_sequence = sequence;
+        self.journal().inspect(|journal| journal.expire_dirty());
     }
 
-    /// Like [`SyncQueue::flush_all_dirty`], for one tick's share of the expired logs.
+    /// Like [`SyncQueue::flush_all_dirty`], for the expired logs that are due in this tick.
     pub(crate) fn flush_expired(&self) {
         let Some(journal) = self.journal() else { return };
-        let sequence = self.shared.queue.lock().expired_sequence;
-        let count = |dirty: usize| (dirty / EXPIRY_TICKS).max(EXPIRED_LOGS_MIN);
-        let expired = self.find_logs(&journal.dirty_since(sequence, count));
+        let expired = self.find_logs(&journal.take_expired_flushes());
         if !expired.is_empty() {
             self.flush_and_reclaim(&expired);
         }
     }
 
     fn flush_and_reclaim(&self, logs: &[Arc<dyn SyncTarget>]) {
-        for log in logs {
-            // A deleted log needs no flush.
-            let _ = log.isolated("flushed", || log.flush_dirty());
-        }
+        self.flush_dirty_logs(logs);
         self.write_to_journal(Journal::reclaim_space);
     }
 
@@ -414,21 +407,20 @@ impl SyncQueue {
 
     /// Queues the background flushes that are due, unless earlier ones are still running.
     fn queue_flushes(&self, journal: &Journal, is_full: bool, step: u64) {
-        if self.shared.queue.lock().dirty_remaining > 0 {
+        if self.shared.queue.lock().is_flushing {
             return;
         }
         let due = if is_full { journal.dirty_partitions() } else { journal.take_due_flushes(step) };
-        let dirty_logs = self.find_logs(&due);
+        let logs = self.find_logs(&due);
         let must_reclaim = is_full || journal.is_nearly_full();
-        if must_reclaim && dirty_logs.is_empty() {
-            return self.write_to_journal(Journal::reclaim_space);
+        if !logs.is_empty() {
+            let mut queue = self.shared.queue.lock();
+            queue.round = Some(Round { logs, must_reclaim });
+            queue.is_flushing = true;
+            self.wake_fsync_threads(&mut queue, 1);
+        } else if must_reclaim {
+            self.write_to_journal(Journal::reclaim_space);
         }
-        let mut queue = self.shared.queue.lock();
-        queue.must_reclaim = must_reclaim;
-        queue.dirty_remaining += dirty_logs.len();
-        let threads = dirty_logs.len().min(queue.pool.flushes_max());
-        queue.dirty.extend(dirty_logs);
-        self.wake_fsync_threads(&mut queue, threads);
     }
 
     fn run_task(&self, work: SyncTask) {
@@ -449,13 +441,9 @@ impl SyncQueue {
                     self.shared.unfinished.finish(&log, end);
                 }
             }
-            SyncTask::FlushDirty(log) => {
-                // An error has been logged and has taken the directory offline.
-                let _ = log.isolated("flushed", || log.flush_dirty());
-                let mut queue = self.shared.queue.lock();
-                queue.dirty_remaining -= 1;
-                let must_reclaim = queue.must_reclaim && queue.dirty_remaining == 0;
-                drop(queue);
+            SyncTask::FlushDirty(Round { logs, must_reclaim }) => {
+                self.flush_dirty_logs(&logs);
+                self.shared.queue.lock().is_flushing = false;
                 if must_reclaim {
                     self.write_to_journal(Journal::reclaim_space);
                 }
@@ -473,22 +461,17 @@ impl PendingSyncs {
         logs
     }
 
-    /// Prefers the running commit. The other two kinds take turns: a full journal sends all logs to `files`, and stays
-    /// full until `dirty` is empty.
+    /// Prefers the running commit, and then the round: a full journal sends all logs to `files`, and stays full until
+    /// the round has ended.
     fn take_task(&mut self) -> Option<SyncTask> {
         if let Some(syncs) = self.segments.upgrade().filter(|syncs| syncs.has_waiting()) {
             return Some(SyncTask::Commit(syncs));
         }
-        let flushing = self.dirty_remaining - self.dirty.len();
-        if (self.is_turn_of_dirty || self.files.is_empty())
-            && let Some(log) = self.dirty.pop_front_if(|_| flushing < self.pool.flushes_max())
-        {
-            self.is_turn_of_dirty = false;
-            return Some(SyncTask::FlushDirty(log));
+        if let Some(round) = self.round.take() {
+            return Some(SyncTask::FlushDirty(round));
         }
         let log = self.files.pop_front()?;
         *log.queue_state().0.lock() = SyncState::Syncing;
-        self.is_turn_of_dirty = !self.dirty.is_empty();
         Some(SyncTask::Sync(log))
     }
 }

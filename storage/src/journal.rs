@@ -71,6 +71,7 @@ use replay::ReplayResult;
 use ring::FrameRing;
 use write::JournalFile;
 
+pub(crate) use flush_schedule::ROUND_PARTITIONS_MAX;
 pub use format::PartitionKey;
 pub(crate) use write::{CommitError, DirtyRange, Frame};
 
@@ -82,7 +83,7 @@ const CAPACITY_MIN: u64 = 32 << 10;
 
 /// A journal beyond this size takes at most 1/[`DISK_SHARE`] of its disk.
 const SMALL_DISK_CAPACITY: u64 = 64 << 20;
-const DISK_SHARE: u64 = 64;
+const DISK_SHARE: u64 = 32;
 
 /// An error opening or replaying a journal at startup.
 #[derive(Debug, Error)]
@@ -231,13 +232,14 @@ impl Journal {
         self.dirty_table.lock().dirty_partitions()
     }
 
-    /// See [`DirtyTable::dirty_since`].
-    pub(crate) fn dirty_since(
-        &self,
-        sequence: u64,
-        count: fn(usize) -> usize,
-    ) -> Vec<PartitionKey> {
-        self.dirty_table.lock().dirty_since(sequence, count)
+    /// See [`flush_schedule::FlushSchedule::expire`].
+    pub(crate) fn expire_dirty(&self) {
+        self.dirty_table.lock().expire_dirty();
+    }
+
+    /// See [`flush_schedule::FlushSchedule::take_expired`].
+    pub(crate) fn take_expired_flushes(&self) -> Vec<PartitionKey> {
+        self.dirty_table.lock().take_expired_flushes()
     }
 
     /// See [`flush_schedule::FlushSchedule::take_due`].

@@ -8,8 +8,10 @@ use std::os::fd::RawFd;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes.
-const TRANSIENT_FILES: u64 = 32;
+/// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes. They are one in
+/// [`TRANSIENT_DIVISOR`], because the storage engine flushes more logs at once if it may open more segments.
+const TRANSIENT_FILES_MIN: u64 = 32;
+const TRANSIENT_DIVISOR: u64 = 64;
 
 /// With fewer open segment files, readers of several partitions would reopen one on every access.
 const SEGMENT_FILES_MIN: u64 = 16;
@@ -83,7 +85,8 @@ pub fn segment_files_max() -> usize {
 }
 
 fn segment_files_of(limit: u64) -> u64 {
-    (limit / 4).saturating_sub(TRANSIENT_FILES).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX)
+    let transient = (limit / TRANSIENT_DIVISOR).max(TRANSIENT_FILES_MIN);
+    (limit / 4).saturating_sub(transient).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX)
 }
 
 /// The limits on the connections of one HTTP listener.
@@ -138,7 +141,7 @@ mod tests {
     #[test]
     fn segments_leave_descriptors_for_other_files() {
         let files = [64, 256, 1024, 4096, 1 << 20, u64::MAX].map(segment_files_of);
-        assert_eq!(files, [16, 32, 224, 992, 8192, 8192]);
+        assert_eq!(files, [16, 32, 224, 960, 8192, 8192]);
     }
 
     #[test]

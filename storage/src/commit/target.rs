@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{LeaderEpoch, TopicPartition};
 
 use super::SyncQueue;
-use crate::fs::Fs;
+use crate::fs::{Fs, WritebackMode};
 use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
 use crate::log_state::durability::SyncPoint;
@@ -91,6 +91,9 @@ pub(crate) trait SyncTarget: Debug + Send + Sync {
 
     /// Fsyncs the log's own files and notifies its waiters. Returns the argument for [`Self::finish_flush`].
     fn flush_records(&self) -> Result<SyncPoint, NotDurable>;
+
+    /// Writes the active segment's dirty pages to the disk. After an error, the log is no longer writable.
+    fn write_back(&self, mode: WritebackMode);
 
     /// Fsyncs the active segment if the log is dirty in the journal. It does not block the log's commits.
     fn sync_dirty(&self) -> Result<DirtySync, NotDurable>;

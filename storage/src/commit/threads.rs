@@ -8,9 +8,13 @@ use parking_lot::MutexGuard;
 
 use super::policy::CommitSample;
 use super::{CommitReport, PendingSyncs, SyncQueue};
+use crate::journal::ROUND_PARTITIONS_MAX;
 
 /// Delay before retrying a log that another thread was flushing or truncating.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
+
+/// Each thread of a round may open a short-lived file. The broker reserves one descriptor for those per 15 segment files.
+const FILES_PER_ROUND_THREAD: usize = 32;
 
 /// The threads that serve a queue. Dropping this drains the queue and stops them.
 #[derive(Debug)]
@@ -24,17 +28,11 @@ pub struct SyncThreads {
 pub(crate) struct FsyncPool {
     threads: Vec<JoinHandle<()>>,
     threads_max: usize,
+    /// The most threads that a round starts for itself, or 0 if all work runs in [`SyncQueue::run_pending`].
+    pub(super) round_threads: usize,
 }
 
 impl FsyncPool {
-    /// Returns how many background flushes may run at once. The other threads stay free for fsyncs with waiters.
-    pub(crate) fn flushes_max(&self) -> usize {
-        match self.threads_max {
-            0 => usize::MAX,
-            threads => threads - threads / 4,
-        }
-    }
-
     fn spawn(&mut self, queue: &SyncQueue) -> io::Result<()> {
         let queue = queue.clone();
         let thread = thread::Builder::new().name(format!("log-sync-{}", self.threads.len()));
@@ -118,11 +116,11 @@ impl SyncQueue {
 
 impl SyncThreads {
     /// Starts up to `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts
-    /// none. A log is never fsynced by two threads at once.
+    /// none. A log is never fsynced by two threads at once. `open_files_max` is the budget of open segment files.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
-    pub fn start(queue: &SyncQueue, count: usize) -> io::Result<Self> {
+    pub fn start(queue: &SyncQueue, count: usize, open_files_max: usize) -> io::Result<Self> {
         let mut started = Self { queue: queue.clone(), committer: None };
         if count > 0 && queue.journal().is_some() {
             let queue = queue.clone();
@@ -132,6 +130,8 @@ impl SyncThreads {
         if count > 0 {
             let pool = &mut queue.shared.queue.lock().pool;
             pool.threads_max = count;
+            pool.round_threads =
+                (open_files_max / FILES_PER_ROUND_THREAD).min(ROUND_PARTITIONS_MAX).max(count);
             pool.spawn(queue)?;
         }
         Ok(started)

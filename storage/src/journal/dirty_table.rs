@@ -292,15 +292,14 @@ impl DirtyTable {
         self.needs.iter().map(|(_, key)| *key).collect()
     }
 
-    /// Returns the oldest partitions that need frame `sequence` or an earlier one. `count` gets the number of dirty
-    /// partitions and returns the limit.
-    pub(super) fn dirty_since(
-        &self,
-        sequence: u64,
-        count: fn(usize) -> usize,
-    ) -> Vec<PartitionKey> {
-        let old = self.needs.iter().take_while(|(needed, _)| *needed <= sequence);
-        old.take(count(self.needs.len())).map(|(_, key)| *key).collect()
+    /// See [`FlushSchedule::expire`].
+    pub(super) fn expire_dirty(&mut self) {
+        self.schedule.expire(self.last_sequence(), self.needs.len());
+    }
+
+    /// See [`FlushSchedule::take_expired`].
+    pub(super) fn take_expired_flushes(&mut self) -> Vec<PartitionKey> {
+        self.schedule.take_expired(self.needs.iter().copied())
     }
 
     /// See [`FlushSchedule::take_due`].

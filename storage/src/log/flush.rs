@@ -23,6 +23,7 @@ use super::{Log, segments_in};
 use crate::commit::SyncQueue;
 use crate::commit::target::{CommitOutcome, CommitPlan, DirtySync, QueueState, SyncTarget};
 use crate::files::is_out_of_descriptors;
+use crate::fs::WritebackMode;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal};
 use crate::log_state::durability::{FlushPlan, SyncPoint};
@@ -253,6 +254,14 @@ impl SyncTarget for Log {
         drop((file_guard, sync_guard));
         notifications.call(&self.topic_partition);
         Ok(plan.end)
+    }
+
+    fn write_back(&self, mode: WritebackMode) {
+        // Starting a large range at once would fill the disk's queue.
+        while mode == WritebackMode::Start && self.write_back_step() {}
+        if let Some(active) = self.segment_list().last() {
+            self.sync_segment(active, &|| active.write_back(mode));
+        }
     }
 
     fn sync_dirty(&self) -> Result<DirtySync, NotDurable> {

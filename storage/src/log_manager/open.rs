@@ -174,7 +174,11 @@ impl ManagedDir {
             );
         }
         let sync_queue = SyncQueue::with(started.journal, flush_timer.clone());
-        let threads = SyncThreads::start(&sync_queue, config.sync_threads_per_data_dir)?;
+        let threads = SyncThreads::start(
+            &sync_queue,
+            config.sync_threads_per_data_dir,
+            config.open_files_max,
+        )?;
         Ok(Self {
             index,
             is_clean: is_clean(&dir),

@@ -1,6 +1,6 @@
 //! Keeps the dirty pages of a log directory few and its recovery short, at the pace of the appends.
 //!
-//! One thread per directory does this work with one disk request at a time, so a commit never queues behind a burst.
+//! One thread per directory writes the pages with one disk request at a time, so a commit never queues behind a burst.
 //!
 //! The busy logs divide [`SHARED_BYTES`] into equal shares. A log that has grown by its share drafts a
 //! [checkpoint](crate::checkpoint), which is saved after its next flush. The thread forces that flush only if the log
@@ -126,19 +126,22 @@ impl LogManager {
         overdue_bytes: u64,
         mut budget_bytes: u64,
     ) {
+        let mut due = Vec::new();
         for log in logs.iter().take_while(|_| self.is_in_service(dir)) {
-            catch_panic(format_args!("the checkpoint of {}", log.topic_partition()), || {
-                if checkpoint::advance_checkpoint(log, interval_bytes) < Some(overdue_bytes)
-                    || budget_bytes == 0
-                {
-                    return;
-                }
+            let waiting = guarded(log, || checkpoint::advance_checkpoint(log, interval_bytes));
+            if waiting.flatten() >= Some(overdue_bytes) && budget_bytes > 0 {
                 budget_bytes = budget_bytes.saturating_sub(checkpoint::bytes_since_checkpoint(log));
-                if let Err(error) = checkpoint::checkpoint(log) {
-                    tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
-                }
-            });
+                due.push(Arc::clone(log));
+            }
         }
+        // Each of these logs has a step's worth of records.
+        dir.context.sync_queue.run_round(&due, 1, &|log| {
+            if self.is_in_service(dir)
+                && let Some(Err(error)) = guarded(log, || checkpoint::checkpoint(log))
+            {
+                tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
+            }
+        });
     }
 
     pub(super) fn write_progress(&self, dir: &ManagedDir) {
@@ -147,4 +150,9 @@ impl LogManager {
             self.write_cleaner_offsets(dir);
         }
     }
+}
+
+/// Runs a step of the checkpoint of `log`. Returns `None` if it panics.
+fn guarded<T>(log: &Log, step: impl FnOnce() -> T) -> Option<T> {
+    catch_panic(format_args!("the checkpoint of {}", log.topic_partition()), step)
 }
