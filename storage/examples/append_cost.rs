@@ -113,7 +113,7 @@ fn durable(dir: &std::path::Path) {
     let log = log(dir, "durable", LogConfig::default());
     let context_queue = log.context().sync_queue.clone();
     let threads =
-        SyncThreads::start(&context_queue, 2, 64).expect("failed to start the fsync threads");
+        SyncThreads::start(&context_queue, 2, 2).expect("failed to start the fsync threads");
     let (sender, receiver) = mpsc::channel();
     let start = Instant::now();
     for round in 0..ROUNDS * IN_FLIGHT {

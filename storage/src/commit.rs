@@ -74,6 +74,8 @@ struct PendingSyncs {
     round: Option<Round>,
     /// Whether a round is waiting or running.
     is_flushing: bool,
+    /// The most threads that a round uses. With 0 or 1, it starts none.
+    round_threads: usize,
     policy: CommitPolicy,
     totals: CommitTotals,
     pool: FsyncPool,
@@ -256,7 +258,9 @@ impl SyncQueue {
 
     /// Marks the logs that are dirty now for [`SyncQueue::flush_expired`].
     pub(crate) fn expire_dirty(&self) {
-        self.journal().inspect(|journal| journal.expire_dirty());
+        if let Some(journal) = self.journal() {
+            journal.expire_dirty();
+        }
     }
 
     /// Like [`SyncQueue::flush_all_dirty`], for the expired logs that are due in this tick.

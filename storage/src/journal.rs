@@ -71,7 +71,7 @@ use replay::ReplayResult;
 use ring::FrameRing;
 use write::JournalFile;
 
-pub(crate) use flush_schedule::ROUND_PARTITIONS_MAX;
+pub(crate) use flush_schedule::ROUND_PARTITIONS;
 pub use format::PartitionKey;
 pub(crate) use write::{CommitError, DirtyRange, Frame};
 

@@ -8,8 +8,8 @@ use std::os::fd::RawFd;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes. They are one in
-/// [`TRANSIENT_DIVISOR`], because the storage engine flushes more logs at once if it may open more segments.
+/// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes. They grow with
+/// the limit, because the storage engine flushes more logs at once if it may open more segments.
 const TRANSIENT_FILES_MIN: u64 = 32;
 const TRANSIENT_DIVISOR: u64 = 64;
 

@@ -8,13 +8,9 @@ use parking_lot::MutexGuard;
 
 use super::policy::CommitSample;
 use super::{CommitReport, PendingSyncs, SyncQueue};
-use crate::journal::ROUND_PARTITIONS_MAX;
 
 /// Delay before retrying a log that another thread was flushing or truncating.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
-
-/// Each thread of a round may open a short-lived file. The broker reserves one descriptor for those per 15 segment files.
-const FILES_PER_ROUND_THREAD: usize = 32;
 
 /// The threads that serve a queue. Dropping this drains the queue and stops them.
 #[derive(Debug)]
@@ -28,8 +24,6 @@ pub struct SyncThreads {
 pub(crate) struct FsyncPool {
     threads: Vec<JoinHandle<()>>,
     threads_max: usize,
-    /// The most threads that a round starts for itself, or 0 if all work runs in [`SyncQueue::run_pending`].
-    pub(super) round_threads: usize,
 }
 
 impl FsyncPool {
@@ -116,11 +110,11 @@ impl SyncQueue {
 
 impl SyncThreads {
     /// Starts up to `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts
-    /// none. A log is never fsynced by two threads at once. `open_files_max` is the budget of open segment files.
+    /// none. A log is never fsynced by two threads at once. A round of flushes starts up to `round_threads` more.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
-    pub fn start(queue: &SyncQueue, count: usize, open_files_max: usize) -> io::Result<Self> {
+    pub fn start(queue: &SyncQueue, count: usize, round_threads: usize) -> io::Result<Self> {
         let mut started = Self { queue: queue.clone(), committer: None };
         if count > 0 && queue.journal().is_some() {
             let queue = queue.clone();
@@ -128,11 +122,10 @@ impl SyncThreads {
             started.committer = Some(thread.spawn(move || queue.commit_until_stopped())?);
         }
         if count > 0 {
-            let pool = &mut queue.shared.queue.lock().pool;
-            pool.threads_max = count;
-            pool.round_threads =
-                (open_files_max / FILES_PER_ROUND_THREAD).min(ROUND_PARTITIONS_MAX).max(count);
-            pool.spawn(queue)?;
+            let mut pending = queue.shared.queue.lock();
+            pending.round_threads = round_threads;
+            pending.pool.threads_max = count;
+            pending.pool.spawn(queue)?;
         }
         Ok(started)
     }

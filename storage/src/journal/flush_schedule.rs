@@ -1,7 +1,7 @@
 //! Decides when the segments of dirty partitions are flushed. It does no I/O.
 //!
-//! Whenever the journal has taken another *step* of bytes, about as many are flushed, oldest partition first. The disk
-//! therefore sees an even load, and a commit waits behind one step at most.
+//! For each *step* of bytes that the journal takes, about as many are flushed, oldest partition first. The disk therefore
+//! sees an even load.
 //!
 //! Each partition has its turn once per *lap* of one step per dirty partition. The live frames take about one lap, so
 //! the journal grows with the number of busy partitions, and each fsync writes a whole step. Only when a lap no longer
@@ -20,10 +20,10 @@ use super::ring::FrameRing;
 const BUSY_STEPS: u64 = 2;
 /// A nearly full journal flushes at least this many partitions at a time.
 const URGENT_PARTITIONS: usize = 32;
-/// A lap has at most this many rounds, unless they would exceed [`ROUND_PARTITIONS_MAX`].
+/// A lap has at most this many rounds, unless they would exceed [`ROUND_PARTITIONS`].
 const LAP_ROUNDS: usize = 24;
-/// The most partitions that a round waits for, and that it fsyncs at once.
-pub(crate) const ROUND_PARTITIONS_MAX: usize = 128;
+/// A round starts at the latest when this many partitions are due. It fsyncs at most this many at once.
+pub(crate) const ROUND_PARTITIONS: usize = 128;
 /// The flushes of expired partitions are spread over this many ticks, with at least [`EXPIRED_PARTITIONS_MIN`] in each.
 const EXPIRY_TICKS: usize = 60;
 const EXPIRED_PARTITIONS_MIN: usize = 32;
@@ -72,7 +72,7 @@ impl FlushSchedule {
         let lap_max = (ring.capacity() / 3 * 2).saturating_sub(2 * step);
         let share = (lap_max / dirty.len().max(1) as u64).clamp(1, step);
         let mut count = (self.unscheduled_bytes / share) as usize;
-        if count < (dirty.len() / LAP_ROUNDS).min(ROUND_PARTITIONS_MAX) && !ring.is_nearly_full() {
+        if count < (dirty.len() / LAP_ROUNDS).min(ROUND_PARTITIONS) && !ring.is_nearly_full() {
             return Vec::new();
         }
         self.unscheduled_bytes %= share;

@@ -236,6 +236,15 @@ mod tests {
     }
 
     #[test]
+    fn a_large_file_grows_in_larger_steps_or_by_a_large_frame() {
+        let growth = |position, bytes| {
+            FrameRing::new(384 << 20, position).grown(position, bytes).unwrap().filled - position
+        };
+        assert_eq!([growth(8 << 20, 64 << 10), growth(64 << 20, 64 << 10)], [1 << 20, 4 << 20]);
+        assert_eq!(growth(64 << 20, 600 << 10), 600 << 10);
+    }
+
+    #[test]
     fn quiet_journal_stays_small() {
         assert_eq!(fill(4096, 100).0, 10 << 20);
     }

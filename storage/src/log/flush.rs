@@ -36,6 +36,9 @@ use crate::segment::Segment;
 /// The maximum number of attempts to write an invalidation to a full journal.
 const JOURNAL_WRITE_ATTEMPTS_MAX: usize = 3;
 
+/// The most writeback steps for one log in a round, so that a busy log does not delay the fsyncs of the others.
+const WRITEBACK_STEPS_MAX: usize = 8;
+
 /// An error closing a log. The next startup recovers the log.
 #[derive(Debug, Error)]
 pub enum CloseError {
@@ -257,8 +260,11 @@ impl SyncTarget for Log {
     }
 
     fn write_back(&self, mode: WritebackMode) {
-        // Starting a large range at once would fill the disk's queue.
-        while mode == WritebackMode::Start && self.write_back_step() {}
+        // Starting a large range at once would fill the disk's queue. The fsync paces what remains of it.
+        if mode == WritebackMode::Start && (0..WRITEBACK_STEPS_MAX).all(|_| self.write_back_step())
+        {
+            return;
+        }
         if let Some(active) = self.segment_list().last() {
             self.sync_segment(active, &|| active.write_back(mode));
         }

@@ -22,7 +22,7 @@ use crate::commit::flush_timer::FlushTimer;
 use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
-use crate::journal::{Journal, JournalError, JournalStartup};
+use crate::journal::{Journal, JournalError, JournalStartup, ROUND_PARTITIONS};
 use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
@@ -35,6 +35,14 @@ pub enum OpenError {
     AllOffline { reasons: String },
     #[error("Cannot start a thread: {0}")]
     Thread(io::Error),
+}
+
+/// The resources that the log directories of a node share.
+struct DirResources<'a> {
+    open_files: &'a OpenFiles,
+    flush_timer: &'a FlushTimer,
+    producer_count: &'a Arc<ProducerCount>,
+    round_threads: usize,
 }
 
 impl LogManager {
@@ -57,17 +65,15 @@ impl LogManager {
         let flush_timer = FlushTimer::default();
         let producer_count =
             Arc::new(ProducerCount::new(config.producers_max, config.producer_id_min_idle_ms));
+        let resources = DirResources {
+            open_files: &open_files,
+            flush_timer: &flush_timer,
+            producer_count: &producer_count,
+            round_threads: round_threads(&config, data_dirs.log_dirs.len()),
+        };
         let mut dirs = Vec::new();
         for (index, dir) in data_dirs.log_dirs.into_iter().enumerate() {
-            let dir = ManagedDir::new(
-                &config,
-                index,
-                dir,
-                &fs,
-                &open_files,
-                &flush_timer,
-                &producer_count,
-            );
+            let dir = ManagedDir::new(&config, index, dir, &fs, &resources);
             dirs.push(dir.map_err(OpenError::Thread)?);
         }
         dirs.iter().for_each(ManagedDir::enable_sync_all);
@@ -132,10 +138,9 @@ impl ManagedDir {
         index: usize,
         dir: DataDir,
         fs: &Arc<dyn Fs>,
-        open_files: &OpenFiles,
-        flush_timer: &FlushTimer,
-        producer_count: &Arc<ProducerCount>,
+        resources: &DirResources<'_>,
     ) -> io::Result<Self> {
+        let &DirResources { open_files, flush_timer, producer_count, round_threads } = resources;
         let watched = WatchedFs::wrap(fs, dir.log_dir.io(), dir.log_dir.path());
         let fs = &watched.unwrap_or_else(|error| {
             dir.log_dir.take_offline(&format!("cannot open the directory: {error}"));
@@ -174,11 +179,8 @@ impl ManagedDir {
             );
         }
         let sync_queue = SyncQueue::with(started.journal, flush_timer.clone());
-        let threads = SyncThreads::start(
-            &sync_queue,
-            config.sync_threads_per_data_dir,
-            config.open_files_max,
-        )?;
+        let count = config.sync_threads_per_data_dir;
+        let threads = SyncThreads::start(&sync_queue, count, round_threads)?;
         Ok(Self {
             index,
             is_clean: is_clean(&dir),
@@ -242,4 +244,13 @@ fn add_opened(logs: &mut LogTable, (partition, result): OpenedLog, dirs: &[Manag
     };
     tracing::error!(%partition, path = %failed.path.display(), reason = failed.reason, "Log could not be opened");
     logs.failed.insert(partition, failed);
+}
+
+/// Returns how many logs of each of `dirs` directories are fsynced at once in the background. Each fsync may open a short-lived file,
+/// so a node that has few descriptors uses fewer threads.
+fn round_threads(config: &LogManagerConfig, dirs: usize) -> usize {
+    /// The broker reserves one descriptor per 15 segment files for short-lived ones. The rounds use half of those.
+    const FILES_PER_THREAD: usize = 32;
+    let share = config.open_files_max / FILES_PER_THREAD / dirs.max(1);
+    share.min(ROUND_PARTITIONS).max(config.sync_threads_per_data_dir)
 }

@@ -1,6 +1,6 @@
 //! Keeps the dirty pages of a log directory few and its recovery short, at the pace of the appends.
 //!
-//! One thread per directory writes the pages with one disk request at a time, so a commit never queues behind a burst.
+//! One thread per directory writes the pages with one disk request at a time, so that commits get the disk in between.
 //!
 //! The busy logs divide [`SHARED_BYTES`] into equal shares. A log that has grown by its share drafts a
 //! [checkpoint](crate::checkpoint), which is saved after its next flush. The thread forces that flush only if the log
@@ -14,6 +14,7 @@ use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::{LogManager, ManagedDir};
 use crate::checkpoint;
 use crate::checkpoint::SAVE_BYTES_MIN;
+use crate::commit::target::SyncTarget;
 use crate::isolate::catch_panic;
 use crate::log::Log;
 
@@ -128,16 +129,19 @@ impl LogManager {
     ) {
         let mut due = Vec::new();
         for log in logs.iter().take_while(|_| self.is_in_service(dir)) {
-            let waiting = guarded(log, || checkpoint::advance_checkpoint(log, interval_bytes));
+            let task = format_args!("the checkpoint of {}", log.topic_partition());
+            let waiting = catch_panic(task, || checkpoint::advance_checkpoint(log, interval_bytes));
             if waiting.flatten() >= Some(overdue_bytes) && budget_bytes > 0 {
                 budget_bytes = budget_bytes.saturating_sub(checkpoint::bytes_since_checkpoint(log));
-                due.push(Arc::clone(log));
+                due.push(log);
             }
         }
-        // Each of these logs has a step's worth of records.
-        dir.context.sync_queue.run_round(&due, 1, &|log| {
+        let targets: Vec<_> = due.iter().map(|log| -> &dyn SyncTarget { &***log }).collect();
+        // Each of these logs has enough records for a chunk.
+        dir.context.sync_queue.run_round(&targets, 1, &|index| {
+            let log = due[index];
             if self.is_in_service(dir)
-                && let Some(Err(error)) = guarded(log, || checkpoint::checkpoint(log))
+                && let Err(error) = checkpoint::checkpoint(log)
             {
                 tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
             }
@@ -150,9 +154,4 @@ impl LogManager {
             self.write_cleaner_offsets(dir);
         }
     }
-}
-
-/// Runs a step of the checkpoint of `log`. Returns `None` if it panics.
-fn guarded<T>(log: &Log, step: impl FnOnce() -> T) -> Option<T> {
-    catch_panic(format_args!("the checkpoint of {}", log.topic_partition()), step)
 }

@@ -355,7 +355,7 @@ fn append_concurrently(is_disk_slow: bool) -> usize {
     let gate = Arc::new(Mutex::new(()));
     let waiting = Arc::clone(&gate);
     disk.faulty.on_each_sync(move || drop(waiting.lock()));
-    let threads = SyncThreads::start(&log.context().sync_queue, 2, 64).unwrap();
+    let threads = SyncThreads::start(&log.context().sync_queue, 2, 2).unwrap();
     let closed = is_disk_slow.then(|| gate.lock());
     let (sender, receiver) = mpsc::channel();
     std::thread::scope(|scope| {

@@ -97,6 +97,43 @@ fn quiet_logs_are_flushed_over_several_ticks() {
     assert_eq!(flushed, [0, 32, 64, 80]);
 }
 
+/// Returns `count` logs that each have their second record only in the journal.
+fn dirty_logs(manager: &Arc<LogManager>, count: i32) -> Vec<Arc<Log>> {
+    let logs = journaled_logs(manager, count);
+    logs.iter().for_each(|log| drop(append_acks_all(log, 1)));
+    run(&logs[0]);
+    logs
+}
+
+#[test]
+fn a_round_writes_all_records_before_its_first_fsync() {
+    let machine = machine();
+    let (manager, _) = machine.start();
+    let logs = dirty_logs(&manager, 30);
+    let before = machine.faulty.count(Op::WriteBack);
+    machine.faulty.add(FaultRule::next(Op::SyncData, 1, Fault::Io));
+    logs[0].context().sync_queue.flush_all_dirty();
+    // Each log starts its writeback, and waits for it.
+    assert_eq!(machine.faulty.count(Op::WriteBack) - before, 2 * logs.len());
+}
+
+/// The kernel reports the error only once, so the fsync would succeed and release the records in the journal.
+#[test]
+fn a_failed_writeback_in_a_round_keeps_the_records_in_the_journal() {
+    for skip in [0, 3, 59] {
+        let machine = machine();
+        let (manager, _) = machine.start();
+        let logs = dirty_logs(&manager, 30);
+        machine.faulty.add(FaultRule { skip, ..FaultRule::next(Op::WriteBack, 1, Fault::Io) });
+        logs[0].context().sync_queue.flush_all_dirty();
+        assert!(logs[0].dir().is_offline());
+        assert!(logs.iter().all(|log| log.recovery_point() == Offset(1)));
+        machine.crash(manager);
+        let (manager, _) = machine.start();
+        assert!((0..30).all(|number| log_of(&manager, number).log_end_offset() == Offset(2)));
+    }
+}
+
 #[test]
 fn a_journal_beyond_a_reduced_capacity_is_replayed_and_reused() {
     let mut machine = machine_with_journal(8);
