@@ -41,8 +41,10 @@ enum Setup {
     Cluster,
     /// Three nodes that replicate through relays.
     Zones,
-    /// One node on a disk with the limits of a cloud volume.
-    Cloud,
+    /// One node on a disk with the limits of a cloud volume, and the program that creates its file system.
+    Cloud {
+        mkfs: &'static str,
+    },
 }
 
 /// A configuration of a broker.
@@ -60,7 +62,7 @@ pub(crate) enum Variant {
     OneNode,
     /// Every replica fsyncs before a record is acknowledged.
     FsyncAll,
-    /// Like `NoFsync`, with the time of a plain fsync on the same disk added to each latency.
+    /// Like `NoFsync`, with an even writeback, and the time of a plain fsync on the same disk added to each latency.
     Limit,
     /// The relays add no delay.
     Relayed,
@@ -188,16 +190,16 @@ const HEADLINE: Suite = Suite {
     kafka: &[Untuned],
 };
 const DURABILITY: Suite = Suite { barnabas: &[NoFsync], kafka: &[Flush, SlowFlush], ..HEADLINE };
-const PARTITIONS: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned], ..HEADLINE };
-const PRODUCERS: Suite = Suite { loads: &EIGHT_PRODUCERS, ..PARTITIONS };
-const LIBRDKAFKA: Suite = Suite { loads: &[UNTHROTTLED[0], UNTHROTTLED[2]], ..PARTITIONS };
+const DEFAULTS: Suite = Suite { barnabas: &[Untuned], ..HEADLINE };
+const PRODUCERS: Suite = Suite { loads: &EIGHT_PRODUCERS, ..DEFAULTS };
+const LIBRDKAFKA: Suite = Suite { loads: &[UNTHROTTLED[0], UNTHROTTLED[2]], ..DEFAULTS };
 const SECURED: Suite =
-    Suite { setup: Setup::Secured, loads: &[UNTHROTTLED[1], UNTHROTTLED[2]], ..PARTITIONS };
+    Suite { setup: Setup::Secured, loads: &[UNTHROTTLED[1], UNTHROTTLED[2]], ..DEFAULTS };
 const CLUSTER: Suite =
     Suite { setup: Setup::Cluster, loads: &REPLICATED, barnabas: &[Untuned, OneNode], ..HEADLINE };
 const FSYNC: Suite = Suite {
     setup: Setup::Cluster,
-    loads: &[REPLICATED_ONE, REPLICATED[0], REPLICATED_PACED],
+    loads: &[REPLICATED_ONE, REPLICATED[0]],
     barnabas: &[Untuned, FsyncAll],
     kafka: &[FsyncAll],
 };
@@ -213,18 +215,18 @@ const ZONES: Suite = Suite {
     barnabas: &[Relayed, Delayed],
     kafka: &[Relayed, Delayed],
 };
-const CLOUD: Suite =
-    Suite { setup: Setup::Cloud, loads: &[UNTHROTTLED[1], UNTHROTTLED[3], SPARSE], ..PARTITIONS };
+const EXT4: Setup = Setup::Cloud { mkfs: "mkfs.ext4" };
+const CLOUD: Suite = Suite { setup: EXT4, loads: &[UNTHROTTLED[1], UNTHROTTLED[3]], ..DEFAULTS };
 const TAIL_LOCAL: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned, Limit], ..HEADLINE };
-const TAIL_CLOUD: Suite = Suite { setup: Setup::Cloud, ..TAIL_LOCAL };
+const TAIL_CLOUD: Suite = Suite { setup: EXT4, ..TAIL_LOCAL };
+const TAIL_XFS: Suite = Suite { setup: Setup::Cloud { mkfs: "mkfs.xfs" }, ..TAIL_LOCAL };
 const TAIL_FSYNC: Suite =
-    Suite { loads: &[REPLICATED_LONG], barnabas: &[FsyncAll, Limit], ..FSYNC };
+    Suite { loads: &[REPLICATED_LONG], barnabas: &[FsyncAll, Untuned, Limit], ..FSYNC };
 
 /// Groups with the same setup are adjacent, because they share a warm Kafka.
 pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[
     ("java", Java, HEADLINE),
     ("java-durability", Java, DURABILITY),
-    ("java-partitions", Java, PARTITIONS),
     ("tail-local", Java, TAIL_LOCAL),
     ("java-producers", Java, PRODUCERS),
     ("librdkafka", Librdkafka, LIBRDKAFKA),
@@ -236,6 +238,7 @@ pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[
     ("java-zones", Java, ZONES),
     ("java-cloud", Java, CLOUD),
     ("tail-cloud", Java, TAIL_CLOUD),
+    ("tail-xfs", Java, TAIL_XFS),
 ];
 
 pub(crate) fn is_group(name: &str) -> bool {

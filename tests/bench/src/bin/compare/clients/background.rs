@@ -17,6 +17,9 @@ pub(super) const BARNABAS_CONFIGS: &[(&str, &str)] = &[("barnabas.scrub.interval
 const WRITEBACK_INTERVAL: Duration = Duration::from_secs(5);
 const DIRTY_EXPIRY: Duration = Duration::from_secs(30);
 
+/// The time in which a full journal of Barnabas must write each segment once, at 10 MB/s.
+const LAP: Duration = Duration::from_secs(24);
+
 const FSYNC_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the `segment.ms` with which one of the partitions rolls about every 10 s. At 10 MB/s, segments of the default
@@ -78,6 +81,23 @@ pub(super) fn imitate_writeback(log_dirs: &[PathBuf]) -> Task<()> {
                     *changed = None;
                     start_writeback(&path);
                 }
+            }
+        }
+    })
+}
+
+/// Writes back each segment once per [`LAP`], one at a time and without an fsync. This is the least that a broker can do
+/// to keep the kernel's bursts small.
+pub(super) fn spread_writeback(log_dirs: &[PathBuf]) -> Task<()> {
+    let log_dirs = log_dirs.to_vec();
+    Task::start(move |stopped| {
+        while wait(&stopped, FSYNC_INTERVAL) {
+            let files = log_dirs.iter().flat_map(|dir| partition_files(dir)).map(|(path, _)| path);
+            let segments: Vec<_> =
+                files.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
+            let interval = LAP / segments.len().max(1) as u32;
+            for path in segments.iter().take_while(|_| wait(&stopped, interval)) {
+                start_writeback(path);
             }
         }
     })

@@ -91,7 +91,10 @@ impl Session {
         if self.setup.replace(suite.setup) != Some(suite.setup) {
             self.kafka = None;
             self.secured = (suite.setup == Setup::Secured).then(|| Secured::new("SASL_SSL"));
-            self.cloud_disk = (suite.setup == Setup::Cloud).then(|| SlowDisk::new(CLOUD_MEBIBYTES));
+            self.cloud_disk = match suite.setup {
+                Setup::Cloud { mkfs } => Some(SlowDisk::formatted_by(CLOUD_MEBIBYTES, &[mkfs])),
+                _ => None,
+            };
         }
         run.table.notes.push(describe_disk(&self.directory()));
         let entrants = self.start_all(run, library, suite);
@@ -351,6 +354,7 @@ impl Session {
         let nodes = &entrant.nodes;
         let log_dirs = nodes.brokers().log_dirs;
         let _writeback = load.is_long.then(|| background::imitate_writeback(log_dirs));
+        let _spread = (entrant.variant == Limit).then(|| background::spread_writeback(log_dirs));
         let probe = (entrant.variant == Limit).then(|| background::time_fsyncs(&self.directory()));
         let clients = self.clients(entrant.library);
         let before = compiler_cpu_seconds(clients.pid());

@@ -11,9 +11,10 @@ use crate::results::Results;
 pub(crate) const FILE: &str = "tail.svg";
 
 /// The group and the title of each panel.
-const PANELS: [(&str, &str); 3] = [
+const PANELS: [(&str, &str); 4] = [
     ("tail-local", "One node, 3,000 partitions, local disk"),
-    ("tail-cloud", "One node, 3,000 partitions, cloud volume"),
+    ("tail-cloud", "One node, 3,000 partitions, cloud volume with ext4"),
+    ("tail-xfs", "One node, 3,000 partitions, cloud volume with XFS"),
     ("tail-fsync", "Three nodes, 100 partitions, fsync on every replica"),
 ];
 
