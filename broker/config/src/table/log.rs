@@ -99,7 +99,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The maximum random jitter, in hours, subtracted from the roll time. log.roll.jitter.ms \
          takes precedence."),
     long("log.roll.jitter.ms").cluster_wide().implemented(
-        "The maximum random jitter, in milliseconds, subtracted from the roll time."),
+        "The maximum random jitter, in milliseconds, subtracted from the roll time. segment.jitter.ms \
+         describes the default."),
     long("log.roll.ms").cluster_wide().implemented(
         "A segment is rolled after this many milliseconds even if it is not full."),
     int("log.segment.bytes").default("1073741824").min(1_048_576).cluster_wide().relieves_disks().implemented(
