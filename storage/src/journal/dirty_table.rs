@@ -101,9 +101,9 @@ impl DirtyTable {
         self.needs.first().map_or(self.next_sequence, |(sequence, _)| *sequence)
     }
 
-    /// Returns whether writing a frame would free more space than it uses.
-    pub(super) fn can_move_tail(&self) -> bool {
-        self.tail() > self.recorded_tail && self.ring.frames() > 1
+    /// Returns whether writing a frame would free space before frame `end`, and more than it uses.
+    pub(super) fn can_move_tail(&self, end: u64) -> bool {
+        self.tail().min(end) > self.recorded_tail && self.ring.frames() > 1
     }
 
     pub(super) fn has_unwritten(&self) -> bool {

@@ -173,9 +173,11 @@ impl Journal {
 
     /// Frees the space of frames that are no longer needed, using the reserve if necessary.
     pub(crate) fn reclaim_space(&self) -> Result<(), CommitError> {
+        // The durable end offsets of many partitions need several frames. Freeing those too would never end.
+        let end = self.last_sequence() + 1;
         loop {
             let mut frame = self.begin_frame();
-            if !self.dirty_table.lock().can_move_tail() {
+            if !self.dirty_table.lock().can_move_tail(end) {
                 return Ok(());
             }
             frame.uses_reserve = true;

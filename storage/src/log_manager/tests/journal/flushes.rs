@@ -135,6 +135,19 @@ fn a_failed_writeback_in_a_round_keeps_the_records_in_the_journal() {
 }
 
 #[test]
+fn reclaiming_ends_although_the_durable_end_offsets_need_several_frames() {
+    let machine = machine_with_journal(64);
+    let (manager, _) = machine.start();
+    let logs = dirty_logs(&manager, 1100);
+    // This fault ends an endless loop.
+    let rule = FaultRule { skip: logs.len() + 10, ..FaultRule::next(Op::SyncData, 1, Fault::Io) };
+    machine.faulty.add(rule);
+    logs[0].context().sync_queue.flush_all_dirty();
+    assert!(!logs[0].dir().is_offline());
+    assert!(logs.iter().all(|log| log.recovery_point() == Offset(2)));
+}
+
+#[test]
 fn a_journal_beyond_a_reduced_capacity_is_replayed_and_reused() {
     let mut machine = machine_with_journal(8);
     for capacity in [1 << 20, 64 << 10] {
