@@ -108,6 +108,8 @@ pub struct LogManagerConfig {
     pub sync_threads_per_data_dir: usize,
     /// Maximum number of open segment files across all log directories.
     pub open_files_max: usize,
+    /// The operating system's limit on the threads of the process. Background flushes use only a small part of it.
+    pub threads_max: usize,
     /// Maximum size of each log directory's journal. A small disk lowers it. `None` disables the journal, so segment
     /// files are fsynced directly.
     pub journal_bytes_max: Option<u64>,
@@ -143,6 +145,7 @@ impl Default for LogManagerConfig {
             recovery_threads_per_data_dir: 2,
             sync_threads_per_data_dir: 16,
             open_files_max: usize::MAX,
+            threads_max: usize::MAX,
             journal_bytes_max: Some(384 << 20),
             has_peers: false,
             is_restored: false,

@@ -1,10 +1,11 @@
-//! Raises the open file limit and divides it between connections and files.
+//! Raises the open file limit and divides it between connections and files. Also reads the limit on threads.
 //!
 //! The default soft limit is often 1,024, far below the hard limit. Connections get three quarters of the descriptors.
 //! The last of those are reserved for other nodes, because the cluster fails without them, whereas clients only wait.
 //! Files get the remaining quarter: up to [`segment_files_max`] for segments, and the rest for short-lived files.
 
 use std::os::fd::RawFd;
+use std::path::Path;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
@@ -89,6 +90,26 @@ fn segment_files_of(limit: u64) -> u64 {
     (limit / 4).saturating_sub(transient).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX)
 }
 
+/// Returns the lowest limit on threads: `ulimit -u`, or `pids.max` of the process's cgroup or of a visible ancestor.
+pub fn threads_max() -> usize {
+    let read = |path: &Path| std::fs::read_to_string(path).ok();
+    let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    let limits = cgroup_threads_max(&cgroups, &read).into_iter();
+    let lowest = limits.chain(getrlimit(Resource::Nproc).current).min();
+    lowest.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
+}
+
+/// Returns the lowest `pids.max` for the contents of `/proc/self/cgroup`, whose format is in `man 7 cgroups`.
+fn cgroup_threads_max(cgroups: &str, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let limit_of = |line: &str| {
+        let (controller, path) = line.split_once(':')?.1.split_once(":/")?;
+        let root = matches!(controller, "" | "pids").then_some(Path::new("/sys/fs/cgroup"))?;
+        let limit = |dir: &Path| read(&dir.join("pids.max"))?.trim().parse().ok();
+        root.join(controller).join(path).ancestors().filter_map(limit).min()
+    };
+    cgroups.lines().filter_map(limit_of).min()
+}
+
 /// The limits on the connections of one HTTP listener.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpConnectionLimits {
@@ -136,6 +157,17 @@ mod tests {
         ];
         assert_eq!(left, expected);
         assert_eq!(headroom_after(3), FdHeadroom::Plenty);
+    }
+
+    #[test]
+    fn the_lowest_cgroup_limits_the_threads() {
+        let read = |path: &Path| match path.to_str()? {
+            "/sys/fs/cgroup/a/pids.max" | "/sys/fs/cgroup/pids/pids.max" => Some("100\n".into()),
+            "/sys/fs/cgroup/a/b/pids.max" => Some("max\n".into()),
+            _ => None,
+        };
+        let cgroups = ["0::/a/b\n", "4:memory:/a\n8:pids:/c\n", "4:memory:/a\n0::/\n"];
+        assert_eq!(cgroups.map(|it| cgroup_threads_max(it, &read)), [Some(100), Some(100), None]);
     }
 
     #[test]

@@ -260,7 +260,7 @@ impl SyncTarget for Log {
     }
 
     fn write_back(&self, mode: WritebackMode) {
-        // Starting a large range at once would fill the disk's queue. The fsync paces what remains of it.
+        // Starting a large range at once would fill the disk's queue. The fsync paces the remainder.
         if mode == WritebackMode::Start && (0..WRITEBACK_STEPS_MAX).all(|_| self.write_back_step())
         {
             return;

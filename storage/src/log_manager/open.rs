@@ -251,6 +251,9 @@ fn add_opened(logs: &mut LogTable, (partition, result): OpenedLog, dirs: &[Manag
 fn round_threads(config: &LogManagerConfig, dirs: usize) -> usize {
     /// The broker reserves one descriptor per 15 segment files for short-lived ones. The rounds use half of those.
     const FILES_PER_THREAD: usize = 32;
+    /// Three rounds can overlap, and a request fails if it cannot start a thread.
+    const THREADS_DIVISOR: usize = 16;
     let share = config.open_files_max / FILES_PER_THREAD / dirs.max(1);
-    share.min(ROUND_PARTITIONS).max(config.sync_threads_per_data_dir)
+    let threads = share.min(ROUND_PARTITIONS).max(config.sync_threads_per_data_dir);
+    threads.min(config.threads_max / THREADS_DIVISOR / dirs.max(1))
 }

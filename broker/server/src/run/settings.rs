@@ -103,6 +103,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
             .replica_high_watermark_checkpoint_interval_ms),
         retention_check_interval_ms: ms(storage.log_retention_check_interval_ms),
         open_files_max: rlimit::segment_files_max(),
+        threads_max: rlimit::threads_max(),
         producer_id_expiration_ms: config.producers.producer_id_expiration_ms,
         producer_id_expiration_check_interval_ms: config
             .producers
