@@ -8,13 +8,16 @@
 use std::sync::Arc;
 
 use super::SyncQueue;
-use super::target::SyncTarget;
+use super::target::{DirtyPages, SyncTarget};
 use crate::fs::WritebackMode;
 use crate::threads::for_each;
 
 /// The journaled records of a round are written in at most this many chunks. A round that has grown because the flushes
 /// are behind has larger chunks, and so gets a larger share of the disk.
 const CHUNKS: usize = 12;
+
+/// The most writeback steps for one log, so that a busy log does not delay the fsyncs of the others.
+const STEPS_MAX: usize = 8;
 
 impl SyncQueue {
     /// Flushes `logs` that are dirty in the journal. An error is logged and takes the directory offline.
@@ -38,7 +41,7 @@ impl SyncQueue {
             for chunk in logs.chunks(chunk_logs) {
                 for mode in [WritebackMode::Start, WritebackMode::Wait] {
                     for log in chunk {
-                        log.isolated("written back", || log.write_back(mode));
+                        log.isolated("written back", || write_back(*log, mode));
                     }
                 }
             }
@@ -46,5 +49,13 @@ impl SyncQueue {
         let threads = self.shared.queue.lock().round_threads;
         let indexes = (0..logs.len()).collect();
         for_each(indexes, threads, |index| logs[index].isolated("flushed", || flush(index)));
+    }
+}
+
+/// Starts or awaits the writeback of `log`. Starting a large range at once would fill the disk's queue, so such a range
+/// is written in steps, and the fsync paces the remainder.
+fn write_back(log: &dyn SyncTarget, mode: WritebackMode) {
+    if mode != WritebackMode::Start || (0..STEPS_MAX).any(|_| !log.write_back(DirtyPages::Step)) {
+        log.write_back(DirtyPages::All(mode));
     }
 }

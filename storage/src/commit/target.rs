@@ -64,6 +64,14 @@ pub(crate) enum DirtySync {
     NeedsFlush,
 }
 
+/// The pages that [`SyncTarget::write_back`] writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DirtyPages {
+    /// As many as the disk writes in about 10 ms. The call waits for them.
+    Step,
+    All(WritebackMode),
+}
+
 /// A log, as the [`SyncQueue`] sees it.
 pub(crate) trait SyncTarget: Debug + Send + Sync {
     fn partition(&self) -> &TopicPartition;
@@ -92,8 +100,9 @@ pub(crate) trait SyncTarget: Debug + Send + Sync {
     /// Fsyncs the log's own files and notifies its waiters. Returns the argument for [`Self::finish_flush`].
     fn flush_records(&self) -> Result<SyncPoint, NotDurable>;
 
-    /// Writes the active segment's dirty pages to the disk. After an error, the log is no longer writable.
-    fn write_back(&self, mode: WritebackMode);
+    /// Writes dirty pages of the active segment to the disk. Returns `false` if there are too few for a step, or after an
+    /// error, which makes the log unwritable.
+    fn write_back(&self, pages: DirtyPages) -> bool;
 
     /// Fsyncs the active segment if the log is dirty in the journal. It does not block the log's commits.
     fn sync_dirty(&self) -> Result<DirtySync, NotDurable>;

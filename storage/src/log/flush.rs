@@ -21,9 +21,10 @@ use thiserror::Error;
 use super::writer::Writer;
 use super::{Log, segments_in};
 use crate::commit::SyncQueue;
-use crate::commit::target::{CommitOutcome, CommitPlan, DirtySync, QueueState, SyncTarget};
+use crate::commit::target::{
+    CommitOutcome, CommitPlan, DirtyPages, DirtySync, QueueState, SyncTarget,
+};
 use crate::files::is_out_of_descriptors;
-use crate::fs::WritebackMode;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal};
 use crate::log_state::durability::{FlushPlan, SyncPoint};
@@ -35,9 +36,6 @@ use crate::segment::Segment;
 
 /// The maximum number of attempts to write an invalidation to a full journal.
 const JOURNAL_WRITE_ATTEMPTS_MAX: usize = 3;
-
-/// The most writeback steps for one log in a round, so that a busy log does not delay the fsyncs of the others.
-const WRITEBACK_STEPS_MAX: usize = 8;
 
 /// An error closing a log. The next startup recovers the log.
 #[derive(Debug, Error)]
@@ -63,17 +61,6 @@ impl Log {
     pub fn flush(&self) -> Result<Durable, NotDurable> {
         self.finish_flush(self.flush_records()?, true);
         Ok(self.offsets.durable())
-    }
-
-    /// Writes one step of the active segment's dirty pages to the disk. Returns `false` if there are too few.
-    pub(crate) fn write_back_step(&self) -> bool {
-        // A running fsync writes them anyway.
-        let Some(_file_guard) = self.file_lock.try_lock() else { return false };
-        let Some(active) = self.segments.load().last().cloned() else { return false };
-        active.write_back_step().unwrap_or_else(|error| {
-            on_sync_error(self, &(error, format!("cannot write back {active}")));
-            false
-        })
     }
 
     /// Rejects further appends, flushes the log, and writes its indexes and producer snapshot. The recovery point is
@@ -259,15 +246,17 @@ impl SyncTarget for Log {
         Ok(plan.end)
     }
 
-    fn write_back(&self, mode: WritebackMode) {
-        // Starting a large range at once would fill the disk's queue. The fsync paces the remainder.
-        if mode == WritebackMode::Start && (0..WRITEBACK_STEPS_MAX).all(|_| self.write_back_step())
-        {
-            return;
+    fn write_back(&self, pages: DirtyPages) -> bool {
+        let Some(active) = self.segments.load().last().cloned() else { return false };
+        if let DirtyPages::All(mode) = pages {
+            return self.sync_segment(&active, &|| active.write_back(mode));
         }
-        if let Some(active) = self.segment_list().last() {
-            self.sync_segment(active, &|| active.write_back(mode));
-        }
+        // A running fsync writes the pages anyway.
+        let Some(_file_guard) = self.file_lock.try_lock() else { return false };
+        active.write_back_step().unwrap_or_else(|error| {
+            on_sync_error(self, &(error, format!("cannot write back {active}")));
+            false
+        })
     }
 
     fn sync_dirty(&self) -> Result<DirtySync, NotDurable> {

@@ -14,7 +14,7 @@ use super::timer::{IntervalTimer, TICK_INTERVAL};
 use super::{LogManager, ManagedDir};
 use crate::checkpoint;
 use crate::checkpoint::SAVE_BYTES_MIN;
-use crate::commit::target::SyncTarget;
+use crate::commit::target::{DirtyPages, SyncTarget};
 use crate::isolate::catch_panic;
 use crate::log::Log;
 
@@ -112,7 +112,7 @@ impl LogManager {
     fn write_back(&self, dir: &ManagedDir, logs: &[Arc<Log>]) -> bool {
         let mut dirty: Vec<_> = logs.iter().collect();
         for _ in 0..PASS_STEPS_MAX {
-            dirty.retain(|log| self.is_in_service(dir) && log.write_back_step());
+            dirty.retain(|log| self.is_in_service(dir) && log.write_back(DirtyPages::Step));
         }
         !dirty.is_empty()
     }
