@@ -8,7 +8,7 @@
 //! fits into the journal do several partitions share a step.
 //!
 //! The partitions that are flushed together form a *round*. Each round has a fixed cost in the file system, which grows
-//! with the number of busy partitions, so a lap of many partitions has few rounds.
+//! with the number of busy partitions, so a round waits until it has enough bytes to be worth that cost.
 //!
 //! At a low rate, a lap would take very long. The dirty partitions therefore also *expire* periodically, and ticks
 //! flush those for which the laps are too slow.
@@ -20,8 +20,8 @@ use super::ring::FrameRing;
 const BUSY_STEPS: u64 = 2;
 /// A nearly full journal flushes at least this many partitions at a time.
 const URGENT_PARTITIONS: usize = 32;
-/// A lap has at most this many rounds, unless they would exceed [`ROUND_PARTITIONS`].
-const LAP_ROUNDS: usize = 24;
+/// A round waits for this many bytes per dirty partition. On ext4, it writes about a quarter as many for their inodes.
+const ROUND_BYTES_PER_PARTITION: u64 = 4 << 10;
 /// A round starts at the latest when this many partitions are due. It fsyncs at most this many at once.
 pub(crate) const ROUND_PARTITIONS: usize = 128;
 /// The flushes of expired partitions are spread over this many ticks, with at least [`EXPIRED_PARTITIONS_MIN`] in each.
@@ -72,7 +72,8 @@ impl FlushSchedule {
         let lap_max = (ring.capacity() / 3 * 2).saturating_sub(2 * step);
         let share = (lap_max / dirty.len().max(1) as u64).clamp(1, step);
         let mut count = (self.unscheduled_bytes / share) as usize;
-        if count < (dirty.len() / LAP_ROUNDS).min(ROUND_PARTITIONS) && !ring.is_nearly_full() {
+        let is_small = self.unscheduled_bytes < dirty.len() as u64 * ROUND_BYTES_PER_PARTITION;
+        if is_small && count < ROUND_PARTITIONS && !ring.is_nearly_full() {
             return Vec::new();
         }
         self.unscheduled_bytes %= share;
@@ -148,8 +149,14 @@ mod tests {
     #[test]
     fn many_busy_partitions_are_flushed_in_few_rounds_and_never_expire() {
         let (sizes, expired) = rounds(3000, 12_000_000);
-        assert!(sizes.iter().all(|size| (125..=126).contains(size)), "{sizes:?}");
-        assert_eq!((sizes.len(), expired), (64, vec![]));
+        assert!(sizes.iter().all(|size| (128..=129).contains(size)), "{sizes:?}");
+        assert_eq!((sizes.len(), expired), (63, vec![]));
+    }
+
+    #[test]
+    fn a_high_rate_does_not_make_the_rounds_larger() {
+        let (sizes, _) = rounds(1000, 100 * STEP);
+        assert!(sizes.iter().all(|size| (15..=16).contains(size)), "{sizes:?}");
     }
 
     #[test]
