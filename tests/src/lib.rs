@@ -21,6 +21,7 @@ pub mod copier;
 pub mod dedicated;
 pub mod disk;
 pub mod environment;
+pub mod files;
 pub mod history;
 pub mod java;
 pub mod kafka;

@@ -2,11 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
-use std::process::Command;
 
 use tests::cluster::{Cluster, NODES};
-use tests::tool::{kcat, output_of};
+use tests::files::copy;
+use tests::tool::kcat;
 
 use super::{create_topic, others, wait_for_topic};
 use crate::commands::run_cli;
@@ -41,10 +40,6 @@ fn assert_rejoined(cluster: &mut Cluster, id: i32, records: &str) {
         let arguments = format!("-C -q -e -t {TOPIC} -p {partition}");
         assert_eq!(kcat(&cluster.bootstrap_of(id), &arguments, ""), records);
     }
-}
-
-fn copy(from: &Path, to: &Path) {
-    let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
 }
 
 #[test]

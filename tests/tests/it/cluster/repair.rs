@@ -21,6 +21,7 @@ use protocol_codec::messages::elect_leaders;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::environment::barnabas_binary;
+use tests::files::copy;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::runbook::read_all;
@@ -86,10 +87,6 @@ fn flip(path: &Path, position: u64) {
     let mut byte = [0];
     open(path).read_exact_at(&mut byte, position).unwrap();
     open(path).write_all_at(&[byte[0] ^ 1], position).unwrap();
-}
-
-fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
 fn dir_of(cluster: &Cluster, id: i32, topic: &str) -> PathBuf {

@@ -5,11 +5,11 @@ use std::fs;
 use rustix::process::Signal;
 use tests::barnabas::Barnabas;
 use tests::cluster::REDIRECT_KEY;
+use tests::files::copy;
 use tests::registry::{self, LISTENERS_KEY, Registry, avro_record};
 use tests::schedule::{PartitionClient, Record};
 use tests::topics::create_topic_on;
 
-use super::procedures::copy;
 use super::replicas::create_on;
 use super::switching::{ENABLE, set};
 use super::transactions::{Writer, start_cluster};

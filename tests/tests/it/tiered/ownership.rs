@@ -1,12 +1,9 @@
 //! Brokers that must not rely on their bucket: after a start from an old copy of the disks, or with different buckets.
 
-use std::path::Path;
-use std::process::Command;
-
 use storage::remote::{ObjectKey, ObjectKind};
 use tests::cluster::NODES;
 use tests::configs;
-use tests::tool::output_of;
+use tests::files::copy;
 use tests::topics::create_topic_on;
 
 use super::*;
@@ -14,10 +11,6 @@ use crate::commands::{run_cli, run_cli_until};
 
 const ORDERS: Partition<'_> = ("orders", 0);
 const ROLLED_BACK: &str = "is newer than this cluster's metadata";
-
-fn copy(from: &Path, to: &Path) {
-    let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
-}
 
 /// Waits until retention has run on the broker, by watching it delete the records of a new topic that is not tiered.
 fn wait_for_retention(client: &mut Client, broker: i32, topic: &str) {

@@ -1,12 +1,11 @@
 //! The procedures of docs/operate/tiered-storage.md that concern the bucket itself.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 
 use tests::cluster::NODES;
+use tests::files::copy;
 use tests::runbook::{Record, check_on_every_replica};
-use tests::tool::{ToolOutput, output_of};
+use tests::tool::ToolOutput;
 
 use super::restore::contents::wait_for_backups;
 use super::*;
@@ -21,10 +20,6 @@ mod remedies;
 mod takeover;
 
 const ORDERS: Partition<'_> = ("orders", 0);
-
-pub(super) fn copy(from: &Path, to: &Path) {
-    let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
-}
 
 fn restore(bootstrap: &str, bucket: &TestBucket, options: &str) -> ToolOutput {
     run_cli(bootstrap, &format!("restore {} {options}", bucket.url()))

@@ -90,11 +90,6 @@ fn an_election_fails_if_no_leader_appears() {
     assert!(error.contains("orders-0 still has no leader"), "{error}");
 }
 
-/// Copies the files of `from` over those of `to`, like `rsync -a` without `--delete`.
-fn copy_over(from: &Path, to: &Path) {
-    copy(&from.join("."), to);
-}
-
 #[test]
 fn a_file_backup_of_a_running_node_is_served() {
     serves_a_live_backup(|backup, data, _| {
@@ -160,7 +155,7 @@ fn the_leftovers_of_an_earlier_copy_revive_no_key() {
     fs::create_dir(&mixed).unwrap();
     for (topic, _) in &topics {
         write(&cluster, topic, 0..9);
-        copy(&dir_of(&cluster, 1, topic), &mixed);
+        copy(&dir_of(&cluster, 1, topic), &mixed.join(topic));
         // Only the keys 0 and 7 remain in the first two segments, which the cleaner then merges.
         write(&cluster, topic, 1..7);
         write(&cluster, topic, 8..14);
@@ -180,9 +175,9 @@ fn the_leftovers_of_an_earlier_copy_revive_no_key() {
     copy(&dir_of(&cluster, 1, "copied"), &exact);
     for (topic, _) in &topics {
         let dir = dir_of(&cluster, 1, topic);
-        let mixed = mixed.join(format!("{topic}-0"));
-        copy_over(&dir, &mixed);
-        copy_over(&mixed, &dir);
+        let mixed = mixed.join(topic);
+        copy(&dir, &mixed);
+        copy(&mixed, &dir);
     }
     cluster.start_all();
     let _ =

@@ -1,10 +1,10 @@
 //! Identifiers that the lost cluster has used after its last backup, and that the restored one needs again.
 
 use tests::cluster::NODES;
+use tests::files::copy;
 use tests::runbook::assign;
 use tests::schedule::{self, SCHEDULE, TARGET};
 
-use super::super::procedures::copy;
 use super::super::replicas::create_on;
 use super::contents::{has_object, wait_for_backups};
 use super::*;
