@@ -97,7 +97,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "A segment is rolled after this many hours even if it is not full. log.roll.ms takes precedence."),
     int("log.roll.jitter.hours").default("0").min(0).implemented(
         "The maximum random jitter, in hours, subtracted from the roll time. log.roll.jitter.ms \
-         takes precedence."),
+         takes precedence. An explicit 0 disables the default jitter of segment.jitter.ms."),
     long("log.roll.jitter.ms").cluster_wide().implemented(
         "The maximum random jitter, in milliseconds, subtracted from the roll time. segment.jitter.ms \
          describes the default."),

@@ -160,7 +160,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("segment.jitter.ms").default("0").min(0)
         .falls_back_to(&["log.roll.jitter.ms", "log.roll.jitter.hours"]).relieves_disks().implemented(
         "The maximum random jitter subtracted from segment.ms, so that logs do not all roll at once. If it is not \
-         set, a segment.ms of at least ten minutes has a jitter of one sixteenth."),
+         set, a segment.ms of at least ten minutes has a jitter of one sixteenth, although 0 is shown. An explicit \
+         0 disables the jitter."),
     long("segment.ms").default("604800000").min(1)
         .falls_back_to(&["log.roll.ms", "log.roll.hours"]).relieves_disks().implemented(
         "A segment is rolled after this time even if it is not full."),
