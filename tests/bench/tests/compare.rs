@@ -13,12 +13,13 @@ use tests::tool::output_of;
 
 const RESULTS: &str = "docs/performance.json";
 const PAGE: &str = "docs/reference/performance.md";
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     RESULTS,
     PAGE,
     "README.md",
     "docs/internals/microbenchmarks.md",
     "docs/pictures/benchmark.svg",
+    "docs/pictures/tail.svg",
 ];
 
 /// A copy of the files that `compare` writes.
