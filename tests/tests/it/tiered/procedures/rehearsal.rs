@@ -1,5 +1,7 @@
 //! "Rehearse a restore".
 
+use std::process::Command;
+
 use tests::environment::barnabas_binary;
 use tests::process::Process;
 
