@@ -368,11 +368,12 @@ fn a_damaged_leader_does_not_spread_its_damage() {
     assert_eq!(kept.filter(|name| name.to_string_lossy().contains(".damaged")).count(), 3);
 }
 
-/// Without the header of a compacted batch, it is unknown which of its records this replica had.
+/// Without the header of a compacted batch, it is unknown which of its records this replica had. Zeros would count as a
+/// bad block, which a patch may fill before the leader resigns.
 #[test]
 fn a_leader_that_cannot_be_patched_resigns_and_copies_the_log() {
     let (cluster, expected) = start_with_topic(&[SCRUB_OFTEN], &[("cleanup.policy", "compact")]);
-    open(&dir_of(&cluster, 1, "orders").join(MIDDLE)).write_all_at(&[0; 512], 0).unwrap();
+    open(&dir_of(&cluster, 1, "orders").join(MIDDLE)).write_all_at(&[0xaa; 512], 0).unwrap();
     assert_ne!(cluster.leader("orders", 0, 1), 1);
     wait_for_batches(&cluster, "orders", &expected);
     cluster.wait_until_healthy();
