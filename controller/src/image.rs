@@ -144,6 +144,13 @@ impl MetadataImage {
         value.is_some_and(|value| is_true(value))
     }
 
+    /// Returns whether any topic has `barnabas.replication.transport=bucket`.
+    pub fn has_bucket_transport(&self) -> bool {
+        let mut values =
+            self.configs.iter().filter_map(|(_, it)| it.get(configs::REPLICATION_TRANSPORT));
+        values.any(|value| value.trim() == "bucket")
+    }
+
     /// Returns whether a registered broker sets `barnabas.registry.listeners`.
     pub fn has_registry(&self) -> bool {
         self.brokers.iter().any(|broker| broker.settings.has_registry)

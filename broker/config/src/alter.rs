@@ -56,6 +56,7 @@ impl BrokerConfig {
                  max.compaction.lag.ms ({max})"
             )));
         }
+        self.validate_transport(topic, &log).map_err(InvalidConfig)?;
         self.validate_tiering(topic, &log, was_tiered).map_err(InvalidConfig)
     }
 

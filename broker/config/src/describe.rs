@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use controller::image::configs::{
-    DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION, DURABILITY, READ_ONLY,
+    DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION, DURABILITY, READ_ONLY, REPLICATION_TRANSPORT,
 };
+use controller::image::leader_racks::LEADER_RACKS;
 use controller::state::schedule::DELIVER_TO;
 
 use super::registry::VALIDATION_KEYS;
@@ -123,7 +124,8 @@ pub fn topic_subset(
             && (has_validation || !VALIDATION_KEYS.contains(&name))
             && (has_protection || name != DELETION_PROTECTION)
             && (has_durability || name != DURABILITY)
-            && (overrides.contains_key(READ_ONLY) || name != READ_ONLY)
+            && (overrides.contains_key(name)
+                || ![READ_ONLY, LEADER_RACKS, REPLICATION_TRANSPORT].contains(&name))
     };
     keys.filter(|key| is_requested(key.name) && applies(key.name)).map(entry).collect()
 }

@@ -53,6 +53,7 @@ mod zookeeper;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use node_common::logging::LogFormat;
 use protocol_codec::BrokerId;
@@ -218,6 +219,10 @@ pub struct ReplicationConfig {
     pub follower_throttled_rate: Option<u64>,
     /// `barnabas.reassignment.max.bytes.per.second`.
     pub reassignment_rate: u64,
+    /// `barnabas.replication.transport.interval.ms`.
+    pub transport_interval: Duration,
+    /// `barnabas.replication.transport.min.bytes`.
+    pub transport_min_bytes: u64,
 }
 
 /// Selects the replica that consumers fetch from (KIP-392).

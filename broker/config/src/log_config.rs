@@ -97,6 +97,7 @@ fn set(config: &mut LogConfig, name: &str, value: &Value) {
         }
         Value::Text(text) => match name {
             "barnabas.durability" => config.durability = durability(text),
+            "barnabas.replication.transport" => config.uses_bucket_transport = text == "bucket",
             "message.timestamp.type" => config.message_timestamp_type = timestamp_type(text),
             "compression.type" => config.compression_type = compression_type(text),
             _ => {}
@@ -211,6 +212,7 @@ mod tests {
             }
             let other = match key.name {
                 "barnabas.durability" => "fsync",
+                "barnabas.replication.transport" => "bucket",
                 "cleanup.policy" => "",
                 "compression.type" => "gzip",
                 "message.timestamp.type" => "LogAppendTime",
@@ -221,6 +223,7 @@ mod tests {
                 _ => "2000000",
             };
             let field = key.name.trim_start_matches("internal.").replace('.', "_");
+            let field = field.replace("barnabas_replication", "uses_bucket");
             let expected = (field.replace("barnabas_durability", "durability"), 0);
             assert_eq!(changed(&config(&[]).log_config([(key.name, other)])), expected);
             for name in key.broker_defaults {

@@ -188,6 +188,8 @@ impl<'a> Reader<'a> {
             replica_fetch_min_bytes: self.int("replica.fetch.min.bytes"),
             replica_fetch_max_bytes: self.int("replica.fetch.max.bytes"),
             replica_fetch_response_max_bytes: self.int("replica.fetch.response.max.bytes"),
+            transport_interval: self.millis("barnabas.replication.transport.interval.ms"),
+            transport_min_bytes: self.unsigned("barnabas.replication.transport.min.bytes"),
             replica_fetch_backoff_ms: self.unsigned("replica.fetch.backoff.ms"),
             replica_socket_timeout_ms: self.unsigned("replica.socket.timeout.ms"),
             num_replica_fetchers: self.unsigned("num.replica.fetchers"),

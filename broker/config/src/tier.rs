@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use controller::features::tier::TIERING_DISABLED;
-use node_common::internal_topics::is_coordinator_topic;
+use node_common::internal_topics::{is_coordinator_topic, is_reserved};
 use storage_types::LogConfig;
 
 use crate::bucket::BucketConfig;
@@ -126,6 +126,23 @@ impl BrokerConfig {
             );
         }
         Ok(())
+    }
+
+    /// Validates `barnabas.replication.transport`.
+    pub(crate) fn validate_transport(&self, topic: &str, log: &LogConfig) -> Result<(), String> {
+        if !log.uses_bucket_transport {
+            Ok(())
+        } else if is_reserved(topic) {
+            Err(format!(
+                "The internal topic {topic} must have barnabas.replication.transport=direct, because the requests \
+                 of all clients would wait for the bucket."
+            ))
+        } else if self.is_tiering_disabled() {
+            Err("barnabas.replication.transport=bucket needs a bucket: set barnabas.tier.url on every broker."
+                .to_owned())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether this node's own configs rule out tiered topics.

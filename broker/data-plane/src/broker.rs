@@ -30,6 +30,7 @@ use broker_security::{
 };
 use broker_telemetry::Telemetry;
 use broker_tier::Tier;
+use broker_transit::Transit;
 use controller::config_rules::AclExceptions;
 use controller::{ControllerHandle, MetadataImage};
 use node_common::address::Address;
@@ -95,6 +96,7 @@ pub struct BrokerParts {
     pub shares: Arc<ShareManager>,
     pub scheduler: Arc<Scheduler>,
     pub tier: Option<Arc<Tier>>,
+    pub transit: Option<Arc<Transit>>,
     pub auto_topics: Arc<AutoTopicCreator>,
     pub producer_ids: ProducerIdManager,
     pub log_levels: LogLevels,
@@ -158,6 +160,7 @@ impl Broker {
             next_sequence: 0.into(),
             links: InterBrokerClients::default(),
             remote_log: parts.tier.clone().map(|tier| tier as _),
+            transport: parts.transit.clone().map(|transit| transit as _),
         });
         let share_context = Arc::new(ShareContext {
             node: node.clone(),
@@ -227,6 +230,11 @@ impl Broker {
     /// Returns the delayed delivery of the schedule partitions that this broker leads.
     pub fn scheduler(&self) -> &Arc<Scheduler> {
         &self.parts.scheduler
+    }
+
+    /// Returns the replication through the bucket, or `None` if this node has no bucket.
+    pub fn transit(&self) -> Option<&Arc<Transit>> {
+        self.parts.transit.as_ref()
     }
 
     /// Returns this broker's part of cluster mirroring.

@@ -159,6 +159,8 @@ impl ApplyArgs {
         }
         let applied = plan.changes.iter().flat_map(Change::lines).count();
         print_done(&format!("Applied {}.", counted(applied, "change")));
+        let set: Vec<_> = plan.changes.iter().flat_map(Change::set_configs).collect();
+        super::config_risks::print_notices(cluster, &set).await;
         Ok(())
     }
 }

@@ -1,11 +1,16 @@
-//! Confirms config changes that can lose records.
+//! Confirms config changes that can lose records, and explains the effects of others.
 
+use std::collections::BTreeSet;
+
+use broker_admin::brokers;
 use broker_admin::configs::{AlterConfigOp, ConfigTarget, risks};
 use broker_client::cluster::Cluster;
+use controller::image::leader_racks::LEADER_RACKS;
 use serde::Serialize;
 
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
+use super::output::print_stderr;
 use super::session::{OutputArgs, Printable};
 
 #[derive(Debug, Serialize)]
@@ -36,6 +41,27 @@ pub(super) async fn confirm(
         return OutputArgs::TABLE.show(&warnings);
     }
     args.confirm(&warnings, &OutputArgs::TABLE, &format!("Change {resource}?")).map(drop)
+}
+
+/// Prints how producers must adapt to the topic configs that were `set`, and warns of leader racks without a broker.
+pub(super) async fn print_notices(cluster: &Cluster, set: &[(String, String)]) {
+    if let Some(notice) = set.iter().find_map(|(key, value)| risks::transport_notice(key, value)) {
+        print_stderr(&format!("note: {notice}"));
+    }
+    let values = set.iter().filter(|(key, _)| key == LEADER_RACKS);
+    let mut racks: BTreeSet<&str> =
+        values.flat_map(|(_, it)| it.split(',')).map(str::trim).collect();
+    racks.remove("");
+    if !racks.is_empty()
+        && let Ok(described) = brokers::describe(cluster).await
+    {
+        racks.retain(|rack| described.brokers.iter().all(|it| it.rack.as_deref() != Some(*rack)));
+        for rack in racks {
+            print_stderr(&format!(
+                "no broker has the rack {rack}; run barnabas cluster status to list the racks"
+            ));
+        }
+    }
 }
 
 impl Printable for Warnings {

@@ -18,6 +18,9 @@ pub const READ_ONLY: &str = "barnabas.read.only";
 /// The topic config, and the broker config with its default, that selects the guarantee of `acks=all`.
 pub const DURABILITY: &str = "barnabas.durability";
 
+/// The topic config whose value `bucket` sends replicated records through the object store.
+pub const REPLICATION_TRANSPORT: &str = "barnabas.replication.transport";
+
 /// The cluster-wide default of [`DELETION_PROTECTION`].
 pub const DEFAULT_DELETION_PROTECTION: &str = "barnabas.default.deletion.protection";
 

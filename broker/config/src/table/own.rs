@@ -148,6 +148,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The addresses of the built-in schema registry, such as http://:8081. https://host:port has the same \
          TLS configs as the web console. An empty list disables the registry. Set it on all brokers; a \
          dedicated controller ignores it."),
+    long("barnabas.replication.transport.interval.ms").default("250").range(1, 1000).cluster_wide().implemented(
+        "How often a leader uploads the new records of topics with barnabas.replication.transport=bucket. A lower \
+         value reduces their latency, and needs more requests to the store."),
+    long("barnabas.replication.transport.min.bytes").default("268435").min(0).cluster_wide().implemented(
+        "The minimum bytes per interval that a leader uploads, plus a twelfth for each follower. It sends less \
+         directly, which is cheaper at the list prices of AWS. 0 uploads everything."),
     boolean("barnabas.sasl.plain.scram.users").default("false").implemented(
         "Whether SASL/PLAIN also accepts the passwords of SCRAM users, in addition to the users in \
          the JAAS config."),

@@ -35,6 +35,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("barnabas.read.only").default("false").relieves_disks().implemented(
         "Whether the topic rejects all producers, even super users. They get the retriable NOT_ENOUGH_REPLICAS, \
          or POLICY_VIOLATION in a transaction. Open transactions can still be committed or aborted."),
+    string("barnabas.replication.transport").default("direct").one_of(&["direct", "bucket"]).implemented(
+        "How records reach the in-sync followers in other racks. bucket sends them through the object store of \
+         barnabas.tier.url, which avoids the charges for traffic between zones, but delays acks=all by about 400 ms."),
     string("barnabas.schema.validation.mode").default("id").one_of(&["id", "full", "count"]).implemented(
         "What confluent.key.schema.validation and confluent.value.schema.validation check. id requires the ID \
          of a schema of the subject, and full also requires data that matches the schema. count accepts all \

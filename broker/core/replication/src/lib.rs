@@ -28,6 +28,7 @@
 //! | [`produce_wait`] | a produce that waits until its records are committed |
 //! | [`fetch_session`] | incremental fetch sessions (KIP-227) |
 //! | [`remote_log`] | the interface through which a replica skips the records in remote storage |
+//! | [`transport`] | the interface through which responses reach followers through the bucket |
 //! | [`node`], [`inter_broker`] | this node's identity, and its requests to other brokers |
 //! | [`connectivity`], [`connectivity_monitor`] | detects unreachable brokers |
 //! | [`error_mapping`] | Kafka's error codes for internal errors |
@@ -63,6 +64,7 @@ pub mod remote_log;
 pub mod repair;
 pub mod replica_manager;
 pub mod throttle;
+pub mod transport;
 pub mod write_mode;
 
 pub use partition::{Leadership, Partition};

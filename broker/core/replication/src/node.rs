@@ -16,6 +16,7 @@ use protocol_codec::BrokerId;
 
 use crate::connectivity::Connectivity;
 use crate::remote_log::RemoteLog;
+use crate::transport::ReplicationTransport;
 
 /// The components that a background task needs to read the metadata and to reach other brokers.
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub struct NodeContext {
     pub next_sequence: AtomicI64,
     /// `None` if this node has no remote storage.
     pub remote_log: Option<Arc<dyn RemoteLog>>,
+    /// `None` if this node has no bucket.
+    pub transport: Option<Arc<dyn ReplicationTransport>>,
 }
 
 impl NodeContext {

@@ -217,6 +217,11 @@ impl Partition {
         }
     }
 
+    /// Returns whether the topic has `barnabas.replication.transport=bucket`.
+    pub fn uses_bucket_transport(&self) -> bool {
+        self.log().is_some_and(|log| log.config().uses_bucket_transport)
+    }
+
     /// Makes the log start offset durable soon. On a full disk, the log manager tries that every second anyway.
     pub(crate) fn request_start_checkpoint(&self) {
         if let Some(log) = self.log()

@@ -326,7 +326,11 @@ impl ReplicaManager {
                     jump_ms,
                 );
             }
+            let used_bucket = partition.uses_bucket_transport();
             partition.update_config(config.clone());
+            if used_bucket != config.uses_bucket_transport {
+                self.follow(partition);
+            }
             let mut unopened = self.shared.repairs.unopened.lock();
             if let Some(log) = unopened.get_mut(partition.topic_partition()) {
                 log.config = config.clone();

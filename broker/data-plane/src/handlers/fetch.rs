@@ -8,6 +8,7 @@
 //! | `fetch/replica_selector.rs` | selects a replica in the consumer's rack (KIP-392) |
 //! | `fetch/read.rs` | one read pass over the active partitions |
 //! | `fetch/response.rs` | builds the response |
+//! | `fetch/transport.rs` | sends a follower's response through the bucket |
 //!
 //! A delayed fetch watches its partitions and reads again whenever one of them has new data, until `min_bytes` are
 //! available, a size limit is reached or `max_wait_ms` expires. Each request uses one timer. The idle partitions of a
@@ -22,6 +23,7 @@ pub(crate) mod reader;
 mod replica_selector;
 mod response;
 mod session;
+mod transport;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +49,7 @@ use read::{FetchParams, MayRead, PartitionRead, read_all};
 use reader::{FetchReader, Follower};
 use response::LeaderHints;
 use session::{FetchContext, FetchKind};
+use transport::TransportFetch;
 
 /// Reading more partitions than this counts as blocking work, however small the incremental request is.
 const PARTITIONS_INLINE_MAX: usize = 500;
@@ -97,6 +100,7 @@ pub(crate) async fn handle(
         let budget = &broker.groups().config().budget;
         budget.on_follower_full(follower.broker_id, broker.clock().monotonic_ms());
     }
+    let transport = follower.and_then(|it| TransportFetch::of(broker, context, it, &request));
     let received = Instant::now();
     let (opened, turn) = open(broker, context, follower, request).await;
     let mut opened = match opened {
@@ -107,9 +111,17 @@ pub(crate) async fn handle(
         }
     };
     let keeps_session = opened.kind != FetchKind::Sessionless;
-    let turn = turn.as_ref();
-    let mut fetch =
-        Fetch { broker, opened: &mut opened, turn, limits: &limits, may_read: &may_read };
+    // The first fetch of a session goes directly, so that a follower makes progress after any failure.
+    let transport = transport.filter(|_| turn.is_some());
+    let mut fetch = Fetch {
+        broker,
+        opened: &mut opened,
+        turn: turn.as_ref(),
+        transport: transport.as_ref(),
+        next_read: None,
+        limits: &limits,
+        may_read: &may_read,
+    };
     let (mut reads, enough) = fetch.read(keeps_session, follower.filter(|_| turn.is_none()));
     if !limits.reader.claims_to_be_broker() {
         record_positions(context, fetch.opened.session(), &reads);
@@ -130,17 +142,11 @@ pub(crate) async fn handle(
     if is_broker && !may_replicate() {
         reads = read_all(opened.session(), &limits, &|_| false).0;
     }
-    let may_read_any = || broker.allows_any(context, Operation::Read, ResourceType::Topic);
-    opened.discard_if_invalid(&reads, may_read_any);
-    if let FetchReader::Follower(follower) = limits.reader {
-        follower.record_throttled_bytes(broker, opened.session(), &reads);
-    }
-    let is_for_broker = matches!(limits.reader, FetchReader::Follower(_));
-    if !is_for_broker && let Some(throttled) = throttled_response(broker, context, &opened, &reads)
-    {
-        return throttled;
-    }
-    respond(broker, context, opened, reads, is_for_broker)
+    let reply = respond(broker, context, opened, reads, limits.reader);
+    let Some(transport) = transport else { return reply };
+    // The follower's acknowledgements must not wait for the upload.
+    let _counted = turn.map(Turn::release);
+    Box::pin(transport.send(reply, context.api_version)).await
 }
 
 /// Opens the session of a request. The incremental fetch of a follower first waits for its turn, which it must keep until
@@ -225,12 +231,15 @@ struct Fetch<'a, 'b> {
     opened: &'a mut FetchContext<'b>,
     /// Set for the incremental fetch of a follower.
     turn: Option<&'a Turn<'a>>,
+    transport: Option<&'a TransportFetch<'a>>,
+    /// Set while the records wait for a tick of `transport`. The fetch then neither expires nor reads after each append.
+    next_read: Option<Instant>,
     limits: &'a FetchParams<'a>,
     may_read: &'a MayRead<'a>,
 }
 
 impl Fetch<'_, '_> {
-    /// Reads the partitions that may have changed, and returns the result of [`read_all`]. Before that, it watches them
+    /// Reads the partitions that may have changed, and returns whether to respond now. Before that, it watches them
     /// if `watches` is true, and records the fetch offsets of `follower` or of the fetches that have arrived since.
     fn read(
         &mut self,
@@ -246,7 +255,7 @@ impl Fetch<'_, '_> {
         let broker = self.broker;
         let session = self.opened.session();
         session.refresh(self.limits.view());
-        let (reads, enough) =
+        let (mut reads, ready) =
             blocking::allow_if(session.active_count() > PARTITIONS_INLINE_MAX, || {
                 session::resolve(broker, session);
                 if watches {
@@ -258,7 +267,13 @@ impl Fetch<'_, '_> {
                 }
                 read_all(session, self.limits, self.may_read)
             });
-        (reads, enough || self.turn.is_some_and(Turn::is_full))
+        let mut has_enough = ready.is_full || ready.has_min_bytes;
+        if let Some(transport) = self.transport {
+            let delay = transport.withhold(&mut reads, ready.is_full);
+            self.next_read = delay.map(|delay| Instant::now() + delay);
+            has_enough = reads.iter().any(|read| !read.data.slices.is_empty());
+        }
+        (reads, has_enough || ready.has_update || self.turn.is_some_and(Turn::is_full))
     }
 
     /// Reads after each change, until there is enough to respond or the `deadline` has passed. `is_watching` is whether the
@@ -280,15 +295,18 @@ impl Fetch<'_, '_> {
             let has_expired = must_wait && {
                 let session = &*self.opened.session();
                 let turn = self.turn;
+                let next_read = self.next_read;
                 let changed = async {
                     tokio::select! {
                         biased;
-                        () = session.changed() => {}
+                        () = session.changed(), if next_read.is_none() => {}
                         () = replicas_changed.notified() => {}
                         Some(()) = async { turn?.arrived().await; Some(()) } => {}
                     }
                 };
-                self.broker.net().processing.long_poll(context, deadline, changed).await.is_none()
+                let until = next_read.unwrap_or(deadline);
+                self.broker.net().processing.long_poll(context, until, changed).await.is_none()
+                    && (next_read.is_none() || Instant::now() < until)
             };
             must_wait = true;
             let (reads, enough) = self.read(true, None);
@@ -338,8 +356,18 @@ fn respond(
     context: &RequestContext,
     mut opened: FetchContext<'_>,
     reads: Vec<PartitionRead>,
-    is_for_broker: bool,
+    reader: FetchReader,
 ) -> FetchReply {
+    let may_read_any = || broker.allows_any(context, Operation::Read, ResourceType::Topic);
+    opened.discard_if_invalid(&reads, may_read_any);
+    if let FetchReader::Follower(follower) = reader {
+        follower.record_throttled_bytes(broker, opened.session(), &reads);
+    }
+    let is_for_broker = matches!(reader, FetchReader::Follower(_));
+    if !is_for_broker && let Some(throttled) = throttled_response(broker, context, &opened, &reads)
+    {
+        return throttled;
+    }
     report_blocked_readers(broker, context, opened.session(), &reads);
     record_metrics(broker, context, opened.session(), &reads, is_for_broker);
     let incremental = matches!(opened.kind, FetchKind::Incremental);

@@ -11,6 +11,7 @@ mod leaders;
 mod queue;
 mod rejection;
 mod transactions;
+mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -126,6 +127,8 @@ struct ProduceContext<'a> {
     unverified: Vec<UnverifiedBatch>,
     queued: Vec<QueuedBatch>,
     record_errors_left: usize,
+    /// Set if the request waits for replication through the bucket.
+    window: Option<window::WindowSlot<'a>>,
     /// The connection must close, because it cannot tell whether a batch follows a rejected one.
     must_reconnect: AtomicBool,
 }
@@ -239,6 +242,7 @@ impl<'a> ProduceContext<'a> {
             unverified: Vec::new(),
             queued: Vec::new(),
             record_errors_left: RECORD_ERRORS_MAX,
+            window: None,
             must_reconnect: AtomicBool::new(false),
         }
     }
@@ -453,6 +457,10 @@ impl<'a> ProduceContext<'a> {
                 return Err(if is_early { rejection } else { rejection.with_log_start(log) });
             }
         };
+        if config.uses_bucket_transport && self.acks == RequiredAcks::All && self.window.is_none() {
+            let topic = &partition.topic_partition().topic;
+            self.window = Some(window::occupy(self.broker, self.context, topic, &batch));
+        }
         if let Some(copy) = copy {
             let at = partition.topic_partition();
             match self.validator.run_checks(at, &batch, &copy, &config, &mut turn) {

@@ -10,7 +10,9 @@ use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, value};
 use controller::config_rules::ConfigMap;
 use controller::features::tier::image::REMOTE_STORAGE_ENABLE;
-use controller::image::configs::{DELETION_PROTECTION, DELIVER_TO, READ_ONLY};
+use controller::image::configs::{
+    DELETION_PROTECTION, DELIVER_TO, READ_ONLY, REPLICATION_TRANSPORT,
+};
 use protocol_codec::ErrorCode;
 
 /// These configs delete records. They are always set on the topic, so that no default of this cluster applies.
@@ -160,6 +162,9 @@ fn skip_reason(name: &str, text: &str, broker: &BrokerConfig) -> Option<String> 
         None => "Barnabas has no such config",
         Some(_) if is_tiering(name) => {
             "each cluster has its own tiered storage; set it with the mirror's --set option"
+        }
+        Some(_) if name == REPLICATION_TRANSPORT => {
+            "each cluster has its own zones; set it with the mirror's --set option"
         }
         // The topic would reject all producers after its promotion.
         Some(_) if VALIDATION_KEYS.contains(&name) && broker.registry.listeners.is_empty() => {

@@ -53,6 +53,7 @@ impl JsonApi for TierApi<'_> {
         match request {
             TierRequest::Status => {
                 let mut status = status::describe(tier);
+                status.transport = node.transport.status();
                 if let (Some(cause), Some(reason)) =
                     (&mut status.suspended, caller.pending_restore())
                 {

@@ -11,6 +11,7 @@ use broker_config::describe::{Overrides, topic_subset};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
+use broker_replication::transport::ReplicationTransport;
 use broker_schedule::Scheduler;
 use broker_tier::Tier;
 use controller::BoxFuture;
@@ -29,6 +30,7 @@ type ShareChange = BoxFuture<Result<(), ErrorCode>>;
 /// The broker that runs a restore.
 pub struct Node<'a> {
     pub tier: &'a Arc<Tier>,
+    pub transport: &'a dyn ReplicationTransport,
     pub groups: &'a GroupCoordinator,
     pub scheduler: &'a Scheduler,
     pub features: Vec<Arc<dyn TopicBackup>>,

@@ -50,6 +50,7 @@ json_apis! { |broker|
 fn restore_node(broker: &Broker) -> Option<Node<'_>> {
     Some(Node {
         tier: broker.tier()?,
+        transport: broker.node().transport.as_deref()?,
         groups: broker.groups(),
         scheduler: broker.scheduler(),
         features: broker.topic_backups(),

@@ -9,6 +9,7 @@ use broker_component::{Component, TopicExtension};
 use broker_registry::validation::Validation;
 use broker_restore::{Backups, restore_schedules};
 use broker_schedule::{DelayedDelivery, ScheduleComponent, ScheduleExtension};
+use broker_transit::Transit;
 use controller::BoxFuture;
 
 use self::coordinators::Coordinators;
@@ -23,7 +24,11 @@ pub(super) fn topic_extensions(validation: &Validation) -> Vec<Box<dyn TopicExte
 }
 
 /// Creates the components in the order of their startup.
-pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn Component>> {
+pub(super) fn list(
+    broker: &Arc<Broker>,
+    validation: Validation,
+    transit: Option<Arc<Transit>>,
+) -> Vec<Arc<dyn Component>> {
     let node = broker.node();
     let replicas = broker.replicas();
     let mut list: Vec<Arc<dyn Component>> = vec![
@@ -46,6 +51,7 @@ pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn 
             gate: gate.clone(),
         }));
     }
+    list.extend(transit.map(|transit| transit as _));
     list.extend(broker.mirroring().components());
     list.push(broker.registry().clone());
     validation.attach(broker.registry());

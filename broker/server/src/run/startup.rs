@@ -269,6 +269,8 @@ pub(super) async fn start(
     if has_repaired_dirs || quorum.has_repaired_metadata {
         replicas.context().repairs.record(RepairKind::Metadata);
     }
+    let tier = tier::create(&*host, &config, &controller, &logs, clock)?;
+    let transit = tier.as_ref().map(broker_transit::Transit::new);
     let parts = BrokerParts {
         node_id,
         epoch: epoch.clone(),
@@ -277,7 +279,8 @@ pub(super) async fn start(
         clock,
         auto_topics: Arc::new(AutoTopicCreator::new(controller.clone(), config.clone())),
         producer_ids: ProducerIdManager::new(random_uuid().map_err(StartError::Random)?),
-        tier: tier::create(&*host, &config, &controller, &logs, clock)?,
+        transport: transit.clone().map(|transit| transit as _),
+        tier,
         config,
         controller,
         connectivity,
@@ -297,7 +300,7 @@ pub(super) async fn start(
     };
     let broker = Arc::new(Broker::new(parts, host.fs()));
     background::watch_certificates(&broker);
-    components.register(components::list(&broker, validation));
+    components.register(components::list(&broker, validation, transit));
     let gauges = BrokerGauges::new(&broker, &components, quorum.peers().as_deref());
     broker.metrics().register(Arc::new(gauges));
     let console_urls = http(broker.clone()).await?;

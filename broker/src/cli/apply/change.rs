@@ -44,6 +44,21 @@ pub(super) enum PasswordReason {
 }
 
 impl Change {
+    /// Returns the topic configs that this change sets.
+    pub(super) fn set_configs(&self) -> Vec<(String, String)> {
+        match self {
+            Self::CreateTopic(topic) => topic.configs.clone().into_iter().collect(),
+            Self::AlterConfigs { operations, .. } => operations
+                .iter()
+                .filter_map(|operation| match operation {
+                    AlterConfigOp::Set(key, value) => Some((key.clone(), value.clone())),
+                    AlterConfigOp::Unset(_) => None,
+                })
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Lets the cluster validate the change. Kafka's APIs for users and ACLs cannot do that.
     pub(super) async fn validate(&self, cluster: &Cluster) -> Result<(), ClusterError> {
         self.send(cluster, true).await

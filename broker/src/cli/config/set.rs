@@ -58,6 +58,7 @@ impl SetArgs {
                 self.warn_of_unknown_keys();
             }
             self.warn_of_unusable_dlq(&cluster).await;
+            config_risks::print_notices(&cluster, &self.set).await;
             if let ConfigTarget::Topic(topic) = &resource {
                 warn_of_unchecked(&cluster, topic, &self.set).await;
             }

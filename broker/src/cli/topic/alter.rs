@@ -85,6 +85,7 @@ impl AlterArgs {
                 }
             }
             self.warn_about_schedule_topics(&cluster).await;
+            config_risks::print_notices(&cluster, &self.set).await;
             warn_of_unchecked(&cluster, &self.topic, &self.set).await;
             if self.confirm.is_dry_run() {
                 print_dry_run();

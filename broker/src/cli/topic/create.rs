@@ -8,6 +8,7 @@ use protocol_codec::ErrorCode;
 
 use super::assignment::{ReplicaAssignment, parse_assignment};
 use super::counted;
+use crate::cli::config_risks;
 use crate::cli::failure::{Failure, collect_results};
 use crate::cli::schema::warn_of_unchecked;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable, parse_config};
@@ -61,6 +62,9 @@ impl CreateArgs {
                 created
                     .iter()
                     .for_each(|topic| print_done(&format!("Created topic {}.", topic.name)));
+            }
+            if !created.is_empty() {
+                config_risks::print_notices(&cluster, &self.set).await;
             }
             for topic in &created {
                 warn_of_unchecked(&cluster, &topic.name, &self.set).await;

@@ -23,6 +23,7 @@ mod registry;
 mod repairs;
 mod schedule;
 mod tier;
+mod transport;
 
 use std::time::Duration;
 

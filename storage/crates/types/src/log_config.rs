@@ -33,6 +33,8 @@ pub struct LogConfig {
     /// Whether writers must add no records. Transaction markers and copies of other logs are still appended.
     pub barnabas_read_only: bool,
     pub durability: Durability,
+    /// Whether `barnabas.replication.transport` is `bucket`. The engine does not use it.
+    pub uses_bucket_transport: bool,
     /// The log is fsynced after this many messages.
     pub flush_messages: i64,
     /// The log is fsynced when a message has been unflushed for this long.
@@ -161,6 +163,7 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             max_message_bytes: (1 << 20) + 12,
             barnabas_read_only: false,
+            uses_bucket_transport: false,
             durability: Durability::PowerLoss,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,

@@ -52,6 +52,11 @@ impl LeaderState {
         self.followers.iter().filter(|it| it.end != Some(end)).map(|it| it.id).collect()
     }
 
+    /// Returns whether a follower has not caught up since `since_ms`.
+    pub(crate) fn has_lagged_since(&self, broker_id: BrokerId, since_ms: i64) -> bool {
+        self.followers.iter().any(|it| it.id == broker_id && it.caught_up_ms < since_ms)
+    }
+
     /// Returns whether a broker is in the ISR according to the metadata.
     pub(crate) fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.isr.contains(&broker_id)

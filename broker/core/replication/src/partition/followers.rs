@@ -146,6 +146,15 @@ impl Partition {
         self.followers.lock().as_ref().map(|state| state.followers_not_at(end))
     }
 
+    /// Returns whether a follower of this leader has used up a sixth of `replica.lag.time.max.ms`.
+    pub fn is_falling_behind(&self, broker_id: BrokerId) -> bool {
+        let since_ms = self.shared.clock.monotonic_ms() - self.shared.lag_time_max_ms / 6;
+        self.followers
+            .lock()
+            .as_ref()
+            .is_some_and(|state| state.has_lagged_since(broker_id, since_ms))
+    }
+
     /// Returns whether a follower of this leader is in the ISR.
     pub fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.followers.lock().as_ref().is_some_and(|state| state.is_in_sync(broker_id))

@@ -17,6 +17,9 @@ use crate::replica_manager::ReplicaManager;
 /// How long to wait for followers to catch up. One that needs longer has probably stopped.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Records can queue behind an upload and a download, which each time out after a second.
+const BUCKET_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(2_500);
+
 /// Tracks whether leadership is being transferred, which happens once, at shutdown.
 #[derive(Debug, Default)]
 pub struct LeadershipTransfer {
@@ -31,6 +34,11 @@ pub struct ResignedPartitions {
 }
 
 impl LeadershipTransfer {
+    /// Returns whether the transfer has started or is complete.
+    pub fn has_started(&self) -> bool {
+        self.is_complete.get().is_some()
+    }
+
     /// Waits until the transfer is complete. Returns immediately if none has started.
     pub async fn wait_complete(&self) {
         if let Some(is_complete) = self.is_complete.get() {
@@ -62,9 +70,10 @@ impl ReplicaManager {
             partition.register(&waiter);
             partition.log().inspect(|log| log.resign());
         }
+        let uses_bucket = partitions.iter().any(|partition| partition.uses_bucket_transport());
+        let limit = if uses_bucket { BUCKET_CATCH_UP_TIMEOUT } else { CATCH_UP_TIMEOUT };
         let resigned = ResignedPartitions { partitions, waiter };
-        if timeout(CATCH_UP_TIMEOUT, resigned.wait_for_all(Partition::is_committed)).await.is_err()
-        {
+        if timeout(limit, resigned.wait_for_all(Partition::is_committed)).await.is_err() {
             tracing::warn!(
                 "Timed out waiting for in-sync replicas to catch up before controlled shutdown, so \
                  the newest acks=1 records may be lost"

@@ -13,7 +13,7 @@
 //!
 //! Replicas that are catching up use separate fetchers (lanes). Producers wait for the in-sync replicas, which must not
 //! be delayed by large catch-up responses. For the same reason, read-only partitions have their own lanes: their leader
-//! may be catching up with another cluster.
+//! may be catching up with another cluster. So do the topics that are replicated [through the bucket](crate::transport).
 //!
 //! A leader change only puts the partition into the inbox of the new leader's fetcher. The old fetcher drops it on its
 //! own, at the latest when the old leader rejects the fetch.
@@ -82,6 +82,10 @@ enum Lane {
     InSync(u64),
     /// In sync, but without producers.
     ReadOnly(u64),
+    /// In sync, with `barnabas.replication.transport=bucket`.
+    Bucket(u64),
+    /// Like `Bucket`, but without producers.
+    ReadOnlyBucket(u64),
     CatchUp(u64),
 }
 
@@ -191,6 +195,8 @@ impl ReplicaFetchers {
 
     fn source(&self, leader: BrokerId, partition: &Partition) -> FetcherId {
         let kind = match (partition.replication().is_in_sync_here, partition.is_read_only()) {
+            (true, false) if partition.uses_bucket_transport() => Lane::Bucket,
+            (true, true) if partition.uses_bucket_transport() => Lane::ReadOnlyBucket,
             (true, false) => Lane::InSync,
             (true, true) => Lane::ReadOnly,
             (false, _) => Lane::CatchUp,

@@ -41,7 +41,7 @@ pub(super) struct Turn<'a> {
 
 /// Counts a fetch until it ends or is cancelled.
 #[derive(Debug)]
-struct CountGuard<'a>(&'a FetchPipeline);
+pub(super) struct CountGuard<'a>(&'a FetchPipeline);
 
 impl FetchPipeline {
     /// Returns the pipeline of a connection, and creates it if necessary.
@@ -71,7 +71,12 @@ impl FetchPipeline {
     }
 }
 
-impl Turn<'_> {
+impl<'a> Turn<'a> {
+    /// Passes the turn on. The fetch still counts as a part of the pipeline, so that later ones can start.
+    pub(super) fn release(self) -> CountGuard<'a> {
+        self.count
+    }
+
     /// Returns the ID and the epoch that the session must have.
     pub(super) fn session(&self) -> (i32, i32) {
         let updates = self.count.0.updates.lock();

@@ -126,20 +126,29 @@ impl FetchParams<'_> {
     }
 }
 
-/// Reads the active partitions of the session. Also returns whether to respond now, because there are enough bytes, a
-/// size limit withholds records, or there is an error or update for the client.
+/// The reasons to respond after a read.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Readiness {
+    /// There is an error or an update for the client.
+    pub(super) has_update: bool,
+    /// A limit withholds further records.
+    pub(super) is_full: bool,
+    pub(super) has_min_bytes: bool,
+}
+
+/// Reads the active partitions of the session.
 pub(super) fn read_all(
     session: &FetchSession,
     params: &FetchParams<'_>,
     may_read: &MayRead<'_>,
-) -> (Vec<PartitionRead>, bool) {
+) -> (Vec<PartitionRead>, Readiness) {
     let mut reads = Vec::with_capacity(session.active_count());
     let mut remaining = params.max_bytes;
     let mut bytes = 0;
     let mut regions = 0;
     let mut held_bytes = 0;
     let mut is_downloading = false;
-    let mut enough = false;
+    let mut has_update = false;
     let mut is_full = false;
     let mut last_authorized = None;
     for entry in session.active() {
@@ -184,13 +193,15 @@ pub(super) fn read_all(
             || is_new_stream
             || read.preferred.is_some()
             || params.has_update_for_follower(entry.sent, &read);
-        enough |= read.error != ErrorCode::None || must_respond;
+        has_update |= read.error != ErrorCode::None || must_respond;
         reads.push(read);
     }
-    enough |= bytes > 0 && (is_full || bytes >= params.min_bytes) || regions >= params.max_regions;
+    let is_full = bytes > 0 && is_full || regions >= params.max_regions;
     // As in Kafka, `min_bytes` neither delays remote records nor ends the wait for them.
-    enough |= held_bytes > 0 || params.min_bytes == 0 && !is_downloading;
-    (reads, enough)
+    let has_min_bytes = bytes > 0 && bytes >= params.min_bytes
+        || held_bytes > 0
+        || params.min_bytes == 0 && !is_downloading;
+    (reads, Readiness { has_update, is_full, has_min_bytes })
 }
 
 /// Adds the tagged fields for a follower or a mirror.

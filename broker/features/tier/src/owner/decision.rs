@@ -73,6 +73,12 @@ pub(super) fn assess(
             unverified(format!("broker {claimant} is claiming the bucket"))
         }
         Some(_) => Decision::Claim(Some(own)),
+        None if image.has_bucket_transport() => rejected(format!(
+            "{url} lacks this cluster's marker {}, although topics are replicated through the bucket: set the \
+             same barnabas.tier.url on all brokers. To use a new or emptied bucket, set \
+             barnabas.replication.transport=direct on all topics until it is claimed",
+            marker_key(own)
+        )),
         // The URL has changed before any upload. The new generation invalidates the marker in the previous bucket.
         None => Decision::Claim(Some(BucketOwner { generation: own.generation + 1, ..own })),
     }

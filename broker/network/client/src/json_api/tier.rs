@@ -228,6 +228,31 @@ pub struct BrokerStatus {
     pub failed_reads: u64,
     /// It remains after the task has recovered.
     pub last_error: Option<LastError>,
+    pub transport: TransportStatus,
+}
+
+/// The problems of replication through the bucket on one broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransportStatus {
+    /// At most one for the uploads, and one for the downloads.
+    pub fallbacks: Vec<TransportFallback>,
+    pub limited_producers: Vec<LimitedProducer>,
+}
+
+/// Repeated failures of the store, during which records are replicated directly.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransportFallback {
+    /// The time from the first failure to the latest one.
+    pub seconds: u64,
+    /// The last error and its fix.
+    pub cause: String,
+}
+
+/// A producer with a backlog, whose requests in flight limit its throughput.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LimitedProducer {
+    pub client_id: String,
+    pub topic: String,
 }
 
 impl Usage {

@@ -2,7 +2,24 @@
 
 use broker_client::cluster::{Cluster, ClusterFuture};
 
+use controller::image::configs::REPLICATION_TRANSPORT;
+
 use super::{AlterConfigOp, ConfigTarget, alter, describe};
+
+/// The producer configs for topics that are replicated through the bucket. The benchmark `transit` measures them.
+pub const BUCKET_PRODUCER_CONFIGS: &str = "For Java, set batch.size=1048576, max.request.size=8388608, \
+     linger.ms=50 and buffer.memory=134217728. For librdkafka, set acks=all and linger.ms=50.";
+
+/// Returns what the owner of a topic must know if `key` and `value` send its replication through the bucket.
+pub fn transport_notice(key: &str, value: &str) -> Option<String> {
+    (key == REPLICATION_TRANSPORT && value.trim() == "bucket").then(|| {
+        format!(
+            "Replication through the bucket delays acks=all by about 400 ms. A Java producer with default configs \
+             then sends only 0.3 MB/s per partition, which is about a hundred times less. {BUCKET_PRODUCER_CONFIGS} \
+             With acks=1, any change of the leader can lose the last 400 ms of records."
+        )
+    })
+}
 
 /// Validates `changes` without applying them, and returns a warning for each one that can lose records.
 ///
@@ -47,6 +64,9 @@ pub fn unvalidated_warnings<'a>(
 /// Returns a warning if changing a topic or broker config from `old` to `new` can lose records. The values have no
 /// units. `None` stands for an inherited value that is unknown.
 pub fn warning(key: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
+    if key == REPLICATION_TRANSPORT {
+        return transport_notice(key, new.filter(|_| new != old)?);
+    }
     let has =
         |list: &str, word: &str| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(word));
     let adds =

@@ -22,6 +22,7 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
         return Ok(Report::default());
     }
     let mut report = Report::from(evaluate(&status));
+    report.findings.extend(super::transport::evaluate(&status.brokers));
     for id in &status.unreachable_brokers {
         report.skip(Check::Tier, format!("broker {id} did not report its status"));
     }

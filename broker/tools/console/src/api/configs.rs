@@ -9,7 +9,8 @@ use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, ConfigValueSour
 use broker_client::cluster::Cluster;
 use broker_config::table;
 use broker_config::table::Scope;
-use controller::image::configs::{DELETION_PROTECTION, DURABILITY};
+use controller::image::configs::{DELETION_PROTECTION, DURABILITY, REPLICATION_TRANSPORT};
+use controller::image::leader_racks::LEADER_RACKS;
 use serde::Serialize;
 
 use super::ApiError;
@@ -90,7 +91,12 @@ async fn describe(
 ) -> Result<Json<Vec<DocumentedConfig>>, ApiError> {
     let mut configs = configs::describe(cluster, &resource).await?;
     // Brokers omit these keys while they are unset, but users need their rows to set them.
-    for (name, default) in [(DELETION_PROTECTION, "false"), (DURABILITY, "power-loss")] {
+    for (name, default) in [
+        (DELETION_PROTECTION, "false"),
+        (DURABILITY, "power-loss"),
+        (LEADER_RACKS, ""),
+        (REPLICATION_TRANSPORT, "direct"),
+    ] {
         if scope == Scope::Topic
             && let Err(index) = configs.binary_search_by(|it| it.name.as_str().cmp(name))
         {

@@ -4,18 +4,24 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use broker_client::{Client, ClientConfig, ClientError, Security};
 use broker_config::BrokerConfig;
 use node_common::address::Address;
+use node_common::task::spawn;
 use protocol_codec::BrokerId;
+use protocol_codec::messages::Message;
 use protocol_codec::messages::fetch::{Request, Response};
+use protocol_codec::wire::Reader;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::fetch_session::next_epoch;
 use crate::node::NodeContext;
+use crate::transport::ReplicationTransport;
 
 /// The Fetch version used between brokers.
 const FETCH_VERSION: i16 = 17;
@@ -32,8 +38,10 @@ pub(super) struct LeaderConnection {
     in_flight: VecDeque<PendingFetch>,
 }
 
+type PendingResponse = Pin<Box<dyn Future<Output = Result<Response, FetchFailure>> + Send + Sync>>;
+
 struct PendingFetch {
-    response: Pin<Box<dyn Future<Output = Result<Response, ClientError>> + Send + Sync>>,
+    response: PendingResponse,
     /// The leader's broker epoch when the fetch was sent.
     broker_epoch: Option<i64>,
     check_at: Instant,
@@ -49,6 +57,8 @@ pub(super) enum FetchFailure {
     /// A new connection notices the end of the fault sooner than TCP's retransmissions do.
     #[error("the leader is unreachable")]
     LeaderUnreachable,
+    #[error("the response cannot be read from the bucket")]
+    Download,
 }
 
 impl LeaderConnection {
@@ -84,7 +94,13 @@ impl LeaderConnection {
         // A re-authentication delays all acknowledgements until the spare fetches have expired.
         let reauth_ms = self.client.time_to_reauth().as_micros().div_ceil(1_000);
         request.max_wait_ms = request.max_wait_ms.min(i32::try_from(reauth_ms).unwrap_or(i32::MAX));
-        let response = Box::pin(self.client.try_send(FETCH_VERSION, &request)?.response());
+        let sent = self.client.try_send(FETCH_VERSION, &request)?;
+        let mut response: PendingResponse = Box::pin(async { Ok(sent.response().await?) });
+        if let Some(transport) =
+            node.transport.as_ref().filter(|_| request.barnabas_accepts_pointer)
+        {
+            response = resolve_pointer(transport.clone(), response);
+        }
         let broker_epoch = self.broker_epoch(node);
         let check_at = Instant::now() + LEADER_CHECK_INTERVAL;
         self.in_flight.push_back(PendingFetch { response, broker_epoch, check_at });
@@ -125,12 +141,38 @@ impl LeaderConnection {
         let Some(oldest) = self.in_flight.front_mut() else { return Poll::Pending };
         let result = ready!(oldest.response.as_mut().poll(cx));
         self.in_flight.pop_front();
-        Poll::Ready(Ok(result?))
+        Poll::Ready(result)
     }
 
     fn broker_epoch(&self, node: &NodeContext) -> Option<i64> {
         node.image().brokers.get(self.leader).map(|broker| broker.epoch)
     }
+}
+
+/// Replaces a pointer with the response that it refers to. A task does that, so that the downloads of a connection overlap,
+/// and do not time out while the fetcher waits for its disk.
+fn resolve_pointer(
+    transport: Arc<dyn ReplicationTransport>,
+    response: PendingResponse,
+) -> PendingResponse {
+    let resolve = async move {
+        let response = response.await?;
+        if response.barnabas_pointer.is_empty() {
+            return Ok(response);
+        }
+        let bytes = transport.download(response.barnabas_pointer).await;
+        let mut reader = Reader::for_response(bytes.ok_or(FetchFailure::Download)?);
+        Response::decode(&mut reader, FETCH_VERSION).map_err(|_| FetchFailure::Download)
+    };
+    let (mut sender, receiver) = oneshot::channel();
+    spawn(async move {
+        let result = tokio::select! {
+            result = resolve => result,
+            () = sender.closed() => return,
+        };
+        drop(sender.send(result));
+    });
+    Box::pin(async { receiver.await.unwrap_or(Err(FetchFailure::Download)) })
 }
 
 impl fmt::Debug for PendingFetch {

@@ -80,7 +80,7 @@ impl ReplicaFetcher {
             bootstraps: HashMap::new(),
             start_reports: StartReports::default(),
             connection: None,
-            window: FetchWindow::new(matches!(source.lane, Lane::InSync(_))),
+            window: FetchWindow::new(matches!(source.lane, Lane::InSync(_) | Lane::Bucket(_))),
             stream_ids: StreamIds::default(),
             is_sessionless: false,
             failures: 0,
@@ -103,15 +103,21 @@ impl ReplicaFetcher {
                 self.inbox.arrived.notified().await;
                 continue;
             }
-            if let Err(error) = self.exchange().await {
-                let fetchers = self.replicas.fetchers();
-                let source = self.source;
-                tracing::debug!(leader = source.leader.0, %error, "Fetch failed");
-                fetchers.suspected_leaders().suspect(source.leader, &self.node.image());
-                // The leader may have lost the session, and may no longer lead these partitions.
-                self.followed.retain(|_, item| fetchers.source_of(&item.partition) == Some(source));
-                self.disconnect();
-                self.back_off().await;
+            match self.exchange().await {
+                Ok(()) => {}
+                // The leader is healthy, and sends the records itself on the next connection.
+                Err(FetchFailure::Download) => self.disconnect(),
+                Err(error) => {
+                    let fetchers = self.replicas.fetchers();
+                    let source = self.source;
+                    tracing::debug!(leader = source.leader.0, %error, "Fetch failed");
+                    fetchers.suspected_leaders().suspect(source.leader, &self.node.image());
+                    // The leader may have lost the session, and may no longer lead these partitions.
+                    self.followed
+                        .retain(|_, item| fetchers.source_of(&item.partition) == Some(source));
+                    self.disconnect();
+                    self.back_off().await;
+                }
             }
         }
     }
@@ -264,6 +270,11 @@ impl ReplicaFetcher {
         if !self.window.admit(has_changes, in_flight) {
             return None;
         }
+        if matches!(self.source.lane, Lane::Bucket(_) | Lane::ReadOnlyBucket(_)) {
+            let transport = self.node.transport.as_ref();
+            request.barnabas_transport = true;
+            request.barnabas_accepts_pointer = transport.is_some_and(|it| it.accepts_pointers());
+        }
         apply_fetch_limits(&mut request, &self.node.config().replication);
         if !is_established && !self.is_sessionless {
             // No change can be sent before the response has named the session.
@@ -408,8 +419,10 @@ fn apply_fetch_limits(request: &mut Request, config: &ReplicationConfig) {
     request.max_wait_ms = config.replica_fetch_wait_max_ms;
     request.min_bytes = config.replica_fetch_min_bytes;
     request.max_bytes = config.replica_fetch_response_max_bytes;
+    // A partition that reaches its limit waits for the acknowledgement, which takes long through the bucket.
+    let bucket_max_bytes = if request.barnabas_transport { request.max_bytes } else { 0 };
     for partition in request.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        partition.partition_max_bytes = config.replica_fetch_max_bytes;
+        partition.partition_max_bytes = config.replica_fetch_max_bytes.max(bucket_max_bytes);
     }
 }
 
