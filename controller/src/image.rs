@@ -16,6 +16,7 @@ pub mod client_quotas;
 pub mod configs;
 pub mod controllers;
 pub mod features;
+pub mod leader_racks;
 pub mod security;
 pub mod topics;
 pub mod voters;

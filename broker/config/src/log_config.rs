@@ -206,6 +206,7 @@ mod tests {
                 && !schedule::TOPIC_KEYS.contains(&key.name)
                 && !crate::registry::VALIDATION_KEYS.contains(&key.name)
                 && key.name != controller::image::configs::DELETION_PROTECTION
+                && key.name != controller::image::leader_racks::LEADER_RACKS
                 && !key.name.starts_with("errors.deadletterqueue.");
             if key.support != table::Support::Implemented || !is_log_key {
                 continue;

@@ -16,6 +16,7 @@ use crate::features::tier::image::{
 };
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
+use crate::image::leader_racks::{LEADER_RACKS, LeaderRacks};
 use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
 use crate::image::topics::PartitionRegistration;
@@ -254,7 +255,7 @@ fn adopt(
         let missing = partitions.len().saturating_sub(states.len());
         if let Some(first) = states.first().filter(|_| missing > 0) {
             let replicas = first.replicas.len().saturating_sub(first.removing_replicas.len());
-            states.extend(auto_assigned_partitions(image, missing, replicas, &mut random)?);
+            states.extend(auto_assigned_partitions(image, name, missing, replicas, &mut random)?);
         }
         for ((partition_id, new), mut registration) in (0..).zip(partitions).zip(states) {
             if registration.leader_epoch >= new.leader_epoch {
@@ -302,9 +303,15 @@ pub(super) fn create_topic(
         let message = format!("The replicas of topic {name} cannot be assigned: {reason}");
         ApiError::new(ErrorCode::InvalidReplicationFactor, message)
     };
-    let assignments =
-        placement::assign_replicas(&image.brokers, partitions.len(), *replication_factor, random)
-            .map_err(|error| unplaced(error.to_string()))?;
+    let racks = LeaderRacks::of_value(configs.get(LEADER_RACKS));
+    let assignments = placement::assign_replicas(
+        &image.brokers,
+        partitions.len(),
+        *replication_factor,
+        racks,
+        random,
+    )
+    .map_err(|error| unplaced(error.to_string()))?;
     let topic_id = *topic_id;
     out.push(MetadataRecord::Topic { name: name.clone(), topic_id });
     if let Some(state) = mirror {

@@ -155,6 +155,7 @@ impl Decide for AlterConfigs {
             out.clear();
         }
         elections::apply_min_isr_change(image, context, out);
+        elections::apply_leader_racks(image, context, out);
         results
     }
 }

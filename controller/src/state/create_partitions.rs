@@ -16,6 +16,7 @@ use super::{
 use crate::config_rules::{ConfigRules, TopicChange};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::leader_racks::LeaderRacks;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 
@@ -133,7 +134,7 @@ fn add_partitions(
             .zip(assignments)
             .map(|(id, brokers)| assigned_partition(image, id, brokers, Some(replicas)))
             .collect::<Result<Vec<_>, _>>()?,
-        None => auto_assigned_partitions(image, additional, replicas, random)?,
+        None => auto_assigned_partitions(image, &topic.name, additional, replicas, random)?,
     };
     for (partition_id, mut registration) in (topic.partition_count()..).zip(added) {
         registration.leader_epoch = image.tier.first_leader_epoch();
@@ -172,13 +173,15 @@ fn additional_partitions(request: &NewPartitions, topic: &TopicImage) -> Result<
 
 pub(crate) fn auto_assigned_partitions(
     image: &MetadataImage,
+    topic: &str,
     count: usize,
     replicas: usize,
     random: &mut SeededRandom,
 ) -> Result<Vec<PartitionRegistration>, ApiError> {
     let error = |message| ApiError::new(ErrorCode::InvalidReplicationFactor, message);
     let replication_factor = i16::try_from(replicas).unwrap_or(i16::MAX);
-    placement::assign_replicas(&image.brokers, count, replication_factor, random)
+    let racks = LeaderRacks::of_topic(&image.configs, topic);
+    placement::assign_replicas(&image.brokers, count, replication_factor, racks, random)
         .map_err(|reason| error(reason.to_string()))?
         .into_iter()
         .map(|brokers| {

@@ -18,6 +18,7 @@ use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
+use crate::image::leader_racks::{LEADER_RACKS, LeaderRacks};
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY};
 
@@ -178,7 +179,8 @@ fn create(
     let configs = checked_configs(image, topic, context)?;
     schedule::check_creation(image, topic)?;
     let partitions = if topic.assignments.is_empty() {
-        auto_assigned_partitions(image, request, topic, random)?
+        let racks = LeaderRacks::of_value(configs.get(LEADER_RACKS));
+        auto_assigned_partitions(image, request, topic, racks, random)?
     } else {
         assigned_partitions(image, topic)?
     };
@@ -273,6 +275,7 @@ fn auto_assigned_partitions(
     image: &MetadataImage,
     request: &CreateTopics,
     topic: &NewTopic,
+    racks: LeaderRacks<'_>,
     random: &mut SeededRandom,
 ) -> Result<Vec<PartitionRegistration>, ApiError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
@@ -304,8 +307,9 @@ fn auto_assigned_partitions(
         )
     };
     let count = usize::try_from(num_partitions).unwrap_or(0);
-    let assignments = placement::assign_replicas(&image.brokers, count, replication_factor, random)
-        .map_err(|error| unable(error.to_string()))?;
+    let assignments =
+        placement::assign_replicas(&image.brokers, count, replication_factor, racks, random)
+            .map_err(|error| unable(error.to_string()))?;
     assignments
         .into_iter()
         .map(|replicas| {

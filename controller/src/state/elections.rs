@@ -11,9 +11,10 @@ use super::{
     Decide, Decision, DecisionContext, Flags, internal_topics, leadership, unclean_recovery,
 };
 use crate::error::ApiError;
-use crate::image::MetadataImage;
+use crate::image::leader_racks::{LEADER_RACKS, LeaderRacks, spread_replicas};
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{PartitionRegistration, TopicImage};
+use crate::image::{MetadataImage, apply};
 
 /// The type of election in an ElectLeaders request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +144,41 @@ pub(crate) fn apply_min_isr_change(
                 None,
                 context,
             );
+            out.extend(change.map(MetadataRecord::PartitionChange));
+        }
+    }
+}
+
+/// Reorders the replicas of the topics whose `barnabas.leader.racks` are set in `out`, and elects the new first ones.
+pub(crate) fn apply_leader_racks(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) {
+    let changed = out.iter().filter_map(|record| match record {
+        MetadataRecord::Config { resource, name, value: Some(_) } if &**name == LEADER_RACKS => {
+            Some(resource.name.clone())
+        }
+        _ => None,
+    });
+    let changed: Vec<Arc<str>> = changed.collect();
+    if changed.is_empty() {
+        return;
+    }
+    let Ok(image) = &apply(image, image.last_applied, out) else { return };
+    for topic in changed.iter().filter_map(|name| image.topics.by_name(name)) {
+        let racks = LeaderRacks::of_topic(&image.configs, &topic.name);
+        let is_in_racks = |id| racks.has_broker(&image.brokers, id);
+        let config = context.rules.election(&image.configs, &topic.name);
+        for (index, (partition_id, partition)) in topic.numbered_partitions().enumerate() {
+            if partition.is_reassigning() || !partition.replicas.iter().any(|id| is_in_racks(*id)) {
+                continue;
+            }
+            let may_lead = |id| leadership::may_lead(image, partition, id, None);
+            let mut update = PartitionUpdate::new(partition, config, &may_lead);
+            update.election = ElectionPolicy::Preferred;
+            spread_replicas(&mut update.replicas, index, &is_in_racks);
+            let change = update.build(topic.id, partition_id).ok().flatten();
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }

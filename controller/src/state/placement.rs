@@ -12,6 +12,7 @@ use protocol_codec::BrokerId;
 
 use super::random::SeededRandom;
 use crate::image::brokers::BrokersImage;
+use crate::image::leader_racks::{LeaderRacks, spread_replicas};
 
 /// The reason that replicas cannot be assigned. The messages are Kafka's, except that Kafka has no drains.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,6 +38,7 @@ pub(crate) fn assign_replicas(
     brokers: &BrokersImage,
     partitions: usize,
     replication_factor: i16,
+    leader_racks: LeaderRacks<'_>,
     random: &mut SeededRandom,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let replicas = usize::try_from(replication_factor)
@@ -56,7 +58,35 @@ pub(crate) fn assign_replicas(
             Some(_) | None => PlacementError::TooFewBrokers { replication_factor, brokers: usable },
         });
     }
-    Ok((0..partitions).map(|_| racks.next_assignment(replicas, random)).collect())
+    let mut assignments: Vec<_> =
+        (0..partitions).map(|_| racks.next_assignment(replicas, random)).collect();
+    if !leader_racks.is_empty() {
+        prefer_racks(brokers, leader_racks, &mut assignments, random);
+    }
+    Ok(assignments)
+}
+
+/// Gives each partition a first replica in `racks`, unless no broker there can take one.
+fn prefer_racks(
+    brokers: &BrokersImage,
+    racks: LeaderRacks<'_>,
+    assignments: &mut [Vec<BrokerId>],
+    random: &mut SeededRandom,
+) {
+    let is_in_racks = |id| racks.has_broker(brokers, id);
+    let mut candidates: Vec<BrokerId> = brokers.iter().map(|broker| broker.id).collect();
+    candidates
+        .retain(|id| is_in_racks(*id) && brokers.is_active(*id) && brokers.accepts_replicas(*id));
+    random.shuffle(&mut candidates);
+    let mut candidates = candidates.into_iter().cycle();
+    for (partition, replicas) in assignments.iter_mut().enumerate() {
+        if !replicas.iter().any(|id| is_in_racks(*id))
+            && let Some((first, candidate)) = replicas.first_mut().zip(candidates.next())
+        {
+            *first = candidate;
+        }
+        spread_replicas(replicas, partition, &is_in_racks);
+    }
 }
 
 /// A list of brokers that are returned in turn, from an offset that advances with each epoch.

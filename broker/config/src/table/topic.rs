@@ -32,6 +32,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The guarantee of an acks=all response. kafka: the records are in the page cache of all in-sync \
          replicas. power-loss: a single in-sync replica also fsyncs them, so they survive a power failure of \
          any one machine. fsync: every in-sync replica fsyncs them, so they survive that of all machines."),
+    list("barnabas.leader.racks").default("").implemented(
+        "The racks of the topic's preferred leaders, so that producers there cause no traffic between zones. Any \
+         in-sync replica may still lead after a failure. An empty list allows all racks."),
     boolean("barnabas.read.only").default("false").relieves_disks().implemented(
         "Whether the topic rejects all producers, even super users. They get the retriable NOT_ENOUGH_REPLICAS, \
          or POLICY_VIOLATION in a transaction. Open transactions can still be committed or aborted."),

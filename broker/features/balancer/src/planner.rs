@@ -2,7 +2,7 @@
 //!
 //! A plan starts from the placement that the queued moves will produce, so planning twice adds nothing. Every step puts
 //! at most one replica of a partition on each broker, keeps the partition's rack diversity unless the caller allows
-//! otherwise, and respects the disk limit of the destination.
+//! otherwise, and respects the disk limit of the destination. It prefers leaders in the topic's `barnabas.leader.racks`.
 
 mod disks;
 mod healing;
@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use broker_client::json_api::balancer::Blocked;
 use controller::features::balancer::image::{DrainOptions, MoveReason};
+use controller::image::leader_racks::order_replicas;
 
 pub(crate) use self::disks::Disks;
 use self::level::{Load, Role};
@@ -179,6 +180,7 @@ impl<'a> Planner<'a> {
                 Err(blocked) => return Err(blocked),
             }
         }
+        self.order(index, &mut replicas);
         let keeps_racks = model.rack_count(&replicas) >= racks.min(replicas.len());
         keeps_racks.then_some(replicas).ok_or(Blocked::NoEligibleRack)
     }
@@ -193,6 +195,7 @@ impl<'a> Planner<'a> {
                 let is_offline = self.model.brokers[slot].presence != Presence::Online;
                 (
                     is_offline,
+                    !self.adds_leader_rack(index, &others, slot),
                     !self.model.adds_rack(&others, slot),
                     *at > 0,
                     self.replicas.of(topic, slot),
@@ -231,7 +234,8 @@ impl<'a> Planner<'a> {
                 lacks_rack = true;
                 continue;
             }
-            let rank = (Reverse(adds_rack), self.replicas.of(topic, slot), slot);
+            let gain = (adds_rack, self.adds_leader_rack(index, others, slot));
+            let rank = (Reverse(gain), self.replicas.of(topic, slot), slot);
             if best.is_none_or(|best| rank < best) {
                 match self.check_receiver(index, slot, limit) {
                     Ok(()) => best = Some(rank),
@@ -243,6 +247,34 @@ impl<'a> Planner<'a> {
             blocked = Blocked::NoEligibleRack;
         }
         best.map(|(_, _, slot)| slot).ok_or(blocked)
+    }
+
+    /// Returns whether `slot` is in the partition's leader racks, and none of `others` is.
+    fn adds_leader_rack(&self, index: usize, others: &[Slot], slot: Slot) -> bool {
+        let is_in_racks = |slot: &Slot| self.model.is_leader_rack(index, *slot);
+        is_in_racks(&slot) && !others.iter().any(is_in_racks)
+    }
+
+    /// Moves the replicas in the partition's leader racks to the front.
+    fn order(&self, index: usize, replicas: &mut Replicas) {
+        order_replicas(replicas, index, &|slot| self.model.is_leader_rack(index, slot));
+    }
+
+    /// Gives the partition a first replica in its leader racks, where possible.
+    fn repair_leader_rack(&mut self, index: usize, limit: u8, reason: MoveReason) {
+        let mut replicas = self.placement[index].clone();
+        if self.model.topics[self.model.partitions[index].topic].leader_racks.is_empty() {
+            return;
+        }
+        if let Some((last, others)) = replicas.split_last_mut()
+            && !self.model.is_leader_rack(index, *last)
+            && let Ok(to) = self.choose(index, others, false, limit)
+            && self.adds_leader_rack(index, others, to)
+        {
+            *last = to;
+        }
+        self.order(index, &mut replicas);
+        self.apply(index, reason, Ok(replicas));
     }
 
     /// Checks that a broker already has the partition, or can receive it within `limit` percent of a disk.
@@ -273,6 +305,7 @@ impl<'a> Planner<'a> {
                     self.replace(index, from, to, reason);
                 }
             }
+            self.repair_leader_rack(index, limit, reason);
         }
     }
 
@@ -300,7 +333,8 @@ impl<'a> Planner<'a> {
             slot if slot == to => from,
             slot => slot,
         };
-        let replicas = self.placement[index].iter().map(swap).collect();
+        let mut replicas = self.placement[index].iter().map(swap).collect();
+        self.order(index, &mut replicas);
         self.apply(index, reason, Ok(replicas));
     }
 

@@ -13,6 +13,7 @@ use controller::features::tier::image::REMOTE_STORAGE_ENABLE;
 use controller::image::configs::{
     DELETION_PROTECTION, DELIVER_TO, READ_ONLY, REPLICATION_TRANSPORT,
 };
+use controller::image::leader_racks::LEADER_RACKS;
 use protocol_codec::ErrorCode;
 
 /// These configs delete records. They are always set on the topic, so that no default of this cluster applies.
@@ -163,7 +164,7 @@ fn skip_reason(name: &str, text: &str, broker: &BrokerConfig) -> Option<String> 
         Some(_) if is_tiering(name) => {
             "each cluster has its own tiered storage; set it with the mirror's --set option"
         }
-        Some(_) if name == REPLICATION_TRANSPORT => {
+        Some(_) if [LEADER_RACKS, REPLICATION_TRANSPORT].contains(&name) => {
             "each cluster has its own zones; set it with the mirror's --set option"
         }
         // The topic would reject all producers after its promotion.

@@ -78,6 +78,7 @@ pub async fn run(cluster: &Cluster, timeout: Duration) -> Report {
 pub fn evaluate(view: &ClusterView) -> Report {
     let mut findings = partitions::evaluate(view);
     findings.extend(leadership::evaluate(view));
+    findings.extend(leadership::evaluate_racks(view));
     findings.extend(clocks::evaluate(view.ahead_ms));
     findings.into()
 }

@@ -49,6 +49,8 @@ pub struct PartitionView {
     pub adding: Vec<i32>,
     pub isr: Vec<i32>,
     pub min_insync_replicas: usize,
+    /// The topic's `barnabas.leader.racks`, which is usually empty.
+    pub leader_racks: StrBytes,
     /// The lag in records of each out-of-sync replica whose broker responded.
     pub behind: BTreeMap<i32, i64>,
 }

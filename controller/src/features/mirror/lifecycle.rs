@@ -195,6 +195,7 @@ impl ChangeDecision<'_> {
         let replicas = first.replicas.len().saturating_sub(first.removing_replicas.len());
         let added = create_partitions::auto_assigned_partitions(
             self.image,
+            &topic.name,
             epochs.len(),
             replicas,
             self.random,

@@ -35,7 +35,7 @@ proptest! {
         brokers in brokers(), partitions in 1..30_usize, factor in 1..6_i16, seed in any::<u128>()
     ) {
         let mut random = SeededRandom::new(seed);
-        let assignments = assign_replicas(&image(&brokers), partitions, factor, &mut random);
+        let assignments = assign_replicas(&image(&brokers), partitions, factor, LeaderRacks::default(), &mut random);
         let unfenced: BTreeSet<BrokerId> =
             brokers.iter().filter(|(_, (_, fenced))| !fenced).map(|(id, _)| *id).collect();
         let factor = usize::try_from(factor).unwrap();
@@ -62,7 +62,7 @@ proptest! {
         let brokers = (0..count).map(|id| (BrokerId(id), (None, false))).collect();
         let partitions = rounds * usize::try_from(count).unwrap();
         let assignments =
-            assign_replicas(&image(&brokers), partitions, 1, &mut SeededRandom::new(seed)).unwrap();
+            assign_replicas(&image(&brokers), partitions, 1, LeaderRacks::default(), &mut SeededRandom::new(seed)).unwrap();
         for id in 0..count {
             let led = assignments.iter().filter(|replicas| replicas[0] == BrokerId(id)).count();
             prop_assert_eq!(led, rounds);

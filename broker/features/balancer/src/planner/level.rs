@@ -179,6 +179,9 @@ impl Planner<'_> {
         if self.count(pool.role, topic, from).0 <= self.count(pool.role, topic, to).0 {
             return false;
         }
+        if self.model.is_leader_rack(index, from) && !self.model.is_leader_rack(index, to) {
+            return false;
+        }
         let (Role::Replica { limit } | Role::Fill { limit }) = pool.role else {
             return replicas.first() == Some(&from) && replicas.contains(&to);
         };

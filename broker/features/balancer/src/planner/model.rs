@@ -7,6 +7,7 @@ use broker_client::json_api::balancer::Blocked;
 use broker_config::BalancerConfig;
 use controller::MetadataImage;
 use controller::features::balancer::image::{DrainOptions, PartitionId, QueuedMove};
+use controller::image::leader_racks::LeaderRacks;
 use controller::image::topics::{PartitionRegistration, TopicImage};
 use protocol_codec::{BrokerId, Uuid};
 use smallvec::SmallVec;
@@ -49,6 +50,7 @@ pub(crate) struct Topic<'a> {
     pub image: &'a TopicImage,
     pub is_manual: bool,
     pub is_excluded: bool,
+    pub leader_racks: LeaderRacks<'a>,
 }
 
 #[derive(Debug)]
@@ -160,7 +162,8 @@ impl<'a> Model<'a> {
             ranges: HashMap::with_capacity(image.topics.len()),
         };
         for topic in image.topics.iter() {
-            model.add_topic(topic, image.balancer.manual_topics.contains_key(&topic.id));
+            let is_manual = image.balancer.manual_topics.contains_key(&topic.id);
+            model.add_topic(topic, is_manual, LeaderRacks::of_topic(&image.configs, &topic.name));
         }
         for (id, queued) in &image.balancer.moves {
             if let Some(index) = model.find(*id) {
@@ -172,7 +175,7 @@ impl<'a> Model<'a> {
         model
     }
 
-    fn add_topic(&mut self, image: &'a TopicImage, is_manual: bool) {
+    fn add_topic(&mut self, image: &'a TopicImage, is_manual: bool, leader_racks: LeaderRacks<'a>) {
         let start = self.partitions.len();
         let topic = self.topics.len();
         self.partitions.extend(image.numbered_partitions().map(|(index, state)| Partition {
@@ -188,6 +191,7 @@ impl<'a> Model<'a> {
             image,
             is_manual,
             is_excluded: self.config.is_excluded(&image.name),
+            leader_racks,
         });
     }
 
@@ -268,6 +272,11 @@ impl<'a> Model<'a> {
                 && replicas.iter().all(|other| *other == from || self.racks[*other] != rack)
         };
         adds_rack(to) || !adds_rack(from)
+    }
+
+    /// Returns whether the broker is in the `barnabas.leader.racks` of the partition at `index`.
+    pub(crate) fn is_leader_rack(&self, index: usize, slot: Slot) -> bool {
+        self.topics[self.partitions[index].topic].leader_racks.contains(self.brokers[slot].rack)
     }
 
     /// Counts the racks of these brokers. Brokers without a rack do not count.

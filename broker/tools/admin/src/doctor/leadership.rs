@@ -1,10 +1,13 @@
 //! Checks that no broker leads far more partitions than the others, because a leader serves all producers and most
-//! consumers of its partition.
+//! consumers of its partition. It also checks that topics have their leaders in their `barnabas.leader.racks`.
 
 use std::collections::BTreeMap;
 
+use controller::image::leader_racks::LeaderRacks;
+use node_common::shell;
+
 use super::finding::{Check, Finding};
-use crate::status::ClusterView;
+use crate::status::{ClusterView, PartitionView};
 
 /// The busiest broker may lead this percentage of the average.
 const PERCENT_OF_AVERAGE_MAX: usize = 120;
@@ -13,9 +16,11 @@ const PERCENT_OF_AVERAGE_MAX: usize = 120;
 const DIFFERENCE_MIN: usize = 3;
 
 /// Compares the brokers that have replicas, so a drained broker does not count. Internal topics are ignored,
-/// because their many idle partitions would hide the skew.
+/// because their many idle partitions would hide the skew, and so are topics with leader racks, whose skew is intended.
 pub(super) fn evaluate(view: &ClusterView) -> Option<Finding> {
-    let partitions = || view.partitions.iter().filter(|entry| !entry.is_internal);
+    let partitions = || {
+        view.partitions.iter().filter(|entry| !entry.is_internal && entry.leader_racks.is_empty())
+    };
     // The skew of an outage is expected, and no election can correct it.
     if partitions().any(|entry| entry.leader.is_none() || entry.is_under_replicated()) {
         return None;
@@ -46,10 +51,52 @@ pub(super) fn evaluate(view: &ClusterView) -> Option<Finding> {
     Some(Finding::advice(Check::Partitions, message))
 }
 
+/// Returns a finding for each topic with a healthy partition whose leader is outside its racks.
+pub(super) fn evaluate_racks(view: &ClusterView) -> Vec<Finding> {
+    let pinned = view
+        .partitions
+        .iter()
+        .filter(|it| !it.leader_racks.is_empty() && !it.is_under_replicated());
+    let mut findings = BTreeMap::new();
+    for partition in pinned {
+        if let Some(fix) = rack_fix(view, partition) {
+            let message = format!(
+                "the leader of {} is outside its barnabas.leader.racks={}, so its producers cross zones; {fix}",
+                partition.name(),
+                partition.leader_racks
+            );
+            findings
+                .entry(&partition.topic)
+                .or_insert_with(|| Finding::advice(Check::Partitions, message));
+        }
+    }
+    findings.into_values().collect()
+}
+
+fn rack_fix(view: &ClusterView, partition: &PartitionView) -> Option<String> {
+    let racks = LeaderRacks(&partition.leader_racks);
+    let is_in_racks =
+        |id: &i32| view.broker(*id).is_some_and(|it| racks.contains(it.rack.as_deref()));
+    let topic = shell::quote(&partition.topic);
+    if is_in_racks(&partition.leader?) {
+        None
+    } else if !view.brokers.iter().any(|broker| is_in_racks(&broker.id)) {
+        Some(
+            "no broker has such a rack, so compare the config with barnabas cluster status"
+                .to_owned(),
+        )
+    } else if partition.replicas.first().is_some_and(is_in_racks) {
+        Some(format!("run barnabas cluster elect {topic}"))
+    } else {
+        Some(format!(
+            "run barnabas cluster reassign {topic} --brokers all --wait, and then barnabas cluster elect {topic}"
+        ))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::PartitionView;
 
     /// Evaluates a cluster in which brokers 1 to 3 lead these numbers of partitions, and broker 1 is always preferred.
     fn message(counts: [usize; 3], isr: &[i32]) -> String {

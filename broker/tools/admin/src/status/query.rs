@@ -7,17 +7,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
+use broker_client::configs::{self, ConfigTarget};
 use broker_client::list_offsets::Isolation;
+use controller::image::leader_racks::LEADER_RACKS;
 use node_common::address::Address;
 use node_common::clock::Clock;
 use node_common::sort::{CollectBTree as _, OrderBy as _};
-use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::{describe_cluster, list_offsets};
+use protocol_codec::{StrBytes, TopicPartition};
 
 use super::{BrokerView, ClusterView, PartitionView};
-use crate::{brokers, configs, placement, quorum};
+use crate::{brokers, placement, quorum};
 
 /// The timeout for fetching log end offsets from one broker.
 const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,12 +67,16 @@ async fn partitions(cluster: &Cluster) -> Result<Vec<PartitionView>, ClusterErro
     // User topics come first because the output truncates long lists.
     topics.order_by_key(|topic| topic.is_internal);
     let names = Vec::from_iter(topics.iter().filter_map(|topic| topic.name.as_deref()));
-    let min_isr = configs::describe_for_topics(cluster, &names, "min.insync.replicas").await?;
-    let min_isr = |topic: &str| min_isr.get(topic)?.value.as_deref()?.parse().ok();
+    let keys = ["min.insync.replicas", LEADER_RACKS];
+    let attempt = || configs::describe(cluster, ConfigTarget::Topic, &names, Some(&keys));
+    let described = cluster.retry(attempt).await?;
+    let value = |topic: &str, key| configs::value(described.get(topic)?.as_ref().ok()?, key);
     let reassignments = placement::list_reassignments(cluster).await?;
     let mut partitions = Vec::new();
     for topic in topics {
         let Some(name) = topic.name else { continue };
+        let min_insync_replicas = value(&name, keys[0]).and_then(|it| it.parse().ok()).unwrap_or(1);
+        let leader_racks = StrBytes::from(value(&name, LEADER_RACKS).unwrap_or_default());
         for entry in topic.partitions {
             let reassignment =
                 reassignments.get(&TopicPartition::new(&*name, entry.partition_index));
@@ -86,7 +92,8 @@ async fn partitions(cluster: &Cluster) -> Result<Vec<PartitionView>, ClusterErro
                 replicas,
                 adding,
                 isr: entry.isr_nodes,
-                min_insync_replicas: min_isr(&name).unwrap_or(1),
+                min_insync_replicas,
+                leader_racks: leader_racks.clone(),
                 behind: BTreeMap::new(),
             });
         }
