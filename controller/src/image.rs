@@ -194,6 +194,9 @@ impl MetadataImage {
             if self.brokers.is_cordoned(broker.id) {
                 write(MetadataRecord::CordonBroker { broker_id: broker.id, is_cordoned: true });
             }
+            if self.brokers.is_in_maintenance(broker.id) {
+                write(MetadataRecord::BrokerMaintenance { broker_id: broker.id, is_enabled: true });
+            }
         }
         for topic_id in self.topics.deleted_ids() {
             write(MetadataRecord::DeletedTopic { topic_id });
@@ -262,6 +265,9 @@ impl MetadataImage {
             MetadataRecord::BrokerRegistrationChange(change) => self.brokers.change(change)?,
             MetadataRecord::CordonBroker { broker_id, is_cordoned } => {
                 self.brokers.set_cordoned(*broker_id, *is_cordoned);
+            }
+            MetadataRecord::BrokerMaintenance { broker_id, is_enabled } => {
+                self.brokers.set_maintenance(*broker_id, *is_enabled);
             }
             MetadataRecord::Topic { name, topic_id } => self.topics.add_topic(name, *topic_id)?,
             MetadataRecord::RemoveTopic { topic_id } => {

@@ -8,6 +8,7 @@ mod drain;
 mod elect;
 mod json;
 mod log_dirs;
+mod maintenance;
 pub(super) mod moves;
 mod offline;
 mod plan;
@@ -33,6 +34,7 @@ use self::balance::BalanceArgs;
 use self::drain::DrainArgs;
 use self::elect::ElectArgs;
 use self::log_dirs::LogDirsCommand;
+use self::maintenance::MaintenanceArgs;
 use self::quorum::QuorumArgs;
 use self::reassign::ReassignArgs;
 use self::scrub::ScrubArgs;
@@ -73,6 +75,13 @@ pub(super) enum ClusterCommand {
         after_help = "Example:\n  barnabas cluster drain 3\n  barnabas cluster drain 3 --cancel"
     )]
     Drain(DrainArgs),
+    /// Move all leaderships off a running broker and keep them off, without moving data.
+    ///
+    /// The broker stays in the ISR, and keeps this mode across restarts. It leads a partition only while no other replica can.
+    #[command(
+        after_help = "Example:\n  barnabas cluster maintenance 3\n  barnabas cluster maintenance 3 --end"
+    )]
+    Maintenance(MaintenanceArgs),
     /// Show the running and queued reassignments with their reasons, or pause and resume the balancer.
     #[command(
         after_help = "Example:\n  barnabas cluster balance --watch\n  barnabas cluster balance pause"
@@ -156,6 +165,7 @@ impl ClusterCommand {
             Self::Reassign(args) => failure::exit(args.run()),
             Self::Balance(args) => failure::exit(args.run()),
             Self::Drain(args) => failure::exit(args.run()),
+            Self::Maintenance(args) => failure::exit(args.run()),
             Self::AddController(args) => failure::exit(args.add()),
             Self::RemoveController(args) => failure::exit(args.remove()),
             Self::LogDirs(command) => failure::exit(command.run()),

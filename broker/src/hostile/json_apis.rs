@@ -25,6 +25,7 @@ const SEEDS: [&[&str]; 6] = [
         r#"{"cancel_drain":{"broker":1}}"#,
         r#"{"cancel":{"partitions":[{"topic":"t","partition":0}]}}"#,
         r#"{"set_paused":false}"#,
+        r#"{"set_maintenance":{"broker":1,"is_enabled":false}}"#,
     ],
     &[
         r#"{"broker_id":1,"proof":"AAAAAAAAAAAAAAAAAAAAAQ","action":"confirm"}"#,

@@ -19,7 +19,7 @@ use crate::image::record::MetadataRecord;
 use crate::state::brokers::RegisterBroker;
 use crate::state::create_partitions::CreatePartitions;
 use crate::state::create_topics::CreateTopics;
-use crate::state::elections::PartitionRef;
+use crate::state::elections::{PartitionRef, set_maintenance};
 use crate::state::reassignments::AlterPartitionReassignments;
 use crate::state::{Decide, Decided, Decision, DecisionContext, Feature, Flags, reassignments};
 
@@ -35,6 +35,8 @@ pub enum BalancerChange {
     Pause(bool),
     /// Sets whether an operator chose the replicas of a topic. An unknown topic is ignored.
     SetManual { topic_id: Uuid, is_manual: bool },
+    /// Starts or ends the maintenance mode of a broker. It must be the only change of its command.
+    Maintenance { broker_id: BrokerId, is_enabled: bool },
     /// Changes the move of one partition.
     Move(PartitionId, MoveChange),
 }
@@ -85,6 +87,9 @@ impl Decide for Balance {
                         && image.topics.by_id(&topic_id).is_some();
                     let manual = is_manual.then(ManualTopic::default);
                     Ok(is_change.then_some(BalancerRecord::ManualTopic { topic_id, manual }))
+                }
+                BalancerChange::Maintenance { broker_id, is_enabled } => {
+                    set_maintenance(image, broker_id, is_enabled, context, out).map(|()| None)
                 }
                 BalancerChange::Move(partition, ref change) => {
                     change_move(image, partition, change, context, out)

@@ -17,6 +17,8 @@ pub struct BrokersImage {
     by_id: OrdMap<BrokerId, Arc<BrokerRegistration>>,
     /// See [`BrokersImage::is_cordoned`].
     cordoned: OrdSet<BrokerId>,
+    /// See [`BrokersImage::is_in_maintenance`].
+    maintenance: OrdSet<BrokerId>,
     pub(super) marks: BrokerMarks,
 }
 
@@ -134,6 +136,12 @@ impl BrokersImage {
         self.cordoned.contains(&broker_id)
     }
 
+    /// Returns whether an operator has put the broker into maintenance mode. It then leads only the partitions that no
+    /// other replica can lead. The mode outlasts a restart.
+    pub fn is_in_maintenance(&self, broker_id: BrokerId) -> bool {
+        self.maintenance.contains(&broker_id)
+    }
+
     /// Returns whether automatic placement may assign new replicas to the broker.
     pub fn accepts_replicas(&self, broker_id: BrokerId) -> bool {
         !self.is_cordoned(broker_id) && self.drain(broker_id).is_none()
@@ -180,6 +188,7 @@ impl BrokersImage {
         self.by_id.remove(&broker_id);
         self.marks.remove(&broker_id);
         self.cordoned.remove(&broker_id);
+        self.maintenance.remove(&broker_id);
         Ok(())
     }
 
@@ -189,6 +198,15 @@ impl BrokersImage {
             self.cordoned.insert(broker_id);
         } else {
             self.cordoned.remove(&broker_id);
+        }
+    }
+
+    /// Ignores a broker that is not registered, like [`BrokersImage::set_cordoned`].
+    pub(super) fn set_maintenance(&mut self, broker_id: BrokerId, is_enabled: bool) {
+        if is_enabled && self.by_id.contains_key(&broker_id) {
+            self.maintenance.insert(broker_id);
+        } else {
+            self.maintenance.remove(&broker_id);
         }
     }
 

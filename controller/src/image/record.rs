@@ -48,6 +48,8 @@ pub enum MetadataRecord {
     BrokerRegistrationChange(BrokerRegistrationChange),
     /// Records whether all log directories of a broker are cordoned (KIP-1066).
     CordonBroker { broker_id: BrokerId, is_cordoned: bool },
+    /// Starts or ends the maintenance mode of a broker.
+    BrokerMaintenance { broker_id: BrokerId, is_enabled: bool },
     /// Creates a topic. Its partitions follow in the same entry.
     Topic { name: Arc<str>, topic_id: Uuid },
     /// Removes a topic with its partitions and configs.

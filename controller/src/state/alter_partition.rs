@@ -123,7 +123,7 @@ fn alter(
     eligible?;
 
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
-    let mut update = PartitionUpdate::new(partition, config, &may_lead);
+    let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
     update.isr = change.isr.iter().map(|replica| replica.broker_id).collect();
     update.leader_recovery_state = LEADER_RECOVERED;
     update.flushed = change.flushed;

@@ -359,7 +359,7 @@ impl Decide for AssignReplicasToDirs {
                 let is_online = |id| !is_offline || id != broker_id;
                 let may_lead = |id| is_online(id) && leadership::may_lead(image, &moved, id, None);
                 let config = context.rules.election(&image.configs, &topic.name);
-                let mut update = PartitionUpdate::new(&moved, config, &may_lead);
+                let mut update = PartitionUpdate::new(&moved, config, &image.brokers, &may_lead);
                 update.isr.retain(|id| is_online(*id));
                 let Ok(change) = update.build(*topic_id, *partition_id) else { continue };
                 change.unwrap_or_default()

@@ -56,7 +56,7 @@ impl Decide for BypassLinks {
             }
             let may_lead = |id| !leaves(id) && leadership::may_lead(image, partition, id, None);
             let config = context.rules.election(&image.configs, &topic.name);
-            let mut update = PartitionUpdate::new(partition, config, &may_lead);
+            let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
             update.isr.retain(|id| !leaves(*id));
             let Ok(change) = update.build(topic.id, partition_id) else { continue };
             out.extend(change.map(MetadataRecord::PartitionChange));

@@ -428,7 +428,8 @@ pub(super) fn check_uncordoned(
     }
 }
 
-/// Creates a partition with the active replicas as its ISR and the first of them as its leader. Returns `None` if no
+/// Creates a partition with the active replicas as its ISR and the first of them as its leader, unless it is in
+/// maintenance mode. Returns `None` if no
 /// replica is active.
 pub(crate) fn new_partition(
     image: &MetadataImage,
@@ -436,8 +437,9 @@ pub(crate) fn new_partition(
 ) -> Option<PartitionRegistration> {
     let isr: Vec<BrokerId> =
         replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
+    let leader = isr.iter().find(|id| !image.brokers.is_in_maintenance(**id)).or(isr.first());
     Some(PartitionRegistration {
-        leader: Some(*isr.first()?),
+        leader: Some(*leader?),
         directories: replicas.iter().map(|id| default_dir(image, *id)).collect(),
         replicas,
         isr,

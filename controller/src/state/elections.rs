@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 use super::partition_update::{ElectionPolicy, PartitionUpdate, RecoveredLeader};
@@ -102,6 +102,7 @@ impl Decide for MaintainPartitions {
         for (topic, partition_id, partition) in leadership::partitions(image) {
             let is_healthy = partition.leader.is_some_and(|id| image.brokers.is_active(id))
                 && (!prefer || partition.replicas.first() == partition.leader.as_ref())
+                && !partition.leader.is_some_and(|id| image.brokers.is_in_maintenance(id))
                 // The ISR may now be large enough, if a node's static `min.insync.replicas` has changed.
                 && !partition.has_elr();
             if !is_healthy {
@@ -175,13 +176,43 @@ pub(crate) fn apply_leader_racks(
                 continue;
             }
             let may_lead = |id| leadership::may_lead(image, partition, id, None);
-            let mut update = PartitionUpdate::new(partition, config, &may_lead);
+            let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
             update.election = ElectionPolicy::Preferred;
             spread_replicas(&mut update.replicas, index, &is_in_racks);
             let change = update.build(topic.id, partition_id).ok().flatten();
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }
+}
+
+/// Starts or ends the maintenance mode of a broker, and moves its leaderships away or back.
+pub(crate) fn set_maintenance(
+    image: &MetadataImage,
+    broker_id: BrokerId,
+    is_enabled: bool,
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    if image.brokers.get(broker_id).is_none() {
+        let message = format!(
+            "broker {broker_id} does not exist; run barnabas cluster status to list the brokers"
+        );
+        return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
+    }
+    let record = MetadataRecord::BrokerMaintenance { broker_id, is_enabled };
+    let image = &apply(image, image.last_applied, std::slice::from_ref(&record))
+        .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
+    out.push(record);
+    for (topic, partition_id, partition) in leadership::partitions(image) {
+        let affected =
+            if is_enabled { partition.leader.as_ref() } else { partition.replicas.first() };
+        if affected == Some(&broker_id) {
+            let election = ElectionPolicy::Preferred;
+            let change = election_change(image, topic, partition_id, election, None, context);
+            out.extend(change.map(MetadataRecord::PartitionChange));
+        }
+    }
+    Ok(())
 }
 
 fn elect_all(
@@ -275,7 +306,7 @@ fn election_change(
     let partition = topic.partition(partition_id)?;
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let config = context.rules.election(&image.configs, &topic.name);
-    let mut update = PartitionUpdate::new(partition, config, &may_lead);
+    let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
     update.election = election;
     update.recovery = recovery;
     update.build(topic.id, partition_id).ok()?

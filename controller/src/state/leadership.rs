@@ -89,7 +89,7 @@ pub(super) fn apply_event(
         {
             continue;
         }
-        let mut update = PartitionUpdate::new(partition, config, &may_lead);
+        let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
         update.isr.retain(|id| event.allows(*id));
         if let BrokerEvent::UncleanRestart(broker_id) = event {
             update.lost = Some(broker_id);

@@ -14,6 +14,7 @@ use storage_fs::ensure_invariant;
 use storage_fs::invariant::Violation;
 
 use crate::config_rules::ElectionConfig;
+use crate::image::brokers::BrokersImage;
 use crate::image::record::PartitionChange;
 use crate::image::topics::{
     LEADER_RECOVERED, LEADER_RECOVERING, PartitionRegistration, UNASSIGNED_DIRECTORY,
@@ -45,6 +46,7 @@ pub(super) enum RecoveredLeader {
 pub(super) struct PartitionUpdate<'a> {
     current: &'a PartitionRegistration,
     config: ElectionConfig,
+    brokers: &'a BrokersImage,
     may_lead: &'a dyn Fn(BrokerId) -> bool,
     pub(super) election: ElectionPolicy,
     /// All replicas, including those being added and removed.
@@ -73,11 +75,13 @@ impl<'a> PartitionUpdate<'a> {
     pub(super) fn new(
         current: &'a PartitionRegistration,
         config: ElectionConfig,
+        brokers: &'a BrokersImage,
         may_lead: &'a dyn Fn(BrokerId) -> bool,
     ) -> Self {
         PartitionUpdate {
             current,
             config,
+            brokers,
             may_lead,
             election: ElectionPolicy::IfNeeded,
             replicas: current.replicas.clone(),
@@ -234,10 +238,15 @@ impl<'a> PartitionUpdate<'a> {
         let preferred =
             self.replicas.first().filter(|_| self.election == ElectionPolicy::Preferred);
         let current = self.leader.as_ref();
+        let is_available = |id: &&BrokerId| !self.brokers.is_in_maintenance(**id);
+        // Only an election displaces a leader in maintenance. A replica that merely joins the ISR may be unreachable.
+        let stays = |id: &&BrokerId| self.election != ElectionPolicy::Preferred || is_available(id);
         let mut clean = self
             .last_remaining
             .iter()
-            .chain(preferred.filter(is_intact))
+            .chain(preferred.filter(is_intact).filter(is_available))
+            .chain(current.filter(stays))
+            .chain(self.replicas.iter().filter(is_intact).filter(is_available))
             .chain(current)
             .chain(self.replicas.iter().filter(is_intact))
             .chain(&self.replicas)
@@ -330,7 +339,8 @@ mod tests {
             (ids(&[1, 2]), ids(&[2]), Some(2), "only unclean recovery"),
             (ids(&[2]), ids(&[]), None, "may be removed only"),
         ] {
-            let mut update = PartitionUpdate::new(&current, config, &|_| true);
+            let brokers = BrokersImage::default();
+            let mut update = PartitionUpdate::new(&current, config, &brokers, &|_| true);
             update.replicas = replicas;
             update.isr = isr;
             update.leader = leader.map(BrokerId);

@@ -139,7 +139,7 @@ pub(crate) fn reassign(
     };
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let config = context.rules.election(&image.configs, &topic.name);
-    let mut update = PartitionUpdate::new(partition, config, &may_lead);
+    let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
     update.adding = target.iter().copied().filter(|id| !is_established(id)).collect();
     update.removing = partition.replicas.clone();
     update.removing.retain(|id| is_established(id) && !target.contains(id));
@@ -181,7 +181,7 @@ pub(crate) fn cancel(
         return reassign(image, topic, requested.partition_id, partition, &original, context);
     }
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
-    let mut update = PartitionUpdate::new(partition, config, &may_lead);
+    let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
     update.replicas.retain(stays);
     update.isr.retain(stays);
     update.adding.clear();

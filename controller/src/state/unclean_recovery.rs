@@ -103,7 +103,7 @@ fn change_for_report(
     let partition = topic.partition(log.partition_id)?;
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let config = context.rules.election(&image.configs, &topic.name);
-    let mut update = PartitionUpdate::new(partition, config, &may_lead);
+    let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
     if partition.leader.is_none() {
         update.recovery = Some(choose(image, topic, log.partition_id, config.unclean, context)?);
     } else if partition.leader_epoch != log.leader_epoch {

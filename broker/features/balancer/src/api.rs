@@ -30,6 +30,10 @@ impl JsonApi for BalancerApi<'_> {
                 format!("to cancel the drain of broker {broker}")
             }
             BalancerRequest::Cancel { .. } => "to cancel reassignments".to_owned(),
+            BalancerRequest::SetMaintenance { broker, is_enabled } => {
+                let action = if *is_enabled { "start" } else { "end" };
+                format!("to {action} the maintenance mode of broker {broker}")
+            }
             BalancerRequest::SetPaused(true) => "to pause the balancer".to_owned(),
             BalancerRequest::SetPaused(false) => "to resume the balancer".to_owned(),
         })

@@ -94,10 +94,14 @@ fn brokers(
 ) -> Vec<DescribeClusterBroker> {
     let listener = &context.connection.listener;
     let shown = image.brokers.iter().filter(|broker| !broker.fenced || with_fenced);
-    shown.filter_map(|broker| describe(broker, listener)).collect()
+    shown.filter_map(|broker| describe(image, broker, listener)).collect()
 }
 
-fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClusterBroker> {
+fn describe(
+    image: &MetadataImage,
+    broker: &BrokerRegistration,
+    listener: &str,
+) -> Option<DescribeClusterBroker> {
     let endpoint = broker.endpoint(listener)?;
     Some(DescribeClusterBroker {
         broker_id: broker.id.0,
@@ -105,6 +109,7 @@ fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClust
         port: i32::from(endpoint.port),
         rack: broker.rack.as_deref().map(StrBytes::from),
         is_fenced: broker.fenced,
+        barnabas_maintenance: image.brokers.is_in_maintenance(broker.id),
     })
 }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_admin::placement;
 use broker_admin::placement::{ElectionType, Placement};
+use broker_admin::{brokers, placement};
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
 use clap::Args;
@@ -63,8 +63,11 @@ impl ElectArgs {
             } else {
                 partition_selector::partitions(&cluster, &self.topics).await?.into_iter().collect()
             };
-            let elected: Vec<LeaderChange> =
+            let mut elected: Vec<LeaderChange> =
                 partitions.iter().filter_map(|item| self.change(&current, item)).collect();
+            for broker in brokers::describe(&cluster).await?.brokers {
+                elected.retain(|it| !(broker.barnabas_maintenance && it.new_leader == Some(broker.broker_id)));
+            }
             let is_confirmed = if self.unclean && !elected.is_empty() {
                 let prompt = "Elect out-of-sync replicas and lose the records that they lack?";
                 self.consent.confirm(&elected, &self.output, prompt)?

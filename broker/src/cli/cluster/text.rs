@@ -109,6 +109,7 @@ fn nodes(view: &ClusterView) -> Vec<Row> {
                 (true, _) => Style::Bad.paint("fenced"),
                 // Without an active controller, a stopped broker is not fenced.
                 (false, None) => Style::Warning.paint("unknown"),
+                (false, Some(_)) if entry.is_in_maintenance => Style::Warning.paint("maintenance"),
                 (false, Some(_)) => Style::Good.paint("online"),
             })),
             or_none(controller),

@@ -79,6 +79,18 @@ pub async fn cancel(
     call(cluster, &BalancerRequest::Cancel { partitions }).await
 }
 
+/// Starts or ends the maintenance mode of a broker, which moves its leaderships away or back. Needs Alter on the cluster.
+///
+/// # Errors
+/// The broker is not registered, or the request fails.
+pub async fn set_maintenance(
+    cluster: &Cluster,
+    broker: i32,
+    is_enabled: bool,
+) -> Result<(), ClusterError> {
+    call(cluster, &BalancerRequest::SetMaintenance { broker, is_enabled }).await
+}
+
 /// Pauses or resumes the balancer. While it is paused, running moves finish and no others start. Needs Alter on the
 /// cluster.
 ///

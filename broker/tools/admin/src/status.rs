@@ -34,6 +34,8 @@ pub struct BrokerView {
     pub rack: Option<String>,
     #[serde(rename = "fenced")]
     pub is_fenced: bool,
+    #[serde(rename = "maintenance")]
+    pub is_in_maintenance: bool,
 }
 
 /// The leader and replicas of a partition.
@@ -110,6 +112,10 @@ impl ClusterView {
             )
         }));
         advice.extend(self.missing_racks());
+        advice.extend(self.brokers.iter().filter(|broker| broker.is_in_maintenance).map(|broker| {
+            let id = broker.id;
+            format!("Broker {id} is in maintenance mode. End it with barnabas cluster maintenance {id} --end.")
+        }));
         advice
     }
 
@@ -170,7 +176,7 @@ mod tests {
                 id,
                 address: format!("h:{id}"),
                 rack: rack.map(str::to_owned),
-                is_fenced: false,
+                ..BrokerView::default()
             };
             let brokers = (1..).zip(racks).map(broker).collect();
             ClusterView { brokers, ..ClusterView::default() }.advice()

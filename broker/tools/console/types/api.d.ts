@@ -112,6 +112,7 @@ declare namespace Api {
     rack: string | null;
     controller: boolean;
     fenced: boolean;
+    maintenance: boolean;
     state: "online" | "fenced" | "unreachable";
     leader_count: number;
     replicas: number;

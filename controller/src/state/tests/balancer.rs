@@ -8,7 +8,7 @@ use crate::command::{AnyCommand, Balance, BalancerChange, MoveChange};
 use crate::features::balancer::image::{BrokerMark, DrainOptions, MoveReason, QueuedMove};
 use crate::image::MetadataImage;
 
-/// `drain BROKER`, `queue t-0 TARGET [EXPECTED]`, `start t-0 REPLICAS`, or `revert|remove|cancel t-0`
+/// `drain BROKER`, `maintenance BROKER [end]`, `queue t-0 TARGET [EXPECTED]`, `start t-0 REPLICAS`, or `revert|remove|cancel t-0`
 pub(super) fn command(words: &[&str], image: &MetadataImage) -> AnyCommand {
     let ids =
         |text: &&str| text.split(',').map(|id| id.parse().unwrap()).collect::<Vec<BrokerId>>();
@@ -19,6 +19,11 @@ pub(super) fn command(words: &[&str], image: &MetadataImage) -> AnyCommand {
                 broker_id: ids(&words[1])[0],
                 mark,
             }]));
+        }
+        "maintenance" => {
+            let broker_id = ids(&words[1])[0];
+            let change = BalancerChange::Maintenance { broker_id, is_enabled: words.len() == 2 };
+            return AnyCommand::Balance(Balance(vec![change]));
         }
         "queue" => MoveChange::Queue {
             queued: QueuedMove { target: ids(&words[2]), reason: MoveReason::Drain },

@@ -68,7 +68,7 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
         r#""under_replicated_partitions":3,"#,
         r#""offline_partitions":0,"#,
         r#""isr":[1,2],"#,
-        r#""fenced":true}],"voters""#,
+        r#""fenced":true,"maintenance":false}],"voters""#,
     ] {
         assert!(output.contains(part), "{part}: {output}");
     }

@@ -49,6 +49,7 @@ impl<'a> RackAwareSelector<'a> {
         let is_in_rack = |id: BrokerId| {
             image.brokers.get(id).is_some_and(|broker| {
                 broker.is_active()
+                    && !image.brokers.is_in_maintenance(id)
                     && broker.rack.as_deref() == Some(&*self.rack)
                     && broker.endpoint(self.listener).is_some()
             })

@@ -99,6 +99,10 @@ impl Balancer {
                 let changes = self.cancel(partitions.as_deref())?;
                 done(&changes.len(), changes)
             }
+            &BalancerRequest::SetMaintenance { broker, is_enabled } => done(
+                &(),
+                vec![BalancerChange::Maintenance { broker_id: BrokerId(broker), is_enabled }],
+            ),
             BalancerRequest::SetPaused(is_paused) => {
                 done(&(), vec![BalancerChange::Pause(*is_paused)])
             }

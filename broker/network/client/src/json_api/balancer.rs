@@ -33,6 +33,10 @@ pub enum BalancerRequest {
         partitions: Option<Vec<PartitionName>>,
     },
     SetPaused(bool),
+    SetMaintenance {
+        broker: i32,
+        is_enabled: bool,
+    },
 }
 
 /// Identifies a partition.

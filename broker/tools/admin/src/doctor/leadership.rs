@@ -21,8 +21,10 @@ pub(super) fn evaluate(view: &ClusterView) -> Option<Finding> {
     let partitions = || {
         view.partitions.iter().filter(|entry| !entry.is_internal && entry.leader_racks.is_empty())
     };
-    // The skew of an outage is expected, and no election can correct it.
-    if partitions().any(|entry| entry.leader.is_none() || entry.is_under_replicated()) {
+    // The skew of an outage or a maintenance is expected, and no election can correct it.
+    if view.brokers.iter().any(|broker| broker.is_in_maintenance)
+        || partitions().any(|entry| entry.leader.is_none() || entry.is_under_replicated())
+    {
         return None;
     }
     let mut led: BTreeMap<i32, usize> = BTreeMap::new();
@@ -78,18 +80,22 @@ fn rack_fix(view: &ClusterView, partition: &PartitionView) -> Option<String> {
     let is_in_racks =
         |id: &i32| view.broker(*id).is_some_and(|it| racks.contains(it.rack.as_deref()));
     let topic = shell::quote(&partition.topic);
-    if is_in_racks(&partition.leader?) {
+    let is_kept_off = |id: &i32| view.broker(*id).is_some_and(|it| it.is_in_maintenance);
+    if is_in_racks(&partition.leader?) || partition.replicas.first().is_some_and(is_kept_off) {
         None
     } else if !view.brokers.iter().any(|broker| is_in_racks(&broker.id)) {
         Some(
             "no broker has such a rack, so compare the config with barnabas cluster status"
                 .to_owned(),
         )
+    } else if view.brokers.iter().all(|broker| broker.is_fenced || !is_in_racks(&broker.id)) {
+        None
     } else if partition.replicas.first().is_some_and(is_in_racks) {
         Some(format!("run barnabas cluster elect {topic}"))
     } else {
         Some(format!(
-            "run barnabas cluster reassign {topic} --brokers all --wait, and then barnabas cluster elect {topic}"
+            "run barnabas cluster reassign {topic} --brokers all --wait, and then barnabas cluster elect {topic}. If \
+             these racks were drained, change the config instead"
         ))
     }
 }

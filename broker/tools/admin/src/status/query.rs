@@ -59,6 +59,7 @@ fn broker(entry: describe_cluster::DescribeClusterBroker) -> BrokerView {
             .to_string(),
         rack: entry.rack.map(|rack| rack.to_string()),
         is_fenced: entry.is_fenced,
+        is_in_maintenance: entry.barnabas_maintenance,
     }
 }
 

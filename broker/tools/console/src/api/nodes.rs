@@ -24,6 +24,8 @@ pub(super) struct BrokerSummary {
     controller: bool,
     /// The broker is registered but fenced.
     fenced: bool,
+    /// The broker is in maintenance mode.
+    maintenance: bool,
     pub(super) state: BrokerState,
     leader_count: usize,
     replicas: usize,
@@ -154,6 +156,7 @@ fn registered_brokers(
             ..BrokerSummary::default()
         });
         node.fenced = broker.is_fenced;
+        node.maintenance = broker.barnabas_maintenance;
     }
     nodes
 }

@@ -54,7 +54,7 @@ export async function brokerView(context, id, tab = "overview") {
   );
   onHealth(context.signal, ({ brokers }) => {
     const broker = brokers.find((candidate) => candidate.id === Number(id));
-    render(state, broker && brokerStateBadge(broker.state));
+    render(state, broker && brokerStateBadge(broker));
     render(figures, broker ? keyFigures(broker) : notice("warning", `Broker ${id} is not registered.`));
   });
   if (tab === "configs") {

@@ -34,7 +34,7 @@ const BROKER_COLUMNS = [
   {
     key: "state",
     label: "State",
-    cell: ({ state, draining }) => [brokerStateBadge(state), draining && [" ", badge("draining", "warning")]],
+    cell: (broker) => [brokerStateBadge(broker), broker.draining && [" ", badge("draining", "warning")]],
   },
   { key: "address", label: "Address", optional: true, value: ({ host, port }) => `${host}:${port}` },
   { key: "rack", label: "Rack", optional: true },

@@ -63,8 +63,11 @@ const BROKER_STATES = {
   unreachable: ["critical", "The broker does not respond, but the controller has not fenced it."],
 };
 
-/** @param {Api.Broker["state"]} state */
-export const brokerStateBadge = (state) => badge(state, ...BROKER_STATES[state]);
+/** @param {Api.Broker} broker */
+export const brokerStateBadge = ({ id, state, maintenance }) =>
+  state === "online" && maintenance
+    ? badge("maintenance", "warning", `It avoids leaderships until barnabas cluster maintenance ${id} --end.`)
+    : badge(state, ...BROKER_STATES[state]);
 
 /**
  * Hides a figure of an unreachable broker, which the metadata still lists as a leader and as in sync without a quorum.

@@ -28,7 +28,7 @@ const GROUP_COLUMNS = [
 /** @type {Column<Api.Broker>[]} */
 const BROKER_COLUMNS = [
   { key: "id", label: "Broker", cell: ({ id }) => h("a", { href: brokerUrl(id) }, id) },
-  { key: "state", label: "State", cell: ({ state }) => brokerStateBadge(state) },
+  { key: "state", label: "State", cell: brokerStateBadge },
   { key: "host", label: "Address", optional: true, cell: ({ host, port }) => `${host}:${port}` },
   { key: "rack", label: "Rack", optional: true },
   {
