@@ -89,6 +89,13 @@ groups:
           summary: The broker cannot upload to the object store, so its disk keeps growing. Run barnabas doctor.
           runbook: docs/operate/tiered-storage.md#troubleshooting
 
+      - alert: BarnabasBucketReplicationFailing
+        expr: barnabas_transit_fallback_seconds > 900
+        labels: {severity: warning}
+        annotations:
+          summary: The broker replicates directly instead of through the bucket, which causes traffic between zones. Run barnabas doctor.
+          runbook: docs/operate/zones.md#replicate-through-the-bucket
+
       - alert: BarnabasRegistryUnavailable
         expr: barnabas_registry_available == 0
         for: 5m

@@ -501,6 +501,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_transit_fallback_seconds{job="good"}', values: 60x60}
+      - {series: 'barnabas_transit_fallback_seconds{job="bad"}', values: 0+60x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasBucketReplicationFailing
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The broker replicates directly instead of through the bucket, which causes traffic between zones. Run barnabas doctor.
+              runbook: docs/operate/zones.md#replicate-through-the-bucket
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_tier_failing_partitions{job="good"}', values: 0x60}
       - {series: 'barnabas_tier_suspended{job="good"}', values: 0x60}
       - {series: 'barnabas_tier_failing_partitions{job="bad"}', values: 2x60}

@@ -21,6 +21,7 @@ mod text;
 mod tier;
 mod unregister;
 mod voters;
+mod zones;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -41,6 +42,7 @@ use self::scrub::ScrubArgs;
 use self::stop_check::StopCheck;
 use self::unregister::UnregisterArgs;
 use self::voters::VoterArgs;
+use self::zones::ZonesArgs;
 use super::failure::{self, Failure, FailureKind};
 use super::output::{exit, print_stderr};
 use super::session::{ConnectArgs, Output, OutputArgs, block_on};
@@ -120,6 +122,11 @@ pub(super) enum ClusterCommand {
     /// Each broker reads its files at barnabas.scrub.bytes.per.second, and repairs damaged ones from the other replicas.
     #[command(after_help = "Example:\n  barnabas cluster scrub --broker 1 --wait")]
     Scrub(ScrubArgs),
+    /// Show what the replication between zones costs, and the topics for which the bucket would pay off.
+    ///
+    /// The costs are calculated from the produce rates of the last seconds, for an upload every 250 ms. A broker's zone is its broker.rack.
+    #[command(after_help = "Example:\n  barnabas cluster zones --price 0.01")]
+    Zones(ZonesArgs),
 }
 
 const REASSIGN_EXAMPLES: &str = "Examples:\n  barnabas cluster reassign --brokers all --dry-run\n      Preview a rebalance \
@@ -171,6 +178,7 @@ impl ClusterCommand {
             Self::LogDirs(command) => failure::exit(command.run()),
             Self::Unregister(args) => failure::exit(args.run()),
             Self::Elect(args) => failure::exit(args.run()),
+            Self::Zones(args) => failure::exit(args.run()),
             Self::Scrub(args) => failure::exit(args.run()),
         }
     }

@@ -20,6 +20,7 @@ mod requests;
 pub mod runtime;
 mod topics;
 pub mod transactions;
+mod zones;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +37,7 @@ pub use producers::Writes;
 pub use requests::RequestMetrics;
 pub use topics::{TopicCounters, TopicMetrics};
 pub use transactions::TransactionMetrics;
+pub use zones::CrossZoneMetrics;
 
 /// A source of gauges that is queried at scrape time.
 pub trait Gauges: Send + Sync {
@@ -49,6 +51,7 @@ pub struct Metrics {
     pub requests: RequestMetrics,
     pub clients: ClientMetrics,
     pub topics: TopicMetrics,
+    pub cross_zone: CrossZoneMetrics,
     pub transactions: TransactionMetrics,
     /// Shared with the authentication code, which runs before the broker exists.
     pub logins: Arc<LoginMetrics>,
@@ -82,6 +85,7 @@ impl Metrics {
         self.requests.collect(now, &mut out);
         self.clients.collect(now, &mut out);
         self.topics.collect(&mut out);
+        self.cross_zone.collect(&mut out);
         self.transactions.collect(&mut out);
         self.logins.collect(now, &mut out);
         out.counter(

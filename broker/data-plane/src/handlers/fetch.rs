@@ -26,6 +26,7 @@ mod session;
 mod transport;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use broker_replication::fetch_session::{FetchSession, SessionOwner};
@@ -101,6 +102,7 @@ pub(crate) async fn handle(
         budget.on_follower_full(follower.broker_id, broker.clock().monotonic_ms());
     }
     let transport = follower.and_then(|it| TransportFetch::of(broker, context, it, &request));
+    let cross_zone = limits.reader.cross_zone_counter(broker, &request);
     let received = Instant::now();
     let (opened, turn) = open(broker, context, follower, request).await;
     let mut opened = match opened {
@@ -142,11 +144,16 @@ pub(crate) async fn handle(
     if is_broker && !may_replicate() {
         reads = read_all(opened.session(), &limits, &|_| false).0;
     }
-    let reply = respond(broker, context, opened, reads, limits.reader);
-    let Some(transport) = transport else { return reply };
-    // The follower's acknowledgements must not wait for the upload.
-    let _counted = turn.map(Turn::release);
-    Box::pin(transport.send(reply, context.api_version)).await
+    let mut reply = respond(broker, context, opened, reads, limits.reader);
+    if let Some(transport) = transport {
+        // The follower's acknowledgements must not wait for the upload.
+        let _counted = turn.map(Turn::release);
+        reply = Box::pin(transport.send(reply, context.api_version)).await;
+    }
+    if let Some(counter) = cross_zone {
+        counter.fetch_add(reply.regions.iter().flatten().map(|it| it.len as u64).sum(), Relaxed);
+    }
+    reply
 }
 
 /// Opens the session of a request. The incremental fetch of a follower first waits for its turn, which it must keep until
@@ -269,8 +276,8 @@ impl Fetch<'_, '_> {
             });
         let mut has_enough = ready.is_full || ready.has_min_bytes;
         if let Some(transport) = self.transport {
-            let delay = transport.withhold(&mut reads, ready.is_full);
-            self.next_read = delay.map(|delay| Instant::now() + delay);
+            transport.check_backlog(session, &reads);
+            self.next_read = transport.withhold(&mut reads, ready.is_full);
             has_enough = reads.iter().any(|read| !read.data.slices.is_empty());
         }
         (reads, has_enough || ready.has_update || self.turn.is_some_and(Turn::is_full))

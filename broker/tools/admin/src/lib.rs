@@ -33,6 +33,7 @@ pub mod tokens;
 pub mod topics;
 pub mod transactions;
 pub mod users;
+pub mod zones;
 
 /// The server-side timeout of admin requests. Kafka's clients use the same default.
 const TIMEOUT_MS: i32 = 30_000;

@@ -114,9 +114,18 @@ pub async fn topic_rates(
     cluster: &Cluster,
     metadata: &metadata::Response,
 ) -> BTreeMap<String, TrafficRate> {
+    known_topic_rates(cluster, metadata).await.0
+}
+
+/// Like [`topic_rates`], and also returns the brokers that have not reported their traffic.
+pub(crate) async fn known_topic_rates(
+    cluster: &Cluster,
+    metadata: &metadata::Response,
+) -> (BTreeMap<String, TrafficRate>, Vec<i32>) {
     let request = Request { max_topics: i32::MAX, ..Default::default() };
     let brokers: Vec<i32> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
-    sum_topics(&collect(cluster, &brokers, request).await.0)
+    let (responses, load) = collect(cluster, &brokers, request).await;
+    (sum_topics(&responses), [load.unreachable_brokers, load.brokers_without_history].concat())
 }
 
 /// Returns the history of `subject` on `brokers`. For [`Subject::Brokers`], it ranks up to `ranked` topics and groups.

@@ -4,6 +4,7 @@
 //! broker, uses the inter-broker listener and has ClusterAction permission (CVE-2018-1288).
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use broker_replication::fetch_session::{CachedPartition, Cursor, FetchPosition, FetchSession};
@@ -79,6 +80,26 @@ impl FetchReader {
     /// Returns whether the client claims to be a broker, which requires different permissions than a consumer.
     pub(super) fn claims_to_be_broker(self) -> bool {
         matches!(self, Self::Follower(_) | Self::UnverifiedFollower)
+    }
+
+    /// Returns the counter for the records of this reader, if it is known to be in another rack.
+    pub(super) fn cross_zone_counter<'a>(
+        self,
+        broker: &'a Broker,
+        request: &Request,
+    ) -> Option<&'a AtomicU64> {
+        if self.follower().is_none() && request.rack_id.is_empty() {
+            return None;
+        }
+        let config = broker.config();
+        let own = config.rack.as_deref()?;
+        let counters = &broker.metrics().cross_zone;
+        let Some(follower) = self.follower() else {
+            return (*request.rack_id != *own).then_some(&counters.consumers);
+        };
+        let image = broker.image();
+        let rack = image.brokers.get(follower.broker_id)?.rack.as_deref()?;
+        (rack != own).then_some(&counters.replication)
     }
 
     /// Returns the log if this reader may read from the local replica.
