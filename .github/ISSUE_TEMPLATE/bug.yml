@@ -32,5 +32,5 @@ body:
     id: logs
     attributes:
       label: Logs
-      description: The broker's log at the time of the problem, and the output of `barnabas doctor`.
+      description: The broker's log at the time of the problem, and the output of `barnabas doctor`. You can attach the archive from `barnabas debug-bundle` above instead.
       render: text

@@ -21,6 +21,7 @@ mod config;
 mod config_risks;
 mod confirm;
 mod consume;
+mod debug_bundle;
 mod dev;
 mod doctor;
 mod failure;
@@ -73,6 +74,7 @@ use self::client_metrics::ClientMetricsCommand;
 use self::cluster::ClusterCommand;
 use self::config::ConfigCommand;
 use self::consume::ConsumeArgs;
+use self::debug_bundle::DebugBundleArgs;
 use self::dev::DevArgs;
 use self::doctor::DoctorArgs;
 use self::feature::FeatureCommand;
@@ -177,6 +179,12 @@ enum Command {
     /// Run it where your clients run, with the same -b address: it tests every address that the brokers advertise. The
     /// exit code is 3 if the cluster has a problem, 4 if only its applications have one, and otherwise 0.
     Doctor(DoctorArgs),
+    /// Write an archive with the state of a cluster, for a bug report.
+    ///
+    /// It has the version, configs, metrics and last log lines of each node, the topics, and the findings of barnabas
+    /// doctor. It has no secrets and no records. The command needs Alter on the cluster.
+    #[command(after_help = "Example:\n  barnabas debug-bundle -b kafka-1:9092")]
+    DebugBundle(DebugBundleArgs),
     /// Inspect and manage the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),

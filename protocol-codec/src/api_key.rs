@@ -169,6 +169,7 @@ apis! {
     20011 Console;
     20012 DescribeLagCauses;
     20013 Scrub;
+    20014 DescribeNode;
 }
 
 impl ApiKey {
@@ -270,7 +271,7 @@ mod tests {
 
     #[test]
     fn removed_and_unknown_keys_are_not_found() {
-        for code in [-1, 4, 5, 6, 7, 95, 19_999, 20_014, i16::MAX, i16::MIN] {
+        for code in [-1, 4, 5, 6, 7, 95, 19_999, 20_015, i16::MAX, i16::MIN] {
             assert_eq!(ApiKey::from_code(code), None, "{code}");
         }
         assert_eq!(ApiKey::from_code(94), Some(ApiKey::UnregisterController));

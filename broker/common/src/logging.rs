@@ -7,6 +7,7 @@ mod aliases;
 pub mod audit;
 mod json;
 mod one_line;
+mod recent;
 pub mod repeats;
 mod truncate;
 
@@ -18,11 +19,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer as _, Registry, fmt, reload};
 
 use one_line::OneLine;
+use recent::RecentLines;
 use truncate::TruncatedFields;
 pub use truncate::truncated;
 
@@ -82,6 +85,7 @@ pub enum AlterLevelError {
 #[derive(Clone)]
 pub struct LogLevels {
     state: Arc<Mutex<LevelState>>,
+    recent: RecentLines,
 }
 
 struct LevelState {
@@ -107,7 +111,11 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
     let (filter, handle) = reload::Layer::new(parse_filter(level)?);
     let colours = format == LogFormat::Text && io::IsTerminal::is_terminal(&io::stderr());
     let lines = fmt::layer().fmt_fields(TruncatedFields);
-    let lines = lines.with_writer(move || OneLine { to: io::stderr(), colours });
+    let recent = RecentLines::default();
+    let kept = recent.clone();
+    // Lines below INFO can quote requests.
+    let kept = (move || OneLine { to: kept.clone(), colours }).with_max_level(tracing::Level::INFO);
+    let lines = lines.with_writer((move || OneLine { to: io::stderr(), colours }).and(kept));
     let lines = match format {
         LogFormat::Text => lines.with_ansi(colours).boxed(),
         LogFormat::Json => lines.with_ansi(false).event_format(json::Json).boxed(),
@@ -117,7 +125,7 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
     registry.try_init().map_err(|_| LoggingError::AlreadyInitialized)?;
     let state =
         LevelState { configured: level.to_owned(), set: BTreeMap::new(), reload: Some(handle) };
-    Ok(LogLevels { state: Arc::new(Mutex::new(state)) })
+    Ok(LogLevels { state: Arc::new(Mutex::new(state)), recent })
 }
 
 fn parse_filter(level: &str) -> Result<Targets, LoggingError> {
@@ -171,7 +179,12 @@ impl LogLevels {
     /// Creates levels that are not connected to a subscriber, for tests.
     pub fn detached(level: &str) -> Self {
         let state = LevelState { configured: level.to_owned(), set: BTreeMap::new(), reload: None };
-        Self { state: Arc::new(Mutex::new(state)) }
+        Self { state: Arc::new(Mutex::new(state)), recent: RecentLines::default() }
+    }
+
+    /// Returns the last 1,000 lines of the levels INFO and above, oldest first.
+    pub fn recent_lines(&self) -> Vec<String> {
+        self.recent.get()
     }
 
     /// Returns every logger with Kafka's name for its level.

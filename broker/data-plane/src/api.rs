@@ -308,6 +308,8 @@ macro_rules! api_table {
         => handler [Describe Group, Describe Topic, Describe TransactionalId, Describe Cluster];
     Scrub                        0..=0   admin::scrub                            Clients   Short
         => Alter Cluster;
+    DescribeNode                 0..=0   admin::describe_node                    Universal Long [LISTING]
+        => handler [Alter Cluster, ClusterAction Cluster];
     } };
 }
 

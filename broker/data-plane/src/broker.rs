@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
-use broker_client::{PeerSecurity, Security};
+use broker_client::PeerSecurity;
 use broker_component::TopicBackup;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::GroupCoordinator;
@@ -20,6 +20,7 @@ use broker_replication::connectivity::Connectivity;
 use broker_replication::fetch_session::FetchSessionCache;
 use broker_replication::node::InterBrokerClients;
 use broker_replication::node::NodeContext;
+use broker_replication::transport::ReplicationTransport;
 use broker_restore::{RestoreGate, RestorePending};
 use broker_schedule::Scheduler;
 use broker_security::authenticator::Authenticator;
@@ -30,7 +31,6 @@ use broker_security::{
 };
 use broker_telemetry::Telemetry;
 use broker_tier::Tier;
-use broker_transit::Transit;
 use controller::config_rules::AclExceptions;
 use controller::{ControllerHandle, MetadataImage};
 use node_common::address::Address;
@@ -96,7 +96,7 @@ pub struct BrokerParts {
     pub shares: Arc<ShareManager>,
     pub scheduler: Arc<Scheduler>,
     pub tier: Option<Arc<Tier>>,
-    pub transit: Option<Arc<Transit>>,
+    pub transport: Option<Arc<dyn ReplicationTransport>>,
     pub auto_topics: Arc<AutoTopicCreator>,
     pub producer_ids: ProducerIdManager,
     pub log_levels: LogLevels,
@@ -160,7 +160,7 @@ impl Broker {
             next_sequence: 0.into(),
             links: InterBrokerClients::default(),
             remote_log: parts.tier.clone().map(|tier| tier as _),
-            transport: parts.transit.clone().map(|transit| transit as _),
+            transport: parts.transport.clone(),
         });
         let share_context = Arc::new(ShareContext {
             node: node.clone(),
@@ -230,11 +230,6 @@ impl Broker {
     /// Returns the delayed delivery of the schedule partitions that this broker leads.
     pub fn scheduler(&self) -> &Arc<Scheduler> {
         &self.parts.scheduler
-    }
-
-    /// Returns the replication through the bucket, or `None` if this node has no bucket.
-    pub fn transit(&self) -> Option<&Arc<Transit>> {
-        self.parts.transit.as_ref()
     }
 
     /// Returns this broker's part of cluster mirroring.
@@ -373,9 +368,9 @@ impl Broker {
         &self.parts.shares
     }
 
-    /// Returns the security settings for connections to the inter-broker listener.
-    pub fn inter_broker_security(&self) -> &Security {
-        &self.parts.to_peers.brokers
+    /// Returns the security settings for connections to the other nodes.
+    pub fn peer_security(&self) -> &PeerSecurity {
+        &self.parts.to_peers
     }
 
     /// Returns this node's connection to another broker, or `None` if `id` is this broker or is not registered.

@@ -29,6 +29,7 @@ pub(crate) mod describe_lag;
 pub(crate) mod describe_lag_causes;
 pub(crate) mod describe_load;
 pub(crate) mod describe_log_dirs;
+pub(crate) mod describe_node;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_quorum;
 pub(crate) mod describe_share_group_offsets;

@@ -39,6 +39,7 @@ impl CliCommand {
             Command::Man(command) => failure::exit(command.run()),
             Command::KafkaTool(call) => call.run(),
             Command::Doctor(command) => failure::exit(command.run(environment)),
+            Command::DebugBundle(command) => failure::exit(command.run()),
             Command::Certificate(certificate) => print_result(certificate.run()),
             Command::Cluster(command) => command.run(),
             Command::Mirror(command) => failure::exit(command.run()),

@@ -36,6 +36,7 @@ mod describe_lag;
 mod describe_lag_causes;
 mod describe_load;
 mod describe_log_dirs;
+mod describe_node;
 mod describe_producers;
 mod describe_quorum;
 mod describe_share_group_offsets;

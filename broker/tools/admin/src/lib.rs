@@ -13,6 +13,7 @@ pub mod client_metrics;
 pub mod clients;
 pub mod configs;
 pub mod dead_letters;
+pub mod debug_bundle;
 pub mod disks;
 pub mod doctor;
 pub mod features;

@@ -39,7 +39,7 @@ pub(super) async fn connect(
     let listener = broker.config().listeners.inter_broker.clone();
     let endpoint = image.brokers.get(broker.node_id())?.endpoint(&listener)?;
     let own = Address { host: endpoint.host.clone(), port: endpoint.port };
-    let seed = Seed { address: own.clone(), security: broker.inter_broker_security().clone() };
+    let seed = Seed { address: own.clone(), security: broker.peer_security().brokers.clone() };
     let connector = Arc::new(UserConnector { broker: broker.clone(), own, identity, address });
     let config =
         ClientConfig { handshake: Some(connector.clone()), local: Some(connector), ..config };

@@ -198,7 +198,14 @@ impl Tail {
             } else if let Err(error) = Arc::make_mut(&mut next.store).apply(key, value) {
                 let total = self.skipped.fetch_add(1, Ordering::Relaxed) + 1;
                 if total.is_power_of_two() {
-                    tracing::warn!(offset, total, "Skipped a record of {SCHEMAS_TOPIC}: {error}");
+                    // The error's own text quotes the record.
+                    let cause = error.classify();
+                    tracing::warn!(
+                        offset,
+                        total,
+                        ?cause,
+                        "Skipped an invalid record of {SCHEMAS_TOPIC}"
+                    );
                 }
             }
         })?;

@@ -177,7 +177,7 @@ impl StartupQuorum {
             let listener = config.listeners.inter_broker.clone();
             let to_brokers = InterBrokerListener {
                 protocol: config.listeners.protocol(&listener),
-                security: broker.inter_broker_security().clone(),
+                security: broker.peer_security().brokers.clone(),
                 listener,
             };
             spawn(brokers::watch(controller.clone(), to_brokers, config.peers.clone()));

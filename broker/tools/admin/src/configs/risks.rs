@@ -1,27 +1,28 @@
 //! Explains which config changes can lose records. An unknown value is assumed to be the dangerous one.
 
 use broker_client::cluster::{Cluster, ClusterFuture};
-
 use controller::image::configs::REPLICATION_TRANSPORT;
 
 use super::{AlterConfigOp, ConfigTarget, alter, describe};
 
 /// The producer configs for topics that are replicated through the bucket. The benchmark `transit` measures them.
-pub const BUCKET_PRODUCER_CONFIGS: &str = "For Java, set batch.size=1048576, max.request.size=8388608, \
-     linger.ms=50 and buffer.memory=134217728. For librdkafka, set acks=all and linger.ms=50.";
+pub const BUCKET_PRODUCER_CONFIGS: &str = "For Java, set linger.ms=100, max.request.size=8388608, \
+     buffer.memory=134217728 and batch.size=1000000, or 16000000 divided by the number of partitions if that is less. \
+     For librdkafka, set linger.ms=20.";
 
 /// Returns what the owner of a topic must know if `key` and `value` send its replication through the bucket.
 pub fn transport_notice(key: &str, value: &str) -> Option<String> {
     (key == REPLICATION_TRANSPORT && value.trim() == "bucket").then(|| {
         format!(
             "Replication through the bucket delays acks=all by about 400 ms. A Java producer with default configs \
-             then sends only 0.3 MB/s per partition, which is about a hundred times less. {BUCKET_PRODUCER_CONFIGS} \
+             then sends only 0.3 MB/s per partition, about 1 % of its usual throughput. {BUCKET_PRODUCER_CONFIGS} \
              With acks=1, any change of the leader can lose the last 400 ms of records."
         )
     })
 }
 
-/// Validates `changes` without applying them, and returns a warning for each one that can lose records.
+/// Validates `changes` without applying them, and returns a warning for each one that can lose records or slow down
+/// producers.
 ///
 /// # Errors
 /// A request fails, or the cluster rejects the changes.
@@ -32,7 +33,12 @@ pub fn warnings<'a>(
 ) -> ClusterFuture<'a, Vec<String>> {
     Box::pin(async move {
         alter(cluster, resource, changes, true).await?;
-        unvalidated_warnings(cluster, resource, changes).await
+        let mut warnings = unvalidated_warnings(cluster, resource, changes).await?;
+        warnings.extend(changes.iter().filter_map(|change| match change {
+            AlterConfigOp::Set(key, value) => transport_notice(key, value),
+            AlterConfigOp::Unset(_) => None,
+        }));
+        Ok(warnings)
     })
 }
 
@@ -64,9 +70,6 @@ pub fn unvalidated_warnings<'a>(
 /// Returns a warning if changing a topic or broker config from `old` to `new` can lose records. The values have no
 /// units. `None` stands for an inherited value that is unknown.
 pub fn warning(key: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
-    if key == REPLICATION_TRANSPORT {
-        return transport_notice(key, new.filter(|_| new != old)?);
-    }
     let has =
         |list: &str, word: &str| list.split(',').any(|it| it.trim().eq_ignore_ascii_case(word));
     let adds =

@@ -6,8 +6,8 @@ use super::finding::{Check, Finding};
 use crate::configs::risks::BUCKET_PRODUCER_CONFIGS;
 use crate::tier::status::BrokerStatus;
 
-/// A shorter fallback is only advice, because it costs little and may end by itself.
-const LASTING_SECONDS: u64 = 60;
+/// A shorter fallback is only advice, because it costs little.
+const LASTING_SECONDS: u64 = 300;
 
 pub(super) fn evaluate(brokers: &[BrokerStatus]) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -29,7 +29,7 @@ pub(super) fn evaluate(brokers: &[BrokerStatus]) -> Vec<Finding> {
     findings.extend(BTreeSet::from_iter(producers).into_iter().map(|producer| {
         let message = format!(
             "producer {:?} falls behind on topic {}, because each of its requests waits for replication through \
-             the bucket; raise its batches. {BUCKET_PRODUCER_CONFIGS}",
+             the bucket; increase its batch size. {BUCKET_PRODUCER_CONFIGS}",
             producer.client_id, producer.topic
         );
         Finding::advice(Check::Tier, message)
