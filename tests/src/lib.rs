@@ -47,6 +47,7 @@ pub mod secured;
 pub mod share_member;
 pub mod slow_s3;
 pub mod stalls;
+pub mod store_proxy;
 pub mod tool;
 pub mod topics;
 pub mod transactions;

@@ -4,6 +4,7 @@
 //! (coordinator loss) and `chaos.rs` (random faults with a history check).
 
 mod bootstrap;
+mod bucket_transport;
 mod chaos;
 mod damaged_metadata;
 mod dedicated;
@@ -24,6 +25,7 @@ mod idle_partitions;
 mod internal_topics;
 mod late_fetches;
 mod leader_hints;
+mod leader_placement;
 mod list_offsets;
 mod metrics;
 mod missed_tombstones;

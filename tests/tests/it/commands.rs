@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod connecting;
 mod conventions;
+mod debug_bundle;
 mod doctor;
 mod group;
 mod kafka_tools;

@@ -18,6 +18,8 @@ const NOT_DYNAMIC: [&str; 4] = [
 #[rustfmt::skip]
 const DYNAMIC_EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.tier.max.lag.ms", "tests/tests/it/effects.rs", "topic_defaults_apply_dynamically"),
+    ("barnabas.replication.transport.interval.ms barnabas.replication.transport.min.bytes",
+     "tests/tests/it/cluster/bucket_transport.rs", "small_ticks_go_directly_and_records_wait_for_the_tick"),
     ("barnabas.state.max.bytes", "tests/tests/it/security/state_limits.rs", "offsets_and_transactional_ids_are_limited_per_principal"),
     ("barnabas.lag.stall.timeout.ms",
      "tests/tests/it/api/describe_lag_causes.rs", "streams_group_that_repeats_its_commit_is_stuck"),

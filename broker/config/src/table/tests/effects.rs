@@ -10,6 +10,12 @@ use super::*;
 /// hold its default: `each_implemented_log_key_changes_its_own_field` shows that they set the same field.
 #[rustfmt::skip]
 const EFFECT_TESTS: &[(&str, &str, &str)] = &[
+    ("barnabas.leader.racks",
+     "tests/tests/it/cluster/leader_placement.rs", "leaders_stay_in_their_racks_unless_these_fail"),
+    ("barnabas.replication.transport",
+     "tests/tests/it/cluster/bucket_transport.rs", "only_the_records_of_a_topic_with_the_config_avoid_the_connections"),
+    ("barnabas.replication.transport.interval.ms barnabas.replication.transport.min.bytes",
+     "tests/tests/it/cluster/bucket_transport.rs", "small_ticks_go_directly_and_records_wait_for_the_tick"),
     ("advertised.listeners auto.create.topics.enable broker.rack delete.topic.enable \
       fetch.max.bytes max.request.partition.size.limit num.partitions",
      "tests/tests/it/effects.rs", "topic_related_configs_take_effect"),

@@ -1,0 +1,111 @@
+//! `barnabas debug-bundle`.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use tests::cluster::Cluster;
+use tests::dedicated::DedicatedCluster;
+use tests::environment::barnabas_binary;
+use tests::schedule::{PartitionClient, Record};
+use tests::slow_s3::SlowS3;
+use tests::tool::output_of;
+
+use super::run_cli;
+
+/// Every secret and every part of a record contains it.
+const PLANTED: &str = "PlAnTeD";
+
+/// Returns the names of the files in an archive, and their contents.
+fn read(archive: &Path) -> [String; 2] {
+    ["-tzf", "-xzOf"].map(|mode| output_of(Command::new("tar").arg(mode).arg(archive), "").ok())
+}
+
+#[test]
+fn a_bundle_has_all_nodes_but_no_secret_and_no_record() {
+    let store = SlowS3::start(Duration::ZERO, f64::INFINITY);
+    let jaas = format!(
+        "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"{PLANTED}\";"
+    );
+    let url = format!("https://me:{PLANTED}/+@idp.invalid/token?key={PLANTED}");
+    let registry = format!("http://127.0.0.1:{}", tests::ports::free_port());
+    let on_both = [
+        ("barnabas.log.level", "trace"),
+        ("ssl.key.password", PLANTED),
+        ("sasl.jaas.config", &jaas),
+        ("sasl.oauthbearer.token.endpoint.url", &url),
+        ("unknown.plugin.token", PLANTED),
+    ];
+    let on_broker = [
+        ("barnabas.tier.s3.secret.access.key", PLANTED),
+        ("barnabas.registry.listeners", &registry),
+    ];
+    let cluster = DedicatedCluster::start(
+        &on_both,
+        &[&store.properties(), &on_both[..], &on_broker].concat(),
+    );
+    let bootstrap = cluster.bootstrap();
+    let cli = |command: &str| run_cli(&bootstrap, command);
+    let mut add_user = Command::new(barnabas_binary());
+    let _ = output_of(add_user.args(["user", "add", "carol", "-b", &bootstrap]), PLANTED).ok();
+    let _ = cli(&format!(
+        "config set --broker 1 listener.name.plaintext.ssl.truststore.password={PLANTED}"
+    ));
+    let record = [Record::new(PLANTED)
+        .key(PLANTED)
+        .header(PLANTED, PLANTED)
+        .header("barnabas-deliver-at", PLANTED)];
+    for (topic, configs, is_accepted) in [
+        ("orders", "--set cleanup.policy=compact", true),
+        ("later", "--set barnabas.deliver.to=orders", false),
+        ("checked", "--set confluent.value.schema.validation=true", false),
+    ] {
+        let _ = cli(&format!("topic create {topic} {configs}")).ok();
+        assert_eq!(PartitionClient::new(&bootstrap, topic).try_write(&record).is_ok(), is_accepted);
+    }
+    assert!(cli("consume orders -n 1").ok().contains(PLANTED));
+
+    let directory = tempfile::tempdir().unwrap();
+    let archive = directory.path().join("bundle.tar.gz");
+    let command = format!("debug-bundle {}", archive.display());
+    let _ = cli(&command).ok();
+    let [names, contents] = read(&archive);
+    let count = |name: &str| names.matches(name).count();
+    assert_eq!(
+        ["version.txt", "configs.properties", "metrics.txt", "log.txt"].map(count),
+        [2; 4],
+        "{names}"
+    );
+    assert_eq!(
+        ["cluster.json", "topics.json", "doctor.json", "errors.txt"].map(count),
+        [1, 1, 1, 0],
+        "{names}"
+    );
+    for expected in [
+        "ssl.key.password=[hidden]",
+        "@idp.invalid/token",
+        "\"cleanup.policy\": \"compact\"",
+        "carol",
+        "bytesin_total",
+    ] {
+        assert!(contents.contains(expected), "the bundle lacks {expected}");
+    }
+    let leaks: Vec<&str> = contents.lines().filter(|line| line.contains(PLANTED)).collect();
+    assert_eq!(leaks, [""; 0]);
+    assert!(cli(&command).failed().contains("pass another file name"));
+}
+
+#[test]
+fn a_bundle_is_written_without_a_quorum() {
+    let mut cluster = Cluster::start(&[]);
+    cluster.wait_until_healthy();
+    [2, 3].into_iter().for_each(|id| cluster.kill(id));
+    let archive = cluster.directory_of(1).join("bundle.tar.gz");
+    let output = run_cli(
+        &cluster.bootstrap_of(1),
+        &format!("debug-bundle {} --timeout 2000", archive.display()),
+    );
+    assert!(output.success && output.stderr.contains("the bundle lacks"), "{output:?}");
+    let [names, _] = read(&archive);
+    assert!(names.contains("node-1/log.txt") && names.contains("errors.txt"), "{names}");
+}
