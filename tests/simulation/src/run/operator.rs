@@ -40,6 +40,8 @@ const ACTIONS: &[Feature] = &[
     Drain,
     ChangeVoters,
     ChangeDurability,
+    BucketTransport,
+    Maintenance,
 ];
 
 pub(super) struct Operator {
@@ -70,6 +72,10 @@ pub(super) async fn run(world: &'static World) {
         }
     }
     operator.cancel_excess_drains().await;
+    // Some checks make each replica the leader in turn.
+    for broker in world.plan.brokers.clone().filter(|_| world.plan.has(Maintenance)) {
+        eventually(async || operator.set_maintenance(broker, false).await).await;
+    }
 }
 
 impl Operator {
@@ -138,6 +144,11 @@ impl Operator {
             Drain => self.toggle_drain().await,
             ChangeVoters => self.change_voters().await,
             ChangeDurability => self.change_durability(id.topic).await,
+            BucketTransport => {
+                let transport = pick(&["bucket", "bucket", "direct"]);
+                self.alter_topic(id.topic, &[("barnabas.replication.transport", transport)]).await
+            }
+            Maintenance => self.set_maintenance(world.any_broker(), one_in(2)).await,
             _ => unreachable!("{action:?} is not an action"),
         }
     }
@@ -354,6 +365,10 @@ impl Operator {
             })
             .await;
         }
+    }
+
+    async fn set_maintenance(&mut self, broker: MachineId, is_enabled: bool) -> Result<(), String> {
+        self.send_to_balancer(BalancerRequest::SetMaintenance { broker, is_enabled }).await
     }
 
     async fn send_to_balancer(&mut self, request: BalancerRequest) -> Result<(), String> {

@@ -63,6 +63,9 @@ pub(crate) enum Feature {
     Heal,
     ChangeVoters,
     ChangeDurability,
+    /// With [`Feature::Tiering`], topics are replicated through the bucket, and the operator turns that off and on.
+    BucketTransport,
+    Maintenance,
 
     /// Every replica fsyncs before it acknowledges, so all machines may lose power together.
     FlushEveryMessage,
@@ -142,6 +145,7 @@ const GROUPS: &[&str] = &[
 const TIERING: &[&str] = &[
     "barnabas.tier.url=s3://bucket",
     "barnabas.tier.timeout.ms=5000",
+    "barnabas.replication.transport.min.bytes=0",
     "barnabas.tier.max.lag.ms=4000",
     "barnabas.tier.backup.interval.ms=4000",
     "barnabas.tier.gc.interval.ms=4000",
@@ -195,6 +199,8 @@ impl Plan {
             Feature::DamageFile => seed % 5 < 2,
             Feature::Fsync => seed % 7 == 4,
             Feature::ChangeDurability => matches!(seed % 11, 4 | 7 | 10),
+            Feature::BucketTransport => seed % 13 >= 6,
+            Feature::Maintenance => seed % 17 >= 13,
             _ => one_in(rarity),
         };
         let mut plan = Self {
@@ -214,6 +220,9 @@ impl Plan {
             features: Feature::value_variants().iter().copied().filter(is_enabled).collect(),
             configs: VARIATIONS.iter().filter(|_| one_in(3)).map(ToString::to_string).collect(),
         };
+        if !plan.has(Feature::Tiering) {
+            plan.features.remove(&Feature::BucketTransport);
+        }
         if plan.fsyncs_every_replica() {
             plan.features.insert(Feature::PowerOutage);
         }
@@ -296,6 +305,11 @@ impl Plan {
     /// Returns whether all topics survive a power failure of all machines.
     pub(crate) fn fsyncs_every_replica(&self) -> bool {
         self.has(Feature::FlushEveryMessage) || self.has(Feature::Fsync)
+    }
+
+    /// Returns whether topics may be replicated through the bucket.
+    pub(super) fn has_bucket_transport(&self) -> bool {
+        self.has(Feature::Tiering) && self.has(Feature::BucketTransport)
     }
 
     /// Returns those of `features` that are enabled.

@@ -107,6 +107,9 @@ impl Topic {
                 ("delete.retention.ms", retention_ms.into()),
             ]);
         }
+        if plan.has_bucket_transport() {
+            configs.push(("barnabas.replication.transport", "bucket".into()));
+        }
         if self == Self::Schedule {
             configs.push(("barnabas.deliver.to", Self::Target.name().into()));
             configs.push(("barnabas.deliver.delay.ms", FIXED_DELAY_MS.to_string()));

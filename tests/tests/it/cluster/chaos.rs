@@ -13,8 +13,10 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, Instant};
 
 use seeded_rng::SeededRng;
+use tests::bucket::TestBucket;
 use tests::client::Client;
-use tests::cluster::{Cluster, REDIRECT_KEY};
+use tests::cluster::{Cluster, REDIRECT_KEY, wait_until};
+use tests::configs::{self, TOPIC};
 use tests::disk::LoopDisk;
 use tests::environment::rounds;
 use tests::history::clients::{Binding, Clients, Library, Workload};
@@ -58,6 +60,12 @@ const PROPERTIES: &[(&str, &str)] = &[
     ("log.roll.ms", "30000"),
     // A leader whose clock is behind would otherwise reject all records.
     ("log.message.timestamp.after.max.ms", "9223372036854775807"),
+];
+
+/// Sends even the smallest responses through the bucket.
+const EVERY_TICK: &[(&str, &str)] = &[
+    ("barnabas.replication.transport.min.bytes", "0"),
+    ("barnabas.replication.transport.interval.ms", "50"),
 ];
 
 /// These replace the values above. On a busy machine, the JVMs would otherwise keep fencing each other without any fault.
@@ -148,7 +156,8 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
     println!("{name}, BARNABAS_SEED={seed}");
     let mut numbers = SeededRng::new(numbers.next_u64());
     let disks: Vec<LoopDisk> = (0..nodes).map(|_| LoopDisk::new(DISK_MEBIBYTES)).collect();
-    let mut cluster = start_cluster(setup, &disks);
+    let bucket = (system == System::Barnabas).then(TestBucket::directory);
+    let mut cluster = start_cluster(setup, &disks, bucket.as_ref());
     let mut clients = Clients::start(&name, &cluster.bootstrap(), workloads, &numbers.fork(1));
     let default_clients = DefaultClients::start(&cluster.bootstrap(), STALLS, STALLS_PARTITIONS);
     clients.wait_for_progress();
@@ -159,6 +168,9 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
     let mut planner = Planner::new(setup);
     let mut finished = Vec::new();
     while Instant::now() < end {
+        if bucket.is_some() {
+            choose_transports(&cluster, &mut numbers);
+        }
         let round = planner.next_round(&mut numbers);
         let start = Instant::now();
         println!("{round:?}, {:.0?} before the end", end - start);
@@ -189,13 +201,14 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
     }
 }
 
-fn start_cluster(setup: Setup, disks: &[LoopDisk]) -> Cluster {
+fn start_cluster(setup: Setup, disks: &[LoopDisk], bucket: Option<&TestBucket>) -> Cluster {
     let min_isr = setup.min_isr.to_string();
     let min_isr =
         ["min.insync.replicas", "transaction.state.log.min.isr"].map(|key| (key, &*min_isr));
     let network = Some(Network::enter(setup.nodes));
     let timeouts = if setup.system == System::Kafka { KAFKA_TIMEOUTS } else { &[] };
-    let properties = [PROPERTIES, timeouts, &min_isr].concat();
+    let store = bucket.map_or(Vec::new(), |bucket| [&bucket.properties(), EVERY_TICK].concat());
+    let properties = [PROPERTIES, timeouts, &min_isr, &store].concat();
     let mut cluster = Cluster::with_nodes(setup.nodes, network, &properties);
     if setup.system == System::Kafka {
         cluster.use_kafka();
@@ -208,6 +221,16 @@ fn start_cluster(setup: Setup, disks: &[LoopDisk]) -> Cluster {
     let partitions = i32::try_from(STALLS_PARTITIONS).unwrap();
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), STALLS, partitions, &[]);
     cluster
+}
+
+/// Replicates a random half of the topics through the bucket, and the others directly.
+fn choose_transports(cluster: &Cluster, numbers: &mut SeededRng) {
+    let mut admin = Client::connect(&cluster.bootstrap_of(1));
+    let metadata = wait_until("node 1 lists the topics", || cluster.metadata(1, None));
+    for topic in metadata.topics.into_iter().filter(|it| !it.is_internal).filter_map(|it| it.name) {
+        let transport = ["direct", "bucket"][numbers.index(2)];
+        configs::set(&mut admin, (TOPIC, &topic), &[("barnabas.replication.transport", transport)]);
+    }
 }
 
 fn run_round(round: &Round, mut machines: Machines<'_>, numbers: &mut SeededRng) {

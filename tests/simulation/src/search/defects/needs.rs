@@ -45,6 +45,7 @@ const NEEDS: &[Needs] = &[
     // Leaders and followers.
     (any, &[], "AcceptsAnyFetchSessionEpoch ServesUnknownLeaderEpoch"),
     (replicated, &[], "CountsFormerFollower"),
+    (replicated, &[Tiering, BucketTransport], "AcknowledgesPointer"),
     (replicated, &[Kill], "EpochEndsAtLogEnd ComparesOnlyEndOffsets ServesOldLeaderEpoch ReportsStaleLatestOffset"),
     (replicated, &[NetworkPartition, Kill], "AcknowledgesEarly AcknowledgesAfterLeaderChange LeaderCommitsAlone
         IgnoresDivergence NeverTruncates TruncatesToHighWatermark ReadsBeyondHighWatermark"),
