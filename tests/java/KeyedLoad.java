@@ -134,7 +134,7 @@ public class KeyedLoad {
             overTime += percentiles(nanos, 99);
         }
         return (sent.get() - sentBefore) + " " + elapsed + percentiles(publishNanos, 50, 99, 99.9)
-            + percentiles(endToEndNanos, 50, 99, 99.9) + overTime;
+            + percentiles(endToEndNanos, 50, 99, 99.9) + overTime + percentiles(publishNanos, 100);
     }
 
     private static String percentiles(Histogram nanos, double... percentiles) {

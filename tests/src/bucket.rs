@@ -68,6 +68,12 @@ impl TestBucket {
         Self::serve("minio", "s3", true)
     }
 
+    /// Starts MinIO without TLS, for a proxy that reads the requests.
+    #[must_use]
+    pub fn minio_without_tls() -> Self {
+        Self::serve("minio", "s3", false)
+    }
+
     /// Starts Azurite, the emulator of Azure Blob Storage. Only `ecosystem` tests may use it.
     #[must_use]
     pub fn azurite() -> Self {

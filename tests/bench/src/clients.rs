@@ -30,6 +30,8 @@ pub struct Produced {
     pub p99_ms: f64,
     /// The 99.9th percentile of that time.
     pub p999_ms: f64,
+    /// The maximum of that time.
+    pub max_ms: f64,
     /// The 99th percentile of the records that were due in each part of the run. Only the Java clients measure it.
     pub p99_ms_over_time: Option<[f64; INTERVALS]>,
     /// The median and the 99th percentile of the time from the scheduled send until the consumer has the record. Only

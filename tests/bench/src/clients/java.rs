@@ -8,7 +8,7 @@ use tests::environment::kafka_libs;
 use tests::kafka::PRODUCTION;
 use tests::process::{Process, TEST_TIMEOUT};
 
-use super::{Clients, Produced};
+use super::{Clients, INTERVALS, Produced};
 
 /// The source is embedded, so that a copy of a benchmark still works after another commit is checked out.
 const SOURCE: &str = include_str!("../../../java/KeyedLoad.java");
@@ -67,7 +67,10 @@ impl Clients for JavaClients {
             p50_ms: result[2],
             p99_ms: result[3],
             p999_ms: result[4],
-            p99_ms_over_time: Some(result[8..].try_into().expect("a p99 for each interval")),
+            max_ms: result[8 + INTERVALS],
+            p99_ms_over_time: Some(
+                result[8..8 + INTERVALS].try_into().expect("a p99 for each interval"),
+            ),
             end_to_end_ms: Some([result[5], result[6]]),
         }
     }

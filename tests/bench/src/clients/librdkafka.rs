@@ -21,7 +21,18 @@ const BACKOFF: Duration = Duration::from_millis(1);
 /// The librdkafka clients. Unlike the Java producer, this producer is not idempotent by default.
 #[derive(Default)]
 #[allow(missing_debug_implementations, reason = "rdkafka's clients do not implement Debug")]
-pub struct LibrdkafkaClients(Option<Connected>);
+pub struct LibrdkafkaClients {
+    configs: &'static [(&'static str, &'static str)],
+    connected: Option<Connected>,
+}
+
+impl LibrdkafkaClients {
+    /// Returns clients whose producer has these configs.
+    #[must_use]
+    pub fn with(configs: &'static [(&'static str, &'static str)]) -> Self {
+        Self { configs, connected: None }
+    }
+}
 
 struct Connected {
     sender: Sender,
@@ -56,7 +67,11 @@ impl Clients for LibrdkafkaClients {
     fn connect(&mut self, bootstrap: &str, topic: &str, partitions: usize) {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", bootstrap);
-        let producer = config.create_with_context(Deliveries::default()).expect("valid configs");
+        let mut producer = config.clone();
+        for (key, value) in self.configs {
+            producer.set(*key, *value);
+        }
+        let producer = producer.create_with_context(Deliveries::default()).expect("valid configs");
         // librdkafka requires a group ID even for a manual assignment.
         config.set("group.id", topic).set("enable.auto.commit", "false");
         let consumer: BaseConsumer = config.create().expect("valid configs");
@@ -72,11 +87,12 @@ impl Clients for LibrdkafkaClients {
         let produced = sender.flush(partitions as u64, Instant::now());
         consumer.assign(&assignment).expect("a valid assignment");
         consume_during(&consumer, || produced);
-        self.0 = Some(Connected { sender, consumer });
+        self.connected = Some(Connected { sender, consumer });
     }
 
     fn run(&mut self, duration: Duration, records_per_second: Option<u32>) -> Produced {
-        let Connected { sender, consumer } = self.0.as_ref().expect("the clients are connected");
+        let Connected { sender, consumer } =
+            self.connected.as_ref().expect("the clients are connected");
         consume_during(consumer, || {
             let start = Instant::now();
             let mut records = 0;
@@ -96,7 +112,7 @@ impl Clients for LibrdkafkaClients {
     }
 
     fn disconnect(&mut self) {
-        self.0 = None;
+        self.connected = None;
     }
 
     fn pid(&self) -> u32 {
@@ -127,13 +143,15 @@ impl Sender {
         let seconds = start.elapsed().as_secs_f64();
         let (latencies, error) = std::mem::take(&mut *self.producer.context().0.lock().unwrap());
         assert_eq!(latencies.len() as u64, records, "records are not acknowledged: {error:?}");
-        let [p50_ms, p99_ms, p999_ms] = [0.5, 0.99, 0.999].map(|it| quantile(&latencies, it));
+        let [p50_ms, p99_ms, p999_ms, max_ms] =
+            [0.5, 0.99, 0.999, 1.0].map(|it| quantile(&latencies, it));
         Produced {
             records,
             seconds,
             p50_ms,
             p99_ms,
             p999_ms,
+            max_ms,
             p99_ms_over_time: None,
             end_to_end_ms: None,
         }
