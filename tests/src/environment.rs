@@ -87,10 +87,22 @@ fn class_path(set: &str) -> String {
 /// If they cannot be downloaded.
 #[must_use]
 pub fn jars(set: &str) -> PathBuf {
-    let mut fetch = Command::new(workspace().join("tests/java/fetch-jars"));
+    let mut fetch = in_machine_network(&workspace().join("tests/java/fetch-jars"));
     let output = fetch.arg(set).output().expect("bash is installed");
     assert!(output.status.success(), "cannot download the jars: {output:?}");
     target().join(format!("kafka-{set}"))
+}
+
+/// Returns a command that reaches the internet even if this thread has entered a [virtual network](crate::network).
+fn in_machine_network(program: &Path) -> Command {
+    // The main thread never leaves the machine's namespace.
+    let machine = format!("/proc/{}/ns/net", std::process::id());
+    if std::fs::read_link(&machine).ok() == std::fs::read_link("/proc/thread-self/ns/net").ok() {
+        return Command::new(program);
+    }
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net={machine}")).arg(program);
+    command
 }
 
 /// Returns the number of test iterations: `long` if `BARNABAS_LONG` is set, and otherwise `short`.
