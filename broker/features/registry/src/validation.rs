@@ -48,7 +48,7 @@ pub struct Validation {
 struct Counts(Arc<Mutex<BTreeMap<String, u64>>>);
 
 impl Counts {
-    /// Returns the total whenever it has doubled, which is when an example is logged.
+    /// Returns the total whenever it has doubled.
     fn add(&self, topic: &str, count: u64) -> Option<u64> {
         let mut totals = self.0.lock();
         let total = totals.entry(topic.to_owned()).or_default();
@@ -107,6 +107,26 @@ impl Component for Validation {
     }
 }
 
+/// The first invalid record of a batch.
+struct Failure {
+    /// [`Rejection::STALE`] if a refresh is needed.
+    code: ErrorCode,
+    index: i32,
+    reason: String,
+    /// The number of invalid records that the scan has found.
+    count: u64,
+}
+
+impl Failure {
+    fn rejection(&self, topic: &str) -> Rejection {
+        let Self { code, index, reason, .. } = self;
+        let message = format!(
+            "Record {index} of the batch fails the schema validation of topic {topic}, because {reason}."
+        );
+        Rejection { code: *code, record_index: Some(*index), message }
+    }
+}
+
 /// The source of the configs and subjects of a check.
 enum Rules {
     Own(ValidationConfig),
@@ -133,27 +153,19 @@ impl SchemaCheck {
         }
     }
 
-    /// Returns the first invalid record, with [`Rejection::STALE`] if a refresh is needed, and the number of invalid
-    /// records. Only [`ValidationMode::Count`] reads beyond the first.
+    /// Returns the first invalid record. Only [`ValidationMode::Count`] reads beyond it.
     fn scan(
         &self,
         [keys, values]: &mut [Option<FieldCheck<'_>>; 2],
-        topic: &str,
         config: ValidationConfig,
         produced: &ProducedBatch<'_>,
-    ) -> Option<(Rejection, u64)> {
-        let reject = |code, index, reason: &str| Rejection {
-            code,
-            record_index: Some(index),
-            message: format!(
-                "Record {index} of the batch fails the schema validation of topic {topic}, because {reason}."
-            ),
-        };
+    ) -> Option<Failure> {
+        let fail = |code, index, reason, count| Some(Failure { code, index, reason, count });
         let Some(bytes) = plain_records(produced) else {
             let reason = format!(
                 "the batch has more than {DECOMPRESSED_BYTES_MAX} bytes uncompressed: lower batch.size"
             );
-            return Some((reject(ErrorCode::MessageTooLarge, 0, &reason), 1));
+            return fail(ErrorCode::MessageTooLarge, 0, reason, 1);
         };
         let limit = parses_schemas(config).then(CpuLimit::start);
         let mut first = None;
@@ -162,13 +174,13 @@ impl SchemaCheck {
             (0..).zip(RecordIter::new(&bytes, produced.batch.header().records_count))
         {
             let Ok(record) = record else {
-                return Some((reject(ErrorCode::InvalidRecord, index, "it is malformed"), 1));
+                return fail(ErrorCode::InvalidRecord, index, "it is malformed".to_owned(), 1);
             };
             if limit.as_ref().is_some_and(CpuLimit::is_exceeded) {
                 let reason = format!(
                     "checking the batch takes more than {CPU_TIME_MAX:?}: lower batch.size"
                 );
-                return Some((reject(ErrorCode::MessageTooLarge, index, &reason), count + 1));
+                return fail(ErrorCode::MessageTooLarge, index, reason, count + 1);
             }
             let key = match self.rules {
                 Rules::Own(_) => record.key,
@@ -186,17 +198,18 @@ impl SchemaCheck {
                 );
             if let Err(Violation { code, reason }) = checked {
                 if code == Rejection::STALE && produced.refreshed != Some(true) {
-                    return Some((reject(code, index, &reason), 0));
+                    return fail(code, index, reason, 0);
                 }
                 let code = if code == Rejection::STALE { ErrorCode::InvalidRecord } else { code };
-                first = first.or_else(|| Some(reject(code, index, &reason)));
+                first.get_or_insert((code, index, reason));
                 count += 1;
                 if config.mode != ValidationMode::Count {
                     break;
                 }
             }
         }
-        Some((first?, count))
+        let (code, index, reason) = first?;
+        fail(code, index, reason, count)
     }
 }
 
@@ -229,26 +242,26 @@ impl ProduceCheck for SchemaCheck {
         let mut fields = fields.map(|(field, strategy)| {
             strategy.map(|it| FieldCheck::new(&store, topic, field, it, config.mode))
         });
-        let failure = self.scan(&mut fields, topic, config, produced);
-        if failure.as_ref().is_none_or(|(it, _)| only_counts && it.code != Rejection::STALE) {
+        let failure = self.scan(&mut fields, config, produced);
+        if failure.as_ref().is_none_or(|it| only_counts && it.code != Rejection::STALE) {
             for (count, reason) in fields.into_iter().filter_map(|field| field?.unchecked) {
                 if let Some(unchecked_records) = self.validation.unchecked.add(topic, count) {
                     tracing::warn!(topic, unchecked_records, "{reason}");
                 }
             }
         }
-        let Some((rejection, count)) = failure else { return Ok(()) };
-        if rejection.code == Rejection::STALE {
+        let Some(failure) = failure else { return Ok(()) };
+        if failure.code == Rejection::STALE {
             // The request refreshes and checks again. Counting does not wait for a registry that is unavailable.
             if produced.refreshed.is_none() && !registry.is_failing() {
-                return Err(rejection);
+                return Err(failure.rejection(topic));
             }
             return retry("This broker has not loaded the latest schemas yet.".to_owned());
         }
-        if let Some(invalid_records) = self.validation.invalid.add(topic, count) {
-            tracing::info!(invalid_records, "{}", rejection.message);
-        }
-        if only_counts { Ok(()) } else { Err(rejection) }
+        self.validation.invalid.add(topic, failure.count);
+        // librdkafka does not show the reason to its user. The line has no index or total, so the log omits its repeats.
+        tracing::warn!(topic, "A record fails the schema validation, because {}", failure.reason);
+        if only_counts { Ok(()) } else { Err(failure.rejection(topic)) }
     }
 
     fn is_slow(&self, produced: &ProducedBatch<'_>) -> bool {

@@ -110,6 +110,27 @@ fn modes_ignore_reject_or_count_invalid_data() {
 }
 
 #[test]
+fn the_log_has_each_new_reason_but_not_its_repeats() {
+    let (node, mut broker, registry) = start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_topic(client, "orders", 1, &[VALUES, ("barnabas.schema.validation.mode", "full")]);
+    let id = registry.register("orders-value", &avro_record("a"));
+    let valid = framed(id, ORDER);
+    let truncated = framed(id, &ORDER[..1]);
+    let repeats = 20;
+    let mut values = vec![&truncated[..]];
+    for index in 0..repeats {
+        assert_eq!(produce(client, "orders", batch(Compression::None, &values)), Err(index));
+        values.insert(0, &valid);
+    }
+    assert_eq!(produce(client, "orders", value(ORDER)), Err(0));
+
+    let _ = broker.process().wait_for_line("its value has no schema ID");
+    let lines = broker.process().output().matches("fails the schema validation").count();
+    assert!((2..repeats as usize).contains(&lines), "{}", broker.process().output());
+}
+
+#[test]
 fn another_context_cannot_replace_the_subject_of_the_default_context() {
     let (node, _broker, registry) = start();
     let client = &mut Client::connect(&node.bootstrap());
