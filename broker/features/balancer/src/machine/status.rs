@@ -69,10 +69,12 @@ impl Balancer {
             return None;
         }
         let message = format!(
-            "a disk of broker {} is more than {} % full, and the balancer cannot move replicas off it now; lower the \
-             retention of large topics, or add disks or brokers",
+            "a disk of broker {} is more than {} % full, and the balancer cannot move replicas off it now. It needs \
+             another broker whose disk stays at most {} % full; lower the retention of large topics, or add disks or \
+             brokers with more free space",
             list(&full),
-            self.config.disk_percent
+            self.config.disk_percent,
+            self.config.disk_target_percent()
         );
         Some(Alert { code: AlertCode::DiskFull, message })
     }

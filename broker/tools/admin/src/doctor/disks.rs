@@ -59,8 +59,9 @@ fn evaluate_disk(broker: i32, disk: &Disk) -> Option<Finding> {
         let left = size(u64::try_from(usable).unwrap_or(0));
         let message = format!(
             "only {left} is free on the disk of {path} on broker {broker}, and a full disk rejects \
-             new records; add space, or lower retention.ms or retention.bytes of the largest topics, \
-             but do not delete log files by hand"
+             new records; add space, or lower retention.ms or retention.bytes of the largest topics. \
+             Retention deletes only whole segments, so a small partition may shrink only when all its \
+             records have expired. Do not delete log files by hand"
         );
         Finding::problem(Check::Disks, message)
     })
