@@ -109,17 +109,15 @@ impl Component for Validation {
 
 /// The first invalid record of a batch.
 struct Failure {
-    /// [`Rejection::STALE`] if a refresh is needed.
-    code: ErrorCode,
     index: i32,
-    reason: String,
+    violation: Violation,
     /// The number of invalid records that the scan has found.
     count: u64,
 }
 
 impl Failure {
     fn rejection(&self, topic: &str) -> Rejection {
-        let Self { code, index, reason, .. } = self;
+        let Self { index, violation: Violation { code, reason, .. }, .. } = self;
         let message = format!(
             "Record {index} of the batch fails the schema validation of topic {topic}, because {reason}."
         );
@@ -160,7 +158,9 @@ impl SchemaCheck {
         config: ValidationConfig,
         produced: &ProducedBatch<'_>,
     ) -> Option<Failure> {
-        let fail = |code, index, reason, count| Some(Failure { code, index, reason, count });
+        let fail = |code, index, reason, count| {
+            Some(Failure { index, violation: Violation::new(code, reason), count })
+        };
         let Some(bytes) = plain_records(produced) else {
             let reason = format!(
                 "the batch has more than {DECOMPRESSED_BYTES_MAX} bytes uncompressed: lower batch.size"
@@ -196,20 +196,21 @@ impl SchemaCheck {
                             .map_or(Ok(()), |(it, value)| it.check(&record, value))
                     },
                 );
-            if let Err(Violation { code, reason }) = checked {
-                if code == Rejection::STALE && produced.refreshed != Some(true) {
-                    return fail(code, index, reason, 0);
+            if let Err(mut violation) = checked {
+                if violation.code == Rejection::STALE {
+                    if produced.refreshed != Some(true) {
+                        return Some(Failure { index, violation, count: 0 });
+                    }
+                    violation.code = ErrorCode::InvalidRecord;
                 }
-                let code = if code == Rejection::STALE { ErrorCode::InvalidRecord } else { code };
-                first.get_or_insert((code, index, reason));
+                first.get_or_insert((index, violation));
                 count += 1;
                 if config.mode != ValidationMode::Count {
                     break;
                 }
             }
         }
-        let (code, index, reason) = first?;
-        fail(code, index, reason, count)
+        first.map(|(index, violation)| Failure { index, violation, count })
     }
 }
 
@@ -243,7 +244,7 @@ impl ProduceCheck for SchemaCheck {
             strategy.map(|it| FieldCheck::new(&store, topic, field, it, config.mode))
         });
         let failure = self.scan(&mut fields, config, produced);
-        if failure.as_ref().is_none_or(|it| only_counts && it.code != Rejection::STALE) {
+        if failure.as_ref().is_none_or(|it| only_counts && it.violation.code != Rejection::STALE) {
             for (count, reason) in fields.into_iter().filter_map(|field| field?.unchecked) {
                 if let Some(unchecked_records) = self.validation.unchecked.add(topic, count) {
                     tracing::warn!(topic, unchecked_records, "{reason}");
@@ -251,7 +252,7 @@ impl ProduceCheck for SchemaCheck {
             }
         }
         let Some(failure) = failure else { return Ok(()) };
-        if failure.code == Rejection::STALE {
+        if failure.violation.code == Rejection::STALE {
             // The request refreshes and checks again. Counting does not wait for a registry that is unavailable.
             if produced.refreshed.is_none() && !registry.is_failing() {
                 return Err(failure.rejection(topic));
@@ -259,8 +260,9 @@ impl ProduceCheck for SchemaCheck {
             return retry("This broker has not loaded the latest schemas yet.".to_owned());
         }
         self.validation.invalid.add(topic, failure.count);
-        // librdkafka does not show the reason to its user. The line has no index or total, so the log omits its repeats.
-        tracing::warn!(topic, "A record fails the schema validation, because {}", failure.reason);
+        // librdkafka does not show the reason to its user. Equal failures have equal lines, so the log omits the repeats.
+        let summary = &failure.violation.summary;
+        tracing::warn!(topic, "A record fails the schema validation, because {summary}");
         if only_counts { Ok(()) } else { Err(failure.rejection(topic)) }
     }
 

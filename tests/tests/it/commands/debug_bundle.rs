@@ -7,7 +7,7 @@ use std::time::Duration;
 use tests::cluster::Cluster;
 use tests::dedicated::DedicatedCluster;
 use tests::environment::barnabas_binary;
-use tests::registry::{Registry, avro_record};
+use tests::registry::{Registry, avro_record, framed, schema};
 use tests::schedule::{PartitionClient, Record};
 use tests::slow_s3::SlowS3;
 use tests::tool::output_of;
@@ -29,6 +29,16 @@ fn plant_invalid_schema(bootstrap: &str, registry: &Registry) {
     let record = Record::new(format!(r#"{{"id":"{PLANTED}"}}"#)).key(key);
     PartitionClient::new(bootstrap, "_schemas").write(&[record]);
     registry.register("after", &avro_record("b"));
+}
+
+/// Writes a record whose rejection quotes one of its keys.
+fn plant_invalid_record(bootstrap: &str, registry: &Registry) {
+    let document = r#"{"type":"object","additionalProperties":{"type":"integer"}}"#;
+    let id = registry.register("checked-value", &schema("JSON", document));
+    let value = framed(id, format!(r#"{{"{PLANTED}":"text"}}"#).as_bytes());
+    let record = Record::new(String::from_utf8(value).unwrap());
+    let (_, message) = PartitionClient::new(bootstrap, "checked").try_write(&[record]).unwrap_err();
+    assert!(message.contains(PLANTED), "{message}");
 }
 
 fn start_with_secrets(store: &SlowS3, registry_address: &str) -> DedicatedCluster {
@@ -70,7 +80,11 @@ fn a_bundle_has_all_nodes_but_no_secret_and_no_record() {
     for (topic, configs, is_accepted) in [
         ("orders", "--set cleanup.policy=compact", true),
         ("later", "--set barnabas.schedule.target=orders", false),
-        ("checked", "--set confluent.value.schema.validation=true", false),
+        (
+            "checked",
+            "--set confluent.value.schema.validation=true --set barnabas.schema.validation.mode=full",
+            false,
+        ),
     ] {
         let _ = cli(&format!("topic create {topic} {configs}")).ok();
         assert_eq!(PartitionClient::new(&bootstrap, topic).try_write(&record).is_ok(), is_accepted);
@@ -78,7 +92,9 @@ fn a_bundle_has_all_nodes_but_no_secret_and_no_record() {
     let versions = cli("cluster status").ok().matches(env!("CARGO_PKG_VERSION")).count();
     assert_eq!(versions, 2, "the status has the versions of the broker and of its controller");
     assert!(cli("consume orders -n 1").ok().contains(PLANTED));
-    plant_invalid_schema(&bootstrap, &Registry::at(&registry_address));
+    let registry = Registry::at(&registry_address);
+    plant_invalid_schema(&bootstrap, &registry);
+    plant_invalid_record(&bootstrap, &registry);
 
     let directory = tempfile::tempdir().unwrap();
     let archive = directory.path().join("bundle.tar.gz");
@@ -102,6 +118,7 @@ fn a_bundle_has_all_nodes_but_no_secret_and_no_record() {
         "\"cleanup.policy\": \"compact\"",
         "carol",
         "record of _schemas",
+        "does not match schema",
         "bytesin_total",
     ] {
         assert!(contents.contains(expected), "the bundle lacks {expected}");

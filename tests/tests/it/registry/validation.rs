@@ -122,12 +122,13 @@ fn the_log_has_each_new_reason_but_not_its_repeats() {
     for index in 0..repeats {
         assert_eq!(produce(client, "orders", batch(Compression::None, &values)), Err(index));
         values.insert(0, &valid);
+        assert_eq!(produce(client, "orders", value(&framed(id + 1 + index, ORDER))), Err(0));
     }
     assert_eq!(produce(client, "orders", value(ORDER)), Err(0));
 
     let _ = broker.process().wait_for_line("its value has no schema ID");
     let lines = broker.process().output().matches("fails the schema validation").count();
-    assert!((2..repeats as usize).contains(&lines), "{}", broker.process().output());
+    assert!((3..repeats as usize).contains(&lines), "{}", broker.process().output());
 }
 
 #[test]

@@ -17,7 +17,17 @@ use crate::subject;
 pub(super) struct Violation {
     /// [`Rejection::STALE`] if a newer store might accept it.
     pub(super) code: ErrorCode,
+    /// The reason for the producer. It can quote the record.
     pub(super) reason: String,
+    /// The reason for the log, which must not quote the record.
+    pub(super) summary: String,
+}
+
+impl Violation {
+    /// Returns a violation whose reason does not quote the record.
+    pub(super) fn new(code: ErrorCode, reason: String) -> Self {
+        Self { code, summary: reason.clone(), reason }
+    }
 }
 
 pub(super) struct FieldCheck<'a> {
@@ -60,7 +70,8 @@ impl<'a> FieldCheck<'a> {
     pub(super) fn check(&mut self, record: &RecordView<'_>, data: &[u8]) -> Result<(), Violation> {
         let header = record.headers.filter(|it| it.key == self.header.as_bytes()).last();
         let Some((id, payload)) = wire::find(header.and_then(|it| it.value), data) else {
-            return Err(self.invalid("has no schema ID: use a serializer for the schema registry"));
+            let reason = self.reason("has no schema ID: use a serializer for the schema registry");
+            return Err(Violation::new(ErrorCode::InvalidRecord, reason));
         };
         // One Protobuf schema can have several record names.
         let is_known = self.last.as_ref().is_some_and(|last| {
@@ -95,10 +106,13 @@ impl<'a> FieldCheck<'a> {
         });
         let likely = likely.filter(|it| self.accepts(it, it, payload));
         let Some(version) = likely.or_else(|| self.search(id, payload)) else {
-            let problem = format!(
-                "has schema {id}, which is not a version of subject {subject}: register it there"
-            );
-            return Err(Violation { code: Rejection::STALE, ..self.invalid(&problem) });
+            // An unknown ID can be any bytes of a record that has no ID.
+            let problem = format!("is not a version of subject {subject}: register it there");
+            return Err(Violation {
+                code: Rejection::STALE,
+                reason: self.reason(&format!("has schema {id}, which {problem}")),
+                summary: self.reason(&format!("has a schema that {problem}")),
+            });
         };
         let schema = (self.mode != ValidationMode::Id).then(|| store.validator(version));
         Ok(Resolved { id, version, schema })
@@ -149,18 +163,16 @@ impl<'a> FieldCheck<'a> {
                 (ErrorCode::MessageTooLarge, "is too complex to be checked against")
             }
         };
-        let problem = match self.strategy {
-            NameStrategy::Topic => format!("{problem} schema {id}: {error}"),
-            _ => format!("{problem} schema {id}"),
+        let summary = self.reason(&format!("{problem} schema {id}"));
+        let reason = match self.strategy {
+            NameStrategy::Topic => self.reason(&format!("{problem} schema {id}: {error}")),
+            _ => summary.clone(),
         };
-        Violation { code, ..self.invalid(&problem) }
+        Violation { code, reason, summary }
     }
 
     #[cold]
-    fn invalid(&self, problem: &str) -> Violation {
-        Violation {
-            code: ErrorCode::InvalidRecord,
-            reason: format!("its {} {problem:.1000}", self.field),
-        }
+    fn reason(&self, problem: &str) -> String {
+        format!("its {} {problem:.1000}", self.field)
     }
 }
