@@ -169,7 +169,7 @@ impl ListenerKeys<'_> {
         let chain = self.secret("ssl.keystore.certificate.chain")?;
         let source = match (key, chain) {
             (Some(key), Some(chain)) => {
-                let pem = Secret(format!("{}\n{}", key.0, chain.0));
+                let pem = Secret(format!("{}\n{}", without_certificates(&key.0), chain.0));
                 StoreSource::Text { key: self.name_of("ssl.keystore.key"), pem }
             }
             (Some(_), None) => {
@@ -204,4 +204,13 @@ impl ListenerKeys<'_> {
         let password = self.secret("ssl.truststore.password")?;
         Ok(Some(StoreConfig { source, password, key_password: None }))
     }
+}
+
+/// Removes the certificates from the PEM text of a private key. As in Kafka, they must not replace the configured chain.
+fn without_certificates(pem: &str) -> String {
+    const BEGIN: &str = "-----BEGIN ";
+    pem.split(BEGIN)
+        .filter(|block| !block.starts_with("CERTIFICATE"))
+        .collect::<Vec<_>>()
+        .join(BEGIN)
 }

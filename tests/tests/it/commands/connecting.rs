@@ -194,5 +194,10 @@ fn presents_a_client_certificate() {
     let _ = operator.run(&format!("{list} --tls-cert {}", certificate.display())).ok();
     let args = format!("topic list -b {} {}", broker.bootstrap(), secured.admin().kcat());
     let _ = operator.run(&args).ok();
+
+    // The file of the key also has the key's own certificate, which must not replace the named one.
+    let args =
+        format!("{list} --tls-cert {} --tls-key {}", ca.pem().display(), certificate.display());
+    operator.assert_fails(&args, &["does not match its private key"]);
     broker.stop();
 }
