@@ -39,7 +39,12 @@ const VERBS: [(&[&str], &[&str]); 5] = [
 ];
 
 /// The first words of a command, an option that it lacks, and the advice.
-const OPTIONS: [(&str, &str, &str); 17] = [
+const OPTIONS: [(&str, &str, &str); 18] = [
+    (
+        "acl",
+        "--user-principal",
+        "use --principal for the user of an ACL, or --token-owner for the owner of delegation tokens",
+    ),
     ("cluster reassign", "--drain", "use barnabas cluster drain ID"),
     ("cluster drain", "--wait", "this command waits by default"),
     ("cluster reassign", "--wait", "this command waits by default"),

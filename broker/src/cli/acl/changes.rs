@@ -37,7 +37,7 @@ struct ResourceArgs {
     delegation_token: Vec<String>,
     /// The owner of delegation tokens, such as User:alice. May be repeated.
     #[arg(long, value_name = "PRINCIPAL")]
-    user_principal: Vec<String>,
+    token_owner: Vec<String>,
     /// Treat resource names as prefixes.
     #[arg(long)]
     prefixed: bool,
@@ -59,7 +59,7 @@ pub(in crate::cli) struct ListArgs {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("operations").required(true).multiple(true).args(["operation", "produce", "consume"]))]
 #[command(group = ArgGroup::new("resource").required(true).multiple(true)
-    .args(["topic", "group", "transactional_id", "cluster", "delegation_token", "user_principal"]))]
+    .args(["topic", "group", "transactional_id", "cluster", "delegation_token", "token_owner"]))]
 pub(in crate::cli) struct CreateArgs {
     /// The user, such as alice, a full principal, such as User:CN=alice, or '*' for all users. May be repeated.
     #[arg(long, value_name = "NAME", required = true)]
@@ -93,7 +93,7 @@ pub(in crate::cli) struct CreateArgs {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("which").required(true).multiple(true)
-    .args(["principal", "topic", "group", "transactional_id", "cluster", "delegation_token", "user_principal"]))]
+    .args(["principal", "topic", "group", "transactional_id", "cluster", "delegation_token", "token_owner"]))]
 pub(in crate::cli) struct DeleteArgs {
     /// Only delete ACLs for this user. May be repeated.
     #[arg(long, value_name = "NAME")]
@@ -131,7 +131,7 @@ impl ResourceArgs {
             cluster: self.cluster,
             resource_pattern_type: if self.prefixed { PatternType::Prefixed } else { default },
             delegation_token: self.delegation_token.clone(),
-            user_principal: self.user_principal.clone(),
+            user_principal: self.token_owner.clone(),
         }
     }
 }

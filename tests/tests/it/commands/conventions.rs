@@ -139,6 +139,7 @@ fn commands_of_other_tools_fail_with_a_hint() {
         ("user add bob", "barnabas user create"),
         ("quota create", "barnabas quota set"),
         ("acl create --user bob --topic t --consume", "--user is your login"),
+        ("acl delete --user-principal User:bob --topic t --yes", "use --principal for the user"),
         ("topic alter letters --set a=b", "barnabas config set --topic TOPIC KEY=VALUE"),
         ("topic list -o json", "use --json"),
         ("cluster decommission 1", "barnabas cluster drain ID"),

@@ -298,6 +298,6 @@ fn option(kind: ResourceType) -> &'static str {
         ResourceType::Cluster => "--cluster",
         ResourceType::TransactionalId => "--transactional-id",
         ResourceType::DelegationToken => "--delegation-token",
-        ResourceType::User => "--user-principal",
+        ResourceType::User => "--token-owner",
     }
 }

@@ -26,7 +26,7 @@ const RESOURCES = {
     ["Describe", "Alter", "Create", "DescribeConfigs", "AlterConfigs", "ClusterAction", "IdempotentWrite"],
   ],
   delegation_token: ["Delegation token", "--delegation-token", ["Describe"]],
-  user: ["Token owner", "--user-principal", ["CreateTokens", "DescribeTokens"]],
+  user: ["Token owner", "--token-owner", ["CreateTokens", "DescribeTokens"]],
 };
 const CHECKED_RESOURCES = ["topic", "group", "transactional_id", "cluster"];
 
