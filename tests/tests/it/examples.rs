@@ -69,7 +69,7 @@ fn share_consumer_accepts_releases_and_rejects() {
     // Without lag, the broker has received the acknowledgements and delivers nothing again.
     run_cli_until(bootstrap, "group lag workers --json", "\"lag\": 0");
 
-    run_cli_until(bootstrap, "consume dlq.payments", "ten\n");
+    run_cli_until(bootstrap, "consume dlq.invoices", "ten\n");
 
     // The client's warnings are mixed with the program's output.
     let output = worker.output();

@@ -48,7 +48,7 @@ pub struct Validation {
 struct Counts(Arc<Mutex<BTreeMap<String, u64>>>);
 
 impl Counts {
-    /// Returns the total whenever it has doubled.
+    /// Adds `count` to the topic's total. Returns the new total if it has reached another power of two.
     fn add(&self, topic: &str, count: u64) -> Option<u64> {
         let mut totals = self.0.lock();
         let total = totals.entry(topic.to_owned()).or_default();
@@ -260,7 +260,7 @@ impl ProduceCheck for SchemaCheck {
             return retry("This broker has not loaded the latest schemas yet.".to_owned());
         }
         self.validation.invalid.add(topic, failure.count);
-        // librdkafka does not show the reason to its user. Equal failures have equal lines, so the log omits the repeats.
+        // librdkafka does not show the reason to its user. The line has no record index, so that the log suppresses repeats.
         let summary = &failure.violation.summary;
         tracing::warn!(topic, "A record fails the schema validation, because {summary}");
         if only_counts { Ok(()) } else { Err(failure.rejection(topic)) }

@@ -195,7 +195,7 @@ fn presents_a_client_certificate() {
     let args = format!("topic list -b {} {}", broker.bootstrap(), secured.admin().kcat());
     let _ = operator.run(&args).ok();
 
-    // The file of the key also has the key's own certificate, which must not replace the named one.
+    // The key file also contains a certificate, which must not replace the one in `--tls-cert`.
     let args =
         format!("{list} --tls-cert {} --tls-key {}", ca.pem().display(), certificate.display());
     operator.assert_fails(&args, &["does not match its private key"]);

@@ -69,8 +69,8 @@ impl Balancer {
             return None;
         }
         let message = format!(
-            "a disk of broker {} is more than {} % full, and the balancer cannot move replicas off it now. It needs \
-             another broker whose disk stays at most {} % full; lower the retention of large topics, or add disks or \
+            "a disk of broker {} is more than {} % full, and the balancer cannot move replicas off it now. Replicas \
+             move only to disks that stay at most {} % full. Lower the retention of large topics, or add disks or \
              brokers with more free space",
             list(&full),
             self.config.disk_percent,

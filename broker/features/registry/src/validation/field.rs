@@ -106,7 +106,7 @@ impl<'a> FieldCheck<'a> {
         });
         let likely = likely.filter(|it| self.accepts(it, it, payload));
         let Some(version) = likely.or_else(|| self.search(id, payload)) else {
-            // An unknown ID can be any bytes of a record that has no ID.
+            // The summary omits the ID, because an unknown ID may be the first bytes of the record's data.
             let problem = format!("is not a version of subject {subject}: register it there");
             return Err(Violation {
                 code: Rejection::STALE,
