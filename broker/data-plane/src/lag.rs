@@ -329,7 +329,7 @@ impl LagMeter {
 }
 
 impl LedLog {
-    /// Like [`lag`], and compares the lag with the retention.
+    /// Like [`lag()`], and compares the lag with the retention.
     fn lag(&self, from: Offset, found: Option<NextRecord>, now_ms: i64) -> OffsetLag {
         let lag = lag(from, self.end, found, now_ms);
         let config = self.log.config();
