@@ -3,7 +3,7 @@
 //! One thread per directory writes the pages with one disk request at a time, so that commits get the disk in between.
 //!
 //! The busy logs divide [`SHARED_BYTES`] into equal shares. A log that has grown by its share drafts a
-//! [checkpoint](crate::checkpoint), which is saved after its next flush. The thread forces that flush only if the log
+//! [checkpoint], which is saved after its next flush. The thread forces that flush only if the log
 //! grows by another share.
 
 use std::cmp::Reverse;
