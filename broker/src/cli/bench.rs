@@ -19,6 +19,7 @@ use broker_client::cluster::{Cluster, ClusterError};
 use clap::{Args, Subcommand};
 use controller::image::configs::DELETION_PROTECTION;
 use protocol_codec::ErrorCode;
+use storage::random_id::random_uuid;
 use tokio::time::interval;
 
 use self::consume::ConsumeArgs;
@@ -27,7 +28,6 @@ use self::produce::ProduceArgs;
 use super::consume::stop::StopSignal;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs};
-use super::zone::now_ms;
 
 /// The interval between progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ impl TargetArgs {
             return until_interrupted(work(topic)).await;
         }
         let topic = NewTopic {
-            name: format!("barnabas-bench-{}", now_ms()),
+            name: format!("barnabas-bench-{}", random_uuid()?),
             partitions: Some(self.partitions),
             replication_factor: self.replicas,
             ..NewTopic::default()

@@ -9,6 +9,7 @@ use broker_records::offsets::Position;
 use broker_records::producer::{Latencies, Producer, ProducerRecord};
 use clap::Args;
 use parking_lot::Mutex;
+use storage::random_id::random_uuid;
 use tokio::time::Instant;
 
 use super::payload::Payload;
@@ -76,7 +77,7 @@ impl LatencyArgs {
         let reader = self.target.cluster.connect().await?;
         let consumer = Consumer::new(&reader, topic, sections, ISOLATION, timeout);
         let run = LatencyRun {
-            id: now_ms().to_be_bytes(),
+            id: random_uuid()?.as_bytes().as_chunks().0[0],
             sent: Mutex::default(),
             latencies: Latencies::default(),
         };

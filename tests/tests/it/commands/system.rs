@@ -1,8 +1,10 @@
 //! `barnabas bench`, shell completions and manual pages.
 
 use std::process::Command;
+use std::thread;
 
 use serde_json::Value;
+use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::tool::output_of;
 
@@ -37,6 +39,19 @@ fn bench_reports_results_and_cleans_up() {
         assert!(!topics.contains("barnabas-bench"), "{topics}");
         String::new()
     });
+}
+
+#[test]
+fn benchmarks_that_start_together_use_separate_topics() {
+    let node = Node::new();
+    let broker = node.start();
+    let bootstrap = node.bootstrap();
+    thread::scope(|scope| {
+        for _ in 0..32 {
+            scope.spawn(|| assert_eq!(bench(&bootstrap, "consume -n 5")["records"], 5));
+        }
+    });
+    broker.stop();
 }
 
 #[test]
