@@ -112,6 +112,8 @@ pub(crate) struct Segment {
     /// The earliest time at which this process checked whether to roll the segment, or `i64::MAX`.
     created_ms: AtomicI64,
     indexes: RwLock<LazyBox<Indexes>>,
+    /// Never lock this while holding the `indexes` of any segment. A rebuild holds it, and reads the indexes of this
+    /// segment and of earlier ones.
     aborted: RwLock<TxnIndexState>,
     health: Health,
 }

@@ -7,6 +7,7 @@
 //! read. A mismatch makes the index stale. The log rebuilds a stale index, because that needs the producer state.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use protocol_codec::Offset;
@@ -60,6 +61,16 @@ pub(crate) struct AbortedTxnSearch {
 
 impl TxnIndexState {
     pub(crate) const NONE: Self = Self::Memory(Vec::new());
+
+    /// Writes the in-memory entries, if any, to `path` without an fsync.
+    pub(super) fn write_out(&self, fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+        match self {
+            Self::Memory(entries) if !entries.is_empty() => {
+                write_entries(fs, path, entries).map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
 }
 
 impl AbortedTxnSearch {
@@ -302,16 +313,6 @@ impl Segment {
             TxnIndexState::Memory(entries) => entries.len(),
             TxnIndexState::Disk(index) => index.blocks.iter().map(|block| block.entries).sum(),
             TxnIndexState::Unloaded(_) | TxnIndexState::Stale => 0,
-        }
-    }
-
-    /// Writes the in-memory entries, if any, without an fsync.
-    pub(super) fn write_aborted(&self, fs: &dyn Fs) -> io::Result<Option<Arc<dyn File>>> {
-        match &*self.aborted.read() {
-            TxnIndexState::Memory(entries) if !entries.is_empty() => {
-                write_entries(fs, &self.path(TXN_INDEX_SUFFIX), entries).map(Some)
-            }
-            _ => Ok(None),
         }
     }
 

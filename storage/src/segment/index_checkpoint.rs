@@ -42,6 +42,7 @@ pub(crate) struct IndexCheckpoint {
 impl Segment {
     /// Encodes the index checkpoint of this segment. The caller must prevent concurrent appends.
     pub(crate) fn encode_index_checkpoint(&self, next_offset: Offset) -> Option<Vec<u8>> {
+        let may_have_aborted = self.may_have_aborted();
         let indexes = self.indexes.read();
         let (Index::Memory(offsets), Index::Memory(times)) = (&indexes.offsets, &indexes.times)
         else {
@@ -56,7 +57,7 @@ impl Segment {
         body.push(u8::from(indexes.first_timestamp.is_some()));
         body.extend_from_slice(&indexes.first_timestamp.unwrap_or(0).to_be_bytes());
         body.extend_from_slice(&indexes.bytes_since_entry.to_be_bytes());
-        body.push(u8::from(self.may_have_aborted()));
+        body.push(u8::from(may_have_aborted));
         body.extend_from_slice(&u32::try_from(offsets.len()).ok()?.to_be_bytes());
         body.extend_from_slice(&u32::try_from(times.len()).ok()?.to_be_bytes());
         offsets.iter().for_each(|entry| entry.encode(&mut body));

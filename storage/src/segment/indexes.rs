@@ -137,11 +137,12 @@ impl Segment {
     /// Returns whether an index is full, so that the next append must roll the segment.
     pub(crate) fn is_index_full(&self, index_bytes: i32) -> bool {
         let bytes = usize::try_from(index_bytes).unwrap_or(0);
+        let aborted_len = self.aborted_len();
         let indexes = self.indexes.read();
         indexes.offsets.len() >= (bytes / OffsetEntry::BYTES).max(1)
             || indexes.times.len() >= (bytes / TimeEntry::BYTES).max(1)
             // Kafka's transaction index is unbounded. This limit bounds its memory use.
-            || self.aborted_len() >= (bytes / AbortedTxn::BYTES).max(1)
+            || aborted_len >= (bytes / AbortedTxn::BYTES).max(1)
     }
 
     /// Returns the largest timestamp of the first batch, if it is cached.
@@ -279,6 +280,7 @@ impl Segment {
             let mut indexes = self.indexes.write();
             indexes.offsets.seal(self.lazy_file(OFFSET_INDEX_SUFFIX));
             indexes.times.seal(self.lazy_file(TIME_INDEX_SUFFIX));
+            drop(indexes);
             if !aborted.is_empty() {
                 self.seal_aborted(self.lazy_file(TXN_INDEX_SUFFIX));
             }
@@ -292,17 +294,18 @@ impl Segment {
         if self.size() == 0 {
             return Ok(None);
         }
+        let aborted = self.aborted.read();
         let mut indexes = self.indexes.write();
         if !indexes.loaded {
             return Ok(None);
         }
         indexes.add_time_entry(self.base_offset);
         // Write the time index last, because the others are not trusted while it is empty.
-        let aborted = self.write_aborted(fs)?;
+        let aborted_file = aborted.write_out(fs, &self.path(TXN_INDEX_SUFFIX))?;
         let offsets = indexes.offsets.write_out(fs, &self.path(OFFSET_INDEX_SUFFIX))?;
         let times = indexes.times.write_out(fs, &self.path(TIME_INDEX_SUFFIX))?;
         let (Some(offsets), Some(times)) = (offsets, times) else { return Ok(None) };
-        Ok(Some([offsets, times].into_iter().chain(aborted).collect()))
+        Ok(Some([offsets, times].into_iter().chain(aborted_file).collect()))
     }
 
     /// Removes the index files of a segment that becomes active again. They are rewritten later.

@@ -2,7 +2,9 @@
 
 use std::io::IoSlice;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
 
 use protocol_codec::LeaderEpoch;
 use protocol_codec::records::{BatchBuilder, BatchHeader};
@@ -104,6 +106,36 @@ fn indexes_point_to_batches_by_their_last_offset() {
         assert_eq!(found.header.last_offset(), 100 + i64::from(relative));
         assert_eq!(time[8..], entry[..4]);
         assert_eq!(i64::from_be_bytes(time[..8].try_into().unwrap()), found.header.max_timestamp);
+    }
+}
+
+#[test]
+fn no_operation_holds_the_indexes_while_it_waits_for_the_rebuild_of_the_transaction_index() {
+    type Operation = fn(&Segment, &MemFs);
+    let operations: [(&str, Operation); 4] = [
+        ("seal", |segment, fs| assert!(segment.seal(fs).unwrap().is_some())),
+        ("close", |segment, fs| assert!(!segment.write_last_indexes(fs).unwrap().is_empty())),
+        ("roll", |segment, _| assert!(!segment.is_index_full(i32::MAX))),
+        ("checkpoint", |segment, _| drop(segment.encode_index_checkpoint(Offset(160)).unwrap())),
+    ];
+    for (name, operation) in operations {
+        let (fs, segment) = &filled();
+        segment.reset_aborted(true);
+        thread::scope(|scope| {
+            let rebuild = || {
+                let (done, is_done) = mpsc::channel();
+                scope.spawn(move || {
+                    operation(segment, fs);
+                    let _is_awaited = done.send(());
+                });
+                // No event shows that a thread has started to wait for a lock.
+                assert!(is_done.recv_timeout(Duration::from_millis(100)).is_err(), "{name}");
+                // A real rebuild reads the indexes, and queues behind any writer.
+                assert!(segment.indexes.try_write_for(Duration::from_secs(60)).is_some(), "{name}");
+                Ok(Vec::new())
+            };
+            segment.load_aborted(fs, rebuild).unwrap();
+        });
     }
 }
 
