@@ -219,3 +219,23 @@ impl Barnabas {
         );
     }
 }
+
+impl Drop for Barnabas {
+    /// Prints the end of the broker's log if the test has failed.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            print_end_of_log(&format!("the node on {}", self.address), &self.process.output());
+        }
+    }
+}
+
+/// Prints the last lines of `output`, unless it is empty.
+#[allow(clippy::print_stderr, reason = "the test harness shows it with the failure")]
+pub(crate) fn print_end_of_log(node: &str, output: &str) {
+    const LINES_PRINTED: usize = 80;
+    let lines: Vec<&str> = output.lines().collect();
+    if !lines.is_empty() {
+        let newest = &lines[lines.len().saturating_sub(LINES_PRINTED)..];
+        eprintln!("--- the output of {node}:\n{}", newest.join("\n"));
+    }
+}

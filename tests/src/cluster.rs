@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::barnabas::{Barnabas, Node};
+use crate::barnabas::{Barnabas, Node, print_end_of_log};
 use crate::clock::Clock;
 use crate::kafka;
 use crate::network::{self, Network};
@@ -27,9 +27,6 @@ pub const REDIRECT_KEY: &str = "barnabas.shutdown.redirect.ms";
 
 /// Interval between polls, to keep their load low.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// How much of each node's log a failed test prints.
-const LINES_PRINTED: usize = 80;
 
 /// Calls `poll` until it returns a value.
 ///
@@ -346,12 +343,10 @@ impl Drop for Cluster {
             return;
         }
         for (id, member) in (1..).zip(&mut self.members) {
-            let now = member.broker.as_mut().map(|broker| broker.process().output());
-            let state = if now.is_some() { "is running" } else { "is stopped" };
-            let output = format!("{}{}", member.last_output, now.unwrap_or_default());
-            let lines: Vec<&str> = output.lines().collect();
-            let newest = &lines[lines.len().saturating_sub(LINES_PRINTED)..];
-            eprintln!("--- node {id} {state}; its output:\n{}", newest.join("\n"));
+            let state = if member.broker.is_some() { "is running" } else { "is stopped" };
+            eprintln!("=== node {id} {state}");
+            print_end_of_log("its previous process", &member.last_output);
+            drop(member.broker.take());
         }
     }
 }
