@@ -271,6 +271,8 @@ struct LogTable {
     duplicates: HashMap<TopicPartition, Vec<Result<LogEntry, FailedLog>>>,
     /// Partition directories that were missing at startup and have not been requested since.
     lost: HashMap<TopicPartition, Vec<LostLog>>,
+    /// The partitions in `lost` that still await the metadata. Their checkpoint entries are the only evidence of the loss.
+    unchecked_losses: HashSet<TopicPartition>,
     /// Partitions whose deletion waits for a hung directory, with the index of that directory.
     deleting: HashMap<TopicPartition, usize>,
     /// Number of logs in each log directory.

@@ -236,6 +236,7 @@ impl LogTable {
     /// no open log there. A failed log needs them after its repair, and so does a `-future` or `-moved` directory.
     fn keeps_entry(&self, partition: &TopicPartition, index: usize) -> bool {
         self.failed.contains_key(partition)
+            || self.unchecked_losses.contains(partition)
             || self.moves.has_copy_in(partition, index) && self.log_in(partition, index).is_none()
     }
 }

@@ -184,6 +184,7 @@ impl LogManager {
         topic_id: Uuid,
         index: usize,
     ) -> Result<(), CreateLogError> {
+        self.logs.write().unchecked_losses.remove(partition);
         let Some(dir) = self.dirs.get(index).filter(|dir| dir.is_online()) else { return Ok(()) };
         // A power failure must not restore the earlier log, because the new one may be in another log directory.
         if dir.has_unsynced_rename.swap(false, Ordering::SeqCst) {

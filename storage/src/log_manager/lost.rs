@@ -6,7 +6,8 @@
 //! A checkpoint entry can also predate the deletion of its topic. A deleted partition is therefore durably removed from
 //! the checkpoints before its renamed directory is removed ([`ManagedDir::remove`]) and before its name is
 //! reused. An entry with neither a directory nor a renamed one thus means data loss. Only partitions that were in the
-//! metadata before this startup are reported as lost ([`LogManager::check_not_lost`]). Other entries are dropped.
+//! metadata before this startup are reported as lost ([`LogManager::check_not_lost`]). Other entries are dropped, but
+//! only after [`LogManager::end_loss_checks`], because the node may restart before it has received the metadata.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -95,12 +96,21 @@ impl LogTable {
     /// Records a missing partition unless another log directory has it. Call this after all logs are loaded.
     pub(super) fn add_lost(&mut self, partition: TopicPartition, lost: LostLog) {
         if !self.contains(&partition) {
+            self.unchecked_losses.extend(lost.entry.map(|_| partition.clone()));
             self.lost.entry(partition).or_default().push(lost);
         }
     }
 }
 
 impl LogManager {
+    /// Lets the checkpoints drop the missing partitions that [`LogManager::check_not_lost`] has not reported. Call this
+    /// once all partitions that were in the metadata before this startup have been checked.
+    pub fn end_loss_checks(&self) {
+        if !self.logs.read().unchecked_losses.is_empty() {
+            self.logs.write().unchecked_losses.clear();
+        }
+    }
+
     /// Checks that the directory of a partition is not missing. Call this only for partitions that were in the metadata
     /// before this startup.
     ///
@@ -121,6 +131,7 @@ impl LogManager {
         let found = logs.lost.get(partition).into_iter().flatten().find(applies);
         let Some(LostLog { failed, .. }) = found.cloned() else { return Ok(()) };
         logs.lost.remove(partition);
+        logs.unchecked_losses.remove(partition);
         logs.failed.insert(partition.clone(), failed.clone());
         let FailedLog { path, reason, .. } = failed;
         Err(CreateLogError::Failed { partition: partition.clone(), path, reason })

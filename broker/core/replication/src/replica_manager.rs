@@ -237,6 +237,8 @@ impl ReplicaManager {
             catch_panic("deleting the logs of deleted topics", || {
                 self.delete_logs_of_deleted_topics(image, now_ms);
             });
+        } else {
+            self.logs.end_loss_checks();
         }
         self.apply_pointers(delta, image);
         if delta.topics_deleted.is_empty() && delta.partitions_changed.is_empty() {

@@ -51,6 +51,30 @@ fn partition_with_missing_directory_stays_offline() {
 }
 
 #[test]
+fn a_restart_before_the_metadata_arrives_does_not_hide_a_missing_directory() {
+    for is_clean in [true, false] {
+        let machine = machine_with_lost_log();
+        let (manager, _) = machine.start();
+        manager.checkpoint_recovery_points();
+        assert!(!is_clean || manager.close(EPOCH));
+        drop(manager);
+        let (manager, _) = machine.start();
+        assert!(check(&manager, 0).is_err(), "clean {is_clean}");
+    }
+}
+
+#[test]
+fn a_missing_directory_that_the_metadata_does_not_assign_is_forgotten() {
+    let machine = machine_with_lost_log();
+    let (manager, _) = machine.start();
+    manager.end_loss_checks();
+    assert!(manager.close(EPOCH));
+    drop(manager);
+    let (manager, _) = machine.start();
+    assert_eq!(check(&manager, 0), Ok(()));
+}
+
+#[test]
 fn new_or_reassigned_partition_is_not_lost() {
     let machine = machine_with_lost_log();
     let (manager, _) = machine.start();
