@@ -1,11 +1,12 @@
 //! The compatibility of the stored formats (docs/reference/file-formats.md).
 //!
 //! `tests/fixtures/releases` has the data and the bucket of each release. Every later build must serve them, and must
-//! keep their formats until the operator raises `barnabas.version`.
+//! keep their formats until the operator raises `barnabas.version`. Only the fixture in `next` can be recorded.
 
 mod check;
 mod definitions;
 mod ecosystem;
+mod frozen;
 mod inventory;
 mod other_formats;
 mod script;
@@ -49,8 +50,11 @@ const METADATA_DIR: &str = "__cluster_metadata-1";
 const SCRAM_USER: &str = "carol";
 const SCRAM_PASSWORD: &str = "fixture-secret";
 
-const REGENERATE: &str = "run `BARNABAS_WRITE_FIXTURE=1 ./test upgrade fixture_has`. If the version in Cargo.toml is \
-                          released, raise it first";
+/// The fixture of the unreleased formats. It has only the files in which this build differs from the last release.
+const NEXT: &str = "next";
+const DEFINITIONS: &str = "definitions.txt";
+
+const REGENERATE: &str = "run `BARNABAS_WRITE_FIXTURE=1 ./test upgrade fixture_has`";
 
 /// A stopped single node with SASL, ACLs, a bucket, a schema registry and a shifted clock.
 struct FixtureNode {
@@ -124,15 +128,19 @@ fn files_in(directory: &Path) -> Vec<PathBuf> {
     entries.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Returns the directories of all releases.
-fn fixtures() -> Vec<PathBuf> {
-    let current = current_fixture();
-    assert!(current.is_dir(), "{} is missing: {REGENERATE}", current.display());
-    files_in(current.parent().unwrap())
+fn fixtures_folder() -> PathBuf {
+    workspace().join("tests/fixtures/releases")
 }
 
+/// Returns the directories of all releases, oldest first, and then [`NEXT`] if it has the file `name`.
+fn fixtures_with(name: &str) -> Vec<PathBuf> {
+    let next = Some(fixtures_folder().join(NEXT)).filter(|next| next.join(name).exists());
+    frozen::releases().chain(next).collect()
+}
+
+/// Returns the directory with the newest archive.
 fn current_fixture() -> PathBuf {
-    workspace().join(concat!("tests/fixtures/releases/", env!("CARGO_PKG_VERSION")))
+    fixtures_with(ARCHIVE).pop().unwrap()
 }
 
 fn unpack_all(release: &Path) -> TempDir {
@@ -143,18 +151,19 @@ fn unpack_all(release: &Path) -> TempDir {
     directory
 }
 
-/// Stores a file of the current version's fixture if `BARNABAS_WRITE_FIXTURE` is set.
-fn save_if_requested(path: &Path, bytes: &[u8]) {
+/// Stores a file in the fixture [`NEXT`] if `BARNABAS_WRITE_FIXTURE` is set.
+fn save_if_requested(name: &str, bytes: &[u8]) {
     if std::env::var_os("BARNABAS_WRITE_FIXTURE").is_some() {
-        fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, bytes).unwrap();
+        let next = fixtures_folder().join(NEXT);
+        fs::create_dir_all(&next).unwrap();
+        fs::write(next.join(name), bytes).unwrap();
     }
 }
 
 /// Serves the data of each release, writes to it, and asserts that the release could still read all files.
 #[allow(clippy::print_stdout, reason = "the test harness shows it with a failure")]
 fn serve_every_release(state: &str) {
-    for release in fixtures() {
+    for release in fixtures_with(ARCHIVE) {
         println!("Checking {}", release.display());
         let fixture = FixtureNode::unpack(&release, &[state]);
         check::check(&fixture, state);
@@ -180,20 +189,22 @@ fn stopped_node_of_every_release_is_served_in_its_formats() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn bucket_of_every_release_is_restored() {
-    for release in fixtures() {
+    for release in fixtures_with(ARCHIVE) {
         println!("Checking {}", release.display());
         check::restore(&FixtureNode::for_restore(&release));
     }
 }
 
-/// With `BARNABAS_WRITE_FIXTURE=1`, this test first replaces the archive of the current version.
+/// With `BARNABAS_WRITE_FIXTURE=1`, this test first records the archive of [`NEXT`] if there is a new format.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn fixture_has_every_format_that_this_build_writes() {
     let directory = write::write();
     let written = inventory::versions(directory.path());
     inventory::assert_complete(&written);
-    save_if_requested(&current_fixture().join(ARCHIVE), &write::pack(directory.path()));
+    if !written.is_subset(&inventory::versions(unpack_all(&frozen::last_release()).path())) {
+        save_if_requested(ARCHIVE, &write::pack(directory.path()));
+    }
 
     let stored = unpack_all(&current_fixture());
     let known = inventory::versions(stored.path());

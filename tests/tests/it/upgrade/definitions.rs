@@ -15,7 +15,7 @@ use controller::image::record::MetadataRecord;
 use tests::environment::workspace;
 
 use self::tracer::trace;
-use super::{REGENERATE, current_fixture, files_in, fixtures, save_if_requested};
+use super::{DEFINITIONS, REGENERATE, files_in, fixtures_with, frozen, save_if_requested};
 
 /// Lists the types whose encoding serde derives. All encodings have the names of fields and variants, but not their order.
 fn derived_definitions() -> impl Iterator<Item = String> {
@@ -72,25 +72,26 @@ fn definitions() -> Vec<String> {
 #[test]
 fn fixture_has_the_definitions_of_this_build_and_no_release_has_others() {
     let lines = definitions();
-    let current = current_fixture().join("definitions.txt");
-    let text = lines.join("\n") + "\n";
-    save_if_requested(&current, text.as_bytes());
-    for release in fixtures() {
+    for release in frozen::releases() {
         let mut remaining = lines.iter();
-        for line in fs::read_to_string(release.join("definitions.txt")).unwrap().lines() {
+        for line in fs::read_to_string(release.join(DEFINITIONS)).unwrap().lines() {
             assert!(
                 remaining.any(|found| found == line),
-                "{} has the definition `{line}`, which this build has changed, moved or removed. Restore it. If that \
-                 version is not released yet, {REGENERATE}",
+                "{} has the definition `{line}`, which this build has changed, moved or removed. Restore it",
                 release.display()
             );
         }
     }
-    let stored = fs::read_to_string(current).unwrap_or_default();
-    let added = similar::TextDiff::from_lines(&stored, &text).unified_diff().to_string();
+    let text = lines.join("\n") + "\n";
+    let stored =
+        || fs::read_to_string(fixtures_with(DEFINITIONS).pop().unwrap().join(DEFINITIONS)).unwrap();
+    if stored() != text {
+        save_if_requested(DEFINITIONS, text.as_bytes());
+    }
+    let changed = similar::TextDiff::from_lines(stored(), &text).unified_diff().to_string();
     assert!(
-        added.is_empty(),
-        "{added}\nThese definitions are new. A new field must be optional, and a node may use it or a new variant only \
-         at a new level of barnabas.version. Then {REGENERATE}"
+        changed.is_empty(),
+        "{changed}\nThese definitions are not recorded. A new field must be optional. What the last release rejects \
+         needs a new level of barnabas.version, or a sender that handles the rejection. Then {REGENERATE}"
     );
 }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
@@ -9,12 +10,14 @@ use std::time::Duration;
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
+use tests::barnabas::Node;
 use tests::bucket::TestBucket;
 use tests::clock::Clock;
-use tests::cluster::{Cluster, NODES, wait_until};
+use tests::cluster::{Cluster, NODES, REDIRECT_KEY, wait_until};
 use tests::environment::{barnabas_binary, workspace};
 use tests::mirror::{CONFIG_DIR_KEY, Sources};
 use tests::numbered::NumberedProducer;
+use tests::ports::free_port;
 use tests::process::TEST_TIMEOUT;
 use tests::registry::Registry;
 use tests::runbook::{on_every_replica, read_all};
@@ -26,13 +29,14 @@ use super::script::{self, Cli, Source};
 /// The pause between the steps of a load, which leaves CPU time for the restarts.
 const LOAD_PAUSE: Duration = Duration::from_millis(20);
 
-fn previous_binary() -> PathBuf {
+/// The tests share one build.
+static PREVIOUS_BINARY: LazyLock<PathBuf> = LazyLock::new(|| {
     let build = || {
         let mut script = Command::new(workspace().join("tests/release/previous"));
         output_of(&mut script, "").ok().trim_end().into()
     };
     std::env::var_os("BARNABAS_PREVIOUS_BIN").map_or_else(build, PathBuf::from)
-}
+});
 
 /// Pauses, and returns whether the sender of `running` still exists.
 fn continues(running: &Receiver<()>) -> bool {
@@ -97,7 +101,7 @@ fn start_cluster(binary: &Path, bucket: &TestBucket, sources: &Sources) -> Clust
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn cluster_is_upgraded_and_rolled_back_under_load() {
-    let old = previous_binary();
+    let old = PREVIOUS_BINARY.clone();
     let new = barnabas_binary();
     let bucket = TestBucket::directory();
     let sources = Sources::default();
@@ -149,5 +153,46 @@ fn cluster_is_upgraded_and_rolled_back_under_load() {
         let _ =
             output_of(Command::new(&old).args(["storage", "verify"]).arg(cluster.data_of(id)), "")
                 .ok();
+    }
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn each_release_opens_the_directories_of_a_controller_and_of_a_broker_with_two_disks() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = |roles| {
+        Node::new()
+            .with("process.roles", roles)
+            .with("controller.listener.names", "CONTROLLER")
+            .with("controller.quorum.voters", &format!("2@{address}"))
+    };
+    let controller = node("controller")
+        .with("node.id", "2")
+        .with("listeners", &format!("CONTROLLER://{address}"));
+    let broker = node("broker");
+    let disks = format!("{0}/first,{0}/second", broker.scratch().display());
+    let broker = broker.with("log.dirs", &disks).with(REDIRECT_KEY, "0");
+    let cli = Cli::new(Vec::new(), format!("-b {}", broker.bootstrap()));
+    let mut nodes = [controller, broker];
+    let old = PREVIOUS_BINARY.clone();
+    let new = barnabas_binary();
+    let mut expected = String::new();
+    for (binary, is_killed) in
+        [(&old, false), (&new, true), (&old, true), (&new, false), (&old, false)]
+    {
+        nodes = nodes.map(|node| node.with_binary(binary));
+        let running = nodes.each_ref().map(Node::start);
+        // The second topic goes to the other directory.
+        for topic in ["first", "second"] {
+            if expected.is_empty() {
+                let _ = cli.run(&format!("topic create {topic} -p 1"), "").ok();
+            }
+            assert_eq!(cli.run(&format!("consume {topic}"), "").ok(), expected);
+            let _ = cli.run(&format!("produce {topic}"), "record\n").ok();
+        }
+        expected += "record\n";
+        for node in running.into_iter().rev() {
+            if is_killed { node.kill() } else { node.stop() }
+        }
     }
 }
