@@ -3,12 +3,16 @@
 //! The version is the end of the name of an empty file, `barnabas-format.v1`. It therefore cannot be torn, and one
 //! listing checks it. A directory gets the file before any other file of Barnabas, except for its reserved ID. A
 //! directory without the file is new or Kafka's, or has lost the file.
+//!
+//! Builds from before the first release wrote the same file next to other formats. The first line of their
+//! `barnabas-meta-copy` identifies them, because it ends with a checksum.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use super::meta_copy;
 use crate::fs::{DirEntry, Fs, OpenMode};
 
 /// The name of the file for the version that this release reads and writes.
@@ -18,31 +22,52 @@ const FORMAT_FILE_PREFIX: &str = "barnabas-format.v";
 
 /// A directory whose formats this release cannot read.
 #[derive(Debug, Error)]
-#[error(
-    "{} was written by a newer release, because it has {found} instead of {FORMAT_FILE}. This release cannot read it, \
-     and has changed nothing. Start the newer release again",
-    dir.display()
-)]
-pub struct FormatVersionError {
-    dir: PathBuf,
-    found: String,
+pub enum FormatVersionError {
+    #[error(
+        "{} was written by a newer release, because it has {found} instead of {FORMAT_FILE}. This release cannot read it, \
+         and has changed nothing. Start the newer release again",
+        dir.display()
+    )]
+    NewerRelease { dir: PathBuf, found: String },
+    #[error(
+        "{} was written by an earlier, unsupported build from before release 0.1.0. This release cannot read it, and has \
+         changed nothing. Start that build again, and copy its data to a new cluster with `barnabas mirror`, \
+         `barnabas export` and `barnabas schema copy`, as CHANGELOG.md describes",
+        dir.display()
+    )]
+    EarlierBuild { dir: PathBuf },
 }
 
 /// Checks that this release can read `dir`, and changes nothing. A directory that cannot be listed is accepted, because
 /// the caller reports that when it opens the directory.
 ///
 /// # Errors
-/// A newer release has written the directory.
+/// A newer release or an unsupported earlier build has written the directory.
 pub fn check(fs: &dyn Fs, dir: &Path) -> Result<(), FormatVersionError> {
-    fs.list(dir).map_or(Ok(()), |entries| check_listing(dir, &entries))
+    fs.list(dir).map_or(Ok(()), |entries| check_listing(fs, dir, &entries))
 }
 
 /// Like [`check`], with the entries of `dir`.
-pub(crate) fn check_listing(dir: &Path, entries: &[DirEntry]) -> Result<(), FormatVersionError> {
+pub(crate) fn check_listing(
+    fs: &dyn Fs,
+    dir: &Path,
+    entries: &[DirEntry],
+) -> Result<(), FormatVersionError> {
+    check_version(dir, entries)?;
+    let has_copy = entries.iter().any(|entry| entry.name == meta_copy::META_COPY_FILE);
+    if has_copy && meta_copy::is_of_earlier_build(fs, dir) {
+        return Err(FormatVersionError::EarlierBuild { dir: dir.to_owned() });
+    }
+    Ok(())
+}
+
+fn check_version(dir: &Path, entries: &[DirEntry]) -> Result<(), FormatVersionError> {
     // A folder with the prefix is a partition of a topic with such a name.
     let mut files = entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str());
     match files.find(|name| name.starts_with(FORMAT_FILE_PREFIX) && *name != FORMAT_FILE) {
-        Some(found) => Err(FormatVersionError { dir: dir.to_owned(), found: found.to_owned() }),
+        Some(found) => {
+            Err(FormatVersionError::NewerRelease { dir: dir.to_owned(), found: found.to_owned() })
+        }
         None => Ok(()),
     }
 }
@@ -65,7 +90,7 @@ mod tests {
             name: name.trim_end_matches('/').to_owned(),
             is_dir: name.ends_with('/'),
         };
-        check_listing(Path::new("/a"), &names.split(' ').map(entry).collect::<Vec<_>>())
+        check_version(Path::new("/a"), &names.split(' ').map(entry).collect::<Vec<_>>())
     }
 
     #[test]

@@ -46,6 +46,14 @@ pub(crate) fn differs(fs: &dyn Fs, dir: &Path) -> bool {
     read_or_empty(fs, &dir.join(META_PROPERTIES_FILE)).is_ok_and(|found| found != contents)
 }
 
+/// Returns whether the copy is intact in the format from before release 0.1.0, which had the checksum in its first line.
+pub(super) fn is_of_earlier_build(fs: &dyn Fs, dir: &Path) -> bool {
+    let bytes = read_or_empty(fs, &dir.join(META_COPY_FILE)).unwrap_or_default();
+    bytes.splitn(2, |byte| *byte == b'\n').nth(1).is_some_and(|contents| {
+        bytes.starts_with(format!("{META_COPY_FILE} 1 {}\n", crc32c::crc32c(contents)).as_bytes())
+    })
+}
+
 /// Writes the copy of a complete `meta.properties`. The next fsync of `dir` makes its name durable.
 pub(super) fn write(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let contents = read_file(fs, &dir.join(META_PROPERTIES_FILE), FORMAT.bytes_max)?;

@@ -137,7 +137,7 @@ pub(super) fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsErr
     })?;
     let entries = fs.list(dir).map_err(failed)?;
     // The check before the locks accepts a directory that it cannot list.
-    format_version::check_listing(dir, &entries)?;
+    format_version::check_listing(fs, dir, &entries)?;
     let contents = Contents::of(&entries);
     let meta_copy = MetaCopy::read(fs, dir).map_err(failed)?;
     let (meta, is_repaired) = match &meta_copy {

@@ -99,7 +99,7 @@ fn list_with(
     is_expected: impl Fn(&DirEntry) -> bool,
 ) -> io::Result<Vec<DirEntry>> {
     let entries = fs.list(dir)?;
-    format_version::check_listing(dir, &entries)
+    format_version::check_listing(fs, dir, &entries)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     if entries.iter().any(is_expected) {
         return Ok(entries);

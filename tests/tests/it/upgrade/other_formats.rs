@@ -1,4 +1,4 @@
-//! A node rejects data from a newer release with a specific error, and does not modify that data.
+//! A node rejects data from a newer release or an unsupported build with a specific error, and does not modify that data.
 
 use std::fs;
 use std::path::Path;
@@ -6,11 +6,11 @@ use std::process::Command;
 
 use protocol_codec::records::crc32c;
 use tests::barnabas::Node;
-use tests::environment::barnabas_binary;
+use tests::environment::{barnabas_binary, workspace};
 use tests::tool::output_of;
 
 use super::inventory::contents;
-use super::{FixtureNode, KILLED, METADATA_DIR, current_fixture, files_in};
+use super::{FixtureNode, KILLED, METADATA_DIR, STOPPED, current_fixture, files_in};
 
 /// Asserts that startup fails with this text, and that the existing files that `is_compared` selects are unchanged.
 fn assert_rejected(node: &Node, expected: &str, is_compared: impl Fn(&Path) -> bool) {
@@ -58,6 +58,36 @@ fn directory_of_a_newer_release_is_rejected_and_unchanged() {
     let data = fixture.node.data();
     fs::rename(data.join("barnabas-format.v1"), data.join("barnabas-format.v2")).unwrap();
     assert_directory_is_rejected(&fixture.node, "was written by a newer release");
+}
+
+/// The archive has the log directories of the fixture that commit a26cb6c9 recorded.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn directory_of_a_build_before_the_first_release_is_rejected_and_unchanged() {
+    let expected = "was written by an earlier, unsupported build";
+    for state in [KILLED, STOPPED] {
+        let fixture =
+            FixtureNode::unpack(&workspace().join("tests/fixtures/unsupported"), &[state]);
+        assert_directory_is_rejected(&fixture.node, expected);
+
+        // The first directory is not formatted either.
+        let empty = fixture.node.scratch().join("empty");
+        let both = format!("{},{}", empty.display(), fixture.node.data().display());
+        let node = fixture.node.with("log.dirs", &both);
+        assert_rejected(&node, "barnabas mirror", |_| true);
+        assert!(!empty.exists());
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn damaged_copy_of_meta_properties_is_not_taken_for_an_earlier_build() {
+    let fixture = FixtureNode::unpack(&current_fixture(), &[STOPPED]);
+    let copy = fixture.node.data().join("barnabas-meta-copy");
+    let intact = fs::read(&copy).unwrap();
+    edit(&copy, |bytes| drop(bytes.splice(20..20, *b" 123")));
+    fixture.node.start().stop();
+    assert_eq!(fs::read(&copy).unwrap(), intact);
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn check_image(image: MemFs, expected: &Expected, random: &mut SeededRng) -> Res
         return Err(format!("the partition has several logs: {:?}", copies(&machine)));
     }
 
-    let path_contains = format!("{}/", DIRS[A + random.index(3)]);
+    let path_contains = format!("{}/.lock", DIRS[A + random.index(3)]);
     machine.faulty.add(FaultRule { path_contains, ..FaultRule::next(Op::Open, 1, Fault::Io) });
     let (manager, report) = machine.start();
     assert_eq!(report.offline.len(), 1);
