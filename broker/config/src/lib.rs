@@ -73,7 +73,7 @@ pub use group_protocols::GroupProtocols;
 pub use jaas::LoginModules;
 pub use listeners::{Endpoint, Listeners, SecurityProtocol};
 pub use live::{LiveConfig, Subscriber};
-pub use load::Sources;
+pub use load::{KAFKA_LOG_DIR, Sources};
 pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig};
 pub use peers::{ConnectTimeout, PeerConfig};
 pub use providers::resolve_client_references;
@@ -447,10 +447,8 @@ impl BrokerConfig {
         layers.jvm = Arc::new(jvm::SystemProperties::load(&sources.environment, &mut warnings)?);
         layers.strimzi = Arc::new(oauth::global_options(&layers.jvm, &sources.environment));
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
-        if layers.get("log.dirs").or(layers.get("log.dir")).is_none() {
-            let default = "/tmp/kafka-logs, which may be erased when the machine restarts";
-            warnings
-                .push(format!("log.dirs is not set: data is stored in Kafka's default, {default}"));
+        if let Some(dir) = layers.implicit_log_dir() {
+            warnings.push(format!("log.dirs is not set: data is stored in {dir}"));
         }
         let mut config = Self::from_layers(layers, &mut warnings)?;
         if let Some(setting) = image_console::built_in(&config) {

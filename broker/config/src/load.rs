@@ -13,7 +13,7 @@ use super::error::ConfigError;
 use super::properties;
 use super::providers;
 use super::secrets;
-use super::settings::{Origin, Setting, Settings};
+use super::settings::{Layers, Origin, Setting, Settings};
 use super::zookeeper;
 
 /// The sources of the static configuration.
@@ -41,9 +41,18 @@ pub(super) struct Merged {
 /// Built-in values for an unconfigured single node. Any source can override them.
 const NODE: &[(&str, &str)] = &[("process.roles", "broker,controller"), ("node.id", "1")];
 
+/// The default log directory. Kafka's is in `/tmp`, which may be erased when the machine restarts.
+const LOG_DIR: &str = "./barnabas-data";
+
+/// The default log directory in the Docker image, which is in its volume.
+const IMAGE_LOG_DIR: &str = "/var/lib/barnabas/data";
+
+/// Kafka's default log directory, which release 0.1.0 also used with a config file.
+pub const KAFKA_LOG_DIR: &str = "/tmp/kafka-logs";
+
 /// Defaults used without a config file, like those in Kafka's image: one working node on localhost.
 const ZERO_CONFIG: &[(&str, &str)] =
-    &[("listeners", "PLAINTEXT://localhost:9092"), ("log.dirs", "./barnabas-data")];
+    &[("listeners", "PLAINTEXT://localhost:9092"), ("log.dirs", LOG_DIR)];
 
 /// More defaults used without a config file. They apply only if none of the [`CLUSTER_KEYS`] is set.
 const SINGLE_NODE: &[(&str, &str)] = &[
@@ -83,7 +92,7 @@ const LISTENER_LISTS: [&str; 4] = [
 const IMAGE: &[(&str, &str)] = &[
     ("advertised.listeners", "PLAINTEXT://localhost:9092"),
     ("listeners", "PLAINTEXT://:9092"),
-    ("log.dirs", "/var/lib/barnabas/data"),
+    ("log.dirs", IMAGE_LOG_DIR),
 ];
 
 /// The volume and data paths of the Apache, Confluent and Bitnami images. Compose files written for these images omit
@@ -95,6 +104,18 @@ const VOLUMES: &[(&str, &str)] =
 fn log_dirs_of_another_image(is_mounted: impl Fn(&Path) -> bool) -> Option<&'static str> {
     let volume = VOLUMES.iter().find(|(volume, _)| is_mounted(Path::new(volume)));
     volume.map(|(_, log_dirs)| *log_dirs)
+}
+
+/// Returns the default log directory of a node with a config file. Other images use [`KAFKA_LOG_DIR`] for such a file, so a
+/// container may have its volume there.
+fn log_dir_with_file(in_image: bool, is_mounted: impl Fn(&Path) -> bool) -> &'static str {
+    if !in_image {
+        LOG_DIR
+    } else if is_mounted(Path::new(KAFKA_LOG_DIR)) {
+        KAFKA_LOG_DIR
+    } else {
+        log_dirs_of_another_image(is_mounted).unwrap_or(IMAGE_LOG_DIR)
+    }
 }
 
 /// Returns whether `directory` is a mount point.
@@ -151,6 +172,8 @@ impl Sources {
                     merged.add_built_in(LOCAL_NODE);
                 }
             }
+        } else {
+            merged.add_built_in(&[("log.dir", log_dir_with_file(merged.in_image, is_mounted))]);
         }
         result = result
             .and_then(|()| secrets::resolve(&mut merged.settings, Path::new(secrets::DIRECTORY)))
@@ -246,6 +269,7 @@ impl Merged {
             let related_key = match *key {
                 "node.id" => "broker.id",
                 "log.dirs" => "log.dir",
+                "log.dir" => "log.dirs",
                 // If `listeners` is set, derive the advertised listeners from it, as Kafka does.
                 "advertised.listeners" => "listeners",
                 key => key,
@@ -255,6 +279,14 @@ impl Merged {
                 self.settings.insert((*key).to_owned(), setting);
             }
         }
+    }
+}
+
+impl Layers {
+    /// Returns the log directory if the node has a config file, but no source sets `log.dirs` or `log.dir`.
+    pub fn implicit_log_dir(&self) -> Option<&str> {
+        let setting = self.get("log.dir").filter(|setting| setting.origin == Origin::BuiltIn);
+        setting.map(|setting| setting.value.as_str())
     }
 }
 
@@ -287,6 +319,17 @@ mod tests {
         assert_eq!(delay(Some("/dev/null"), &[]), None);
         assert_eq!(delay(None, &[("BARNABAS_MOUNTED_CONFIG", "/missing")]), None);
         assert_eq!(delay(None, &[("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@host:9093")]), None);
+    }
+
+    #[test]
+    fn a_container_with_a_file_stores_its_data_in_a_volume() {
+        let log_dir = |in_image, mounted: &str| {
+            log_dir_with_file(in_image, |path| path == Path::new(mounted))
+        };
+        assert_eq!(log_dir(true, "/var/lib/barnabas"), "/var/lib/barnabas/data");
+        assert_eq!(log_dir(true, "/var/lib/kafka/data"), "/var/lib/kafka/data");
+        assert_eq!(log_dir(true, "/tmp/kafka-logs"), "/tmp/kafka-logs");
+        assert_eq!(log_dir(false, "/tmp/kafka-logs"), "./barnabas-data");
     }
 
     #[test]

@@ -368,9 +368,7 @@ fn caps_replication_factor_on_single_node_and_warns() {
     assert_eq!(loaded.config.transactions.state_log_replication_factor, 1);
     let loaded = load("share.coordinator.state.topic.replication.factor=3").unwrap();
     assert_eq!(loaded.config.share.state_topic_replication_factor, 1);
-    assert!(
-        loaded.warnings[0].starts_with("log.dirs is not set: data is stored in Kafka's default")
-    );
+    assert_eq!(loaded.warnings[0], "log.dirs is not set: data is stored in ./barnabas-data");
     assert!(load("log.dirs=/x").unwrap().warnings.is_empty());
 }
 

@@ -15,6 +15,7 @@ mod compaction;
 mod compose_files;
 mod crash;
 mod decoding;
+mod default_log_dir;
 mod delayed_operations;
 mod descriptors;
 mod dev;

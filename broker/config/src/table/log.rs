@@ -50,7 +50,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How old records are removed. delete removes old segments, and compact keeps the last \
          record of each key. Both can be combined. An empty list retains everything."),
     list("log.dir").default("/tmp/kafka-logs").valid(Validator::NonEmptyList).implemented(
-        "The log directory. log.dirs takes precedence."),
+        "The log directory. log.dirs takes precedence. If neither is set, the node uses \
+         ./barnabas-data, or the volume in the container image."),
     long("log.dir.failure.timeout.ms").default("30000").min(1)
         .not_applicable(reasons::DIRECTORY_FAILURE,
         "A broker shuts down if it cannot report a failed log directory within this time."),

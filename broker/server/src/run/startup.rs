@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use broker_client::PeerSecurity;
 use broker_component::Components;
-use broker_config::{BrokerConfig, LiveConfig};
+use broker_config::{BrokerConfig, KAFKA_LOG_DIR, LiveConfig};
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_import::format::{FormatError, FormatOptions};
 use broker_metrics::Metrics;
@@ -85,6 +85,12 @@ pub enum StartError {
     /// This user cannot write to a data directory. The message includes the fix.
     #[error("{0}")]
     Unwritable(String),
+    #[error(
+        "log.dirs is not set, so this node would use {0}, but {KAFKA_LOG_DIR} holds the data of a node. That was the \
+         default in release 0.1.0. Move that directory to a persistent disk, and set log.dirs to its new path. To \
+         start without its data, set log.dirs={0}"
+    )]
+    DataInFormerDefault(String),
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Formatted(broker_import::ImportError),
     #[error(transparent)]
@@ -161,6 +167,7 @@ impl StartError {
                 | Self::Kerberos(_)
                 | Self::Bucket(_)
                 | Self::Sandboxed(_)
+                | Self::DataInFormerDefault(_)
                 | Self::DataDirs(DataDirsError::ForeignNode { .. })
         )
     }

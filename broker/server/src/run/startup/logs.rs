@@ -1,13 +1,16 @@
 //! Locks, formats and recovers the log directories of a starting node.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_config::BrokerConfig;
+use broker_config::{BrokerConfig, KAFKA_LOG_DIR};
 use broker_import::ImportError;
 use node_common::clock::Clock;
 use node_common::systemd;
+use storage::data_dirs::format_version::FORMAT_FILE;
+use storage::files::meta_properties::MetaProperties;
 use storage::fs::Fs;
 use storage::{
     DataDirs, DataDirsError, LockedDirs, LogManager, MetadataLocation, RecoveryReport,
@@ -23,6 +26,7 @@ use broker_data_plane::broker::Broker;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
+    check_former_default(config, fs)?;
     second_cluster::check(config, fs)?;
     let home = metadata_home(config, fs).map_err(import_error)?;
     LockedDirs::lock(&settings::data_dirs(config), home, fs).map_err(|error| match &error {
@@ -33,6 +37,22 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
         }
         _ => error.into(),
     })
+}
+
+/// Fails if the default log directory would leave a node's data behind in [`KAFKA_LOG_DIR`]. Data in the new place is no
+/// evidence of a move, because a node without a config file writes there too. Only the same directory ID is.
+fn check_former_default(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), StartError> {
+    let Some(dir) = config.layers().implicit_log_dir() else { return Ok(()) };
+    let former = Path::new(KAFKA_LOG_DIR);
+    // A directory of Kafka lacks this file, and one that this user cannot read is not this node's.
+    if dir == KAFKA_LOG_DIR || !fs.exists(&former.join(FORMAT_FILE)).unwrap_or(false) {
+        return Ok(());
+    }
+    let id = |dir: &Path| MetaProperties::read(fs, dir).ok()??.directory_id;
+    if id(former).is_some_and(|former| id(Path::new(dir)) == Some(former)) {
+        return Ok(());
+    }
+    Err(StartError::DataInFormerDefault(dir.to_owned()))
 }
 
 fn import_error(error: ImportError) -> StartError {
