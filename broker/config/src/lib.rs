@@ -461,7 +461,7 @@ impl BrokerConfig {
         config.format_args = format_args;
         jvm::check_restrictions(&config)?;
         warnings.extend(jvm::scope_warnings(&config));
-        warnings.extend(zookeeper::check(&config)?);
+        zookeeper::check(&config)?;
         warnings.extend(initial_topics::warnings(&config));
         warnings.extend(advice::advice(&config));
         warnings.extend(advice::console_without_login(&config));

@@ -319,7 +319,7 @@ fn warning_suggests_the_missing_own_prefix() {
 #[test]
 fn warnings_name_typos_dropped_keys_and_duplicates() {
     let text = "num.partitons=3\nzookeeper.connect=z:2181\nlog.dirs=/a\nlog.dirs=/b\n\
-        com.example.key=1\nnum.io.threads=9\nsuper.users=User:a\nremote.log.reader.threads=1";
+        com.example.key=1\nnum.io.threads=9\nsuper.users=User:a\nremote.log.reader.threads=1\nbroker.id=1";
     let warnings = load(text).unwrap().warnings;
     assert_eq!(
         warnings,

@@ -1,8 +1,8 @@
 //! Configs that were written for Kafka with ZooKeeper, as in most Compose files.
 //!
 //! A single broker needs nothing from ZooKeeper, so it runs unchanged. Several brokers find each other only through
-//! ZooKeeper, so each would become a separate cluster. A broker cannot see the other services of its Compose file, and
-//! therefore infers their existence from its own configs.
+//! ZooKeeper, so each would become a separate cluster. A broker cannot see the other services of its Compose file. It
+//! therefore starts only with configs that a second broker of the same file cannot have.
 
 use super::error::ConfigError;
 use super::quorum::{SERVERS, VOTERS};
@@ -19,6 +19,10 @@ const REPLICATION_KEYS: [&str; 4] = [
     "transaction.state.log.replication.factor",
     "min.insync.replicas",
 ];
+
+/// The hosts of [`ONLY_PORT`] in files that have one broker without an ID.
+const ONLY_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "kafka"];
+const ONLY_PORT: u16 = 9092;
 
 /// The port to suggest for the controller listener. Multi-broker files often use the customary 9093 for a broker.
 const CONTROLLER_PORT: u16 = 9190;
@@ -97,47 +101,54 @@ impl BrokerConfig {
     }
 }
 
-/// Checks that a broker that relies on ZooKeeper is the only one of its cluster. Returns a warning if that is doubtful.
+/// Checks that a broker that relies on ZooKeeper is the only one of its cluster.
 ///
 /// # Errors
-/// The configs require several brokers. The message lists the configs that form a cluster.
-pub(super) fn check(config: &BrokerConfig) -> Result<Option<String>, ConfigError> {
+/// There may be other brokers. The message lists the configs that form a cluster, and those of a single broker.
+pub(super) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     let settings = &*config.layers.static_configs;
     let has_quorum = [VOTERS, SERVERS].iter().any(|key| non_empty(settings, key).is_some());
     let Some(connect) = non_empty(settings, CONNECT).filter(|_| !has_quorum) else {
-        return Ok(None);
+        return Ok(());
     };
-    let node_id = config.node_id;
-    let has_high_id = node_id.0 > 1;
+    let Some((evidence, fix)) = other_brokers(config, connect) else { return Ok(()) };
+    let message = format!(
+        "this broker may be one of several ({evidence}), but Barnabas does not use ZooKeeper, so \
+         each broker would run as a separate cluster. To form one cluster, give each broker its own \
+         {}, set the following on this broker, and the equivalent on the others:\n\n  {}\n\nReplace \
+         ID@HOST with the ID and the host name (the Compose service name) of each broker, and use the \
+         same list on all brokers. If this is the only broker, {fix}.",
+        spelled_like(connect, "broker.id"),
+        cluster_configs(config, connect).join("\n  "),
+    );
+    Err(ConfigError::Rejected { at: Some(connect).into(), message })
+}
+
+/// Returns the evidence of other brokers, and the change that a single broker needs. The brokers of a file differ in their
+/// IDs, or in their addresses if ZooKeeper generates the IDs. Only one value of each is accepted.
+fn other_brokers(config: &BrokerConfig, connect: &Setting) -> Option<(String, String)> {
+    let settings = &*config.layers.static_configs;
+    let id_key = spelled_like(connect, "broker.id");
     let above_one = |key: &&str| {
         let value: i64 = settings.get(*key)?.value.trim().parse().ok()?;
         (value > 1).then(|| format!("{}={value}", spelled_like(connect, key)))
     };
     let mut evidence: Vec<String> = REPLICATION_KEYS.iter().filter_map(above_one).collect();
-    // Many single-broker files contain an example topic with three replicas, so such a topic is not enough.
-    let replicated = config.initial_topics.iter().find(|topic| topic.replication_factor > 1);
-    if let Some(topic) = replicated.filter(|_| has_high_id) {
-        evidence.push(format!("{} replicas of the topic {}", topic.replication_factor, topic.name));
-    }
-    if evidence.is_empty() {
-        return Ok(has_high_id.then(|| {
-            format!(
-                "Broker {node_id} is running standalone, because Barnabas does not find other brokers \
-                 through ZooKeeper. If there are other brokers, set the following on each: {}",
-                cluster_configs(config, connect).join(" ")
-            )
-        }));
-    }
-    let message = format!(
-        "this broker's configuration requires several brokers ({}), but Barnabas does not use \
-         ZooKeeper, so each broker would run as a separate cluster. To form one cluster, set the \
-         following on this broker, and start the others to see their values:\n\n  {}\n\nReplace \
-         ID@HOST with the ID and the host name (the Compose service name) of each broker, and use the \
-         same list on all brokers. If this is the only broker, change the values in parentheses to 1.",
-        evidence.join(", "),
-        cluster_configs(config, connect).join("\n  "),
+    let mut fixes = Vec::from_iter(
+        (!evidence.is_empty()).then(|| "lower those replication configs to 1".to_owned()),
     );
-    Err(ConfigError::Rejected { at: Some(connect).into(), message })
+    let has_id = settings.get("node.id").is_some_and(|id| id.origin != Origin::BuiltIn);
+    let advertised = &config.listeners.advertised;
+    let is_only = |it: &Endpoint| it.port == ONLY_PORT && ONLY_HOSTS.contains(&it.host.as_str());
+    if config.node_id.0 != 1 {
+        evidence.push(format!("{id_key}={}", config.node_id));
+        // Another ID would not match the data that the broker already has.
+        fixes.push(format!("remove {}", spelled_like(connect, CONNECT)));
+    } else if !has_id && !advertised.iter().any(is_only) {
+        evidence.push(format!("it has no ID, and advertises {}", comma_list(advertised)));
+        fixes.push(format!("set {id_key}=1"));
+    }
+    (!evidence.is_empty()).then(|| (evidence.join(", "), fixes.join(" and ")))
 }
 
 /// Returns the `KEY=value` lines that make this broker a member of a metadata quorum.

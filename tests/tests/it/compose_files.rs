@@ -112,6 +112,7 @@ fn a_single_zookeeper_broker_starts_and_logs_the_legacy_line() {
     let service = Service::new(&[
         ZOOKEEPER,
         "KAFKA_BROKER_ID=-1",
+        "KAFKA_ADVERTISED_PORT=9092",
         "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1",
         "KAFKA_TRANSACTION_STATE_LOG_MIN_ISR=2",
         "KAFKA_CREATE_TOPICS=example:1:3",
@@ -121,15 +122,34 @@ fn a_single_zookeeper_broker_starts_and_logs_the_legacy_line() {
     assert_eq!(service.topics(), ["example:1:1"]);
     let output = process.output();
     assert_contains(&output, &["example gets 1 replica instead of 3"]);
-    assert!(!output.contains("is unknown") && !output.contains("standalone"), "{output}");
+    assert!(!output.contains("is unknown"), "{output}");
 }
 
 #[test]
-fn a_zookeeper_broker_with_a_high_id_warns() {
-    let process = Service::new(&[ZOOKEEPER, "KAFKA_BROKER_ID=2"]).start();
-    let warning = process.wait_for_line("Broker 2 is running standalone");
-    assert_contains(&warning, &["WARN", "KAFKA_CONTROLLER_QUORUM_VOTERS="]);
-    let _ = process.wait_for_line("[KafkaServer id=2] started");
+fn only_one_zookeeper_broker_of_a_file_starts() {
+    let _first = Service::new(&[ZOOKEEPER, "KAFKA_BROKER_ID=1"]).start();
+    for id in ["KAFKA_BROKER_ID=0", "KAFKA_BROKER_ID=2"] {
+        let mut service =
+            Service::new(&[ZOOKEEPER, id, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"]);
+        let fixes = ["KAFKA_CONTROLLER_QUORUM_VOTERS=", "remove KAFKA_ZOOKEEPER_CONNECT"];
+        assert_contains(&service.rejection(), &[id, fixes[0], fixes[1]]);
+        service.variables.retain(|variable| variable != ZOOKEEPER);
+        let _process = service.start();
+    }
+}
+
+#[test]
+fn only_one_zookeeper_broker_without_an_id_starts() {
+    let service = |host: &str, port: u16| {
+        let host = format!("KAFKA_ADVERTISED_HOST_NAME={host}");
+        Service::new(&[ZOOKEEPER, &host, &format!("KAFKA_ADVERTISED_PORT={port}")])
+    };
+    let _first = service("kafka", 9092).start();
+    for mut other in [service("kafka2", 9092), service("localhost", 9093)] {
+        assert_contains(&other.rejection(), &["it has no ID", "set KAFKA_BROKER_ID=1"]);
+        other.variables.push("KAFKA_BROKER_ID=1".to_owned());
+        let _process = other.start();
+    }
 }
 
 #[test]
@@ -141,8 +161,6 @@ fn the_rejection_uses_the_spelling_of_the_configuration() {
     ] {
         assert_contains(&Service::new(&[ZOOKEEPER, variable]).rejection(), &[variable]);
     }
-    let topic = Service::new(&[ZOOKEEPER, "KAFKA_BROKER_ID=4", "KAFKA_CREATE_TOPICS=orders:4:3"]);
-    assert_contains(&topic.rejection(), &["3 replicas of the topic orders"]);
     let bitnami = ["KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181", "KAFKA_CFG_MIN_INSYNC_REPLICAS=2"];
     let output = Service::new(&bitnami).rejection();
     assert_contains(&output, &["\n  KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER\n"]);
