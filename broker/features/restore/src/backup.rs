@@ -1,7 +1,8 @@
 //! Uploads backups and deletes old ones.
 //!
-//! The broker that collects garbage uploads the metadata image. Every broker uploads the committed offsets of its
-//! group coordinator shards, and the high watermarks of the partitions that it leads. Unchanged state causes no request.
+//! The broker that collects garbage uploads the metadata image, and so does one whose first upload of a partition waits for
+//! it. Every broker uploads the committed offsets of its group coordinator shards, and the high watermarks of the partitions
+//! that it leads. Unchanged state causes no request.
 //!
 //! Each pass lists the backups before it verifies the bucket's owner, and keeps the newest one that it listed. A restore
 //! writes its marker before it lists the backups, so a fenced cluster never deletes a backup that the restore reads.
@@ -24,6 +25,7 @@ use controller::MetadataImage;
 use controller::features::tier::image::{BackupPosition, BucketOwner};
 use futures_util::future::join_all;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_coordinator_topic};
+use tokio::sync::watch;
 
 use self::relay::Peers;
 use crate::error::RestoreError;
@@ -74,8 +76,9 @@ pub(crate) fn start_backups(
     features: Vec<Arc<dyn TopicBackup>>,
     peers: Peers,
 ) {
+    let requests = tier.backup_requests();
     tier.supervise("backup", move |tier| {
-        run(tier, groups.clone(), features.clone(), peers.clone())
+        run(tier, groups.clone(), features.clone(), peers.clone(), requests.clone())
     });
 }
 
@@ -84,8 +87,10 @@ async fn run(
     groups: Coordinators,
     features: Vec<Arc<dyn TopicBackup>>,
     peers: Peers,
+    mut requests: watch::Receiver<()>,
 ) {
     let mut uploaded = Uploaded::default();
+    let mut is_requested = false;
     let mut last_owner = None;
     loop {
         let interval = tier.tier_config().backup_interval;
@@ -95,7 +100,7 @@ async fn run(
         if last_owner.replace(owner) != Some(owner) {
             uploaded = Uploaded::default();
         }
-        let metadata = back_up_metadata(&tier, owner, &mut uploaded).await.err();
+        let metadata = back_up_metadata(&tier, owner, is_requested, &mut uploaded).await.err();
         let metadata = metadata.map(|error| format!("the metadata backup failed: {error}"));
         let offsets = back_up_offsets(&tier, &groups, &peers, owner, &mut uploaded).await.err();
         let mut offsets = offsets.map(|error| format!("the backup of the offsets failed: {error}"));
@@ -111,20 +116,20 @@ async fn run(
             tier.record_error(None, error);
         }
         tier.note_backup_pass(metadata, offsets);
-        if is_verified {
-            tokio::time::sleep(interval).await;
-        }
+        is_requested =
+            is_verified && tokio::time::timeout(interval, requests.changed()).await.is_ok();
     }
 }
 
 async fn back_up_metadata(
     tier: &Arc<Tier>,
     owner: BucketOwner,
+    is_requested: bool,
     uploaded: &mut Uploaded,
 ) -> Result<(), RestoreError> {
     let image = tier.image();
     let position = image.backup_position();
-    if !tier.is_collector()
+    if !(is_requested || tier.is_collector())
         || tier.check_owner().is_err()
         || (uploaded.metadata == Some(position) && tier.is_backed_up(position))
         || image.tier.writing_owner() != Some(owner)

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use controller::MetadataImage;
 use controller::features::tier::image::{BackupPosition, BucketOwner};
 use protocol_codec::BrokerId;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::Tier;
@@ -98,8 +99,7 @@ impl Tier {
         let offsets = offsets.max(now - since.unwrap_or(now));
         let age = metadata.max(offsets);
         let error = backups.error.clone().or(cause).filter(|_| age > self.takeover_delay(1));
-        let brokers = brokers_with_bucket(&image).count() as u32;
-        let is_overdue = age > self.takeover_delay(brokers).max(OVERDUE_AGE_MIN);
+        let is_overdue = age > self.overdue_age();
         let error =
             error.or_else(|| is_overdue.then(|| "no attempt has completed since then".to_owned()));
         Some(BackupAge { metadata, offsets, error })
@@ -109,6 +109,25 @@ impl Tier {
     pub fn is_backed_up(&self, position: BackupPosition) -> bool {
         let backups = self.backups.lock();
         backups.listed.max(backups.written).is_some_and(|key| key.position() >= position)
+    }
+
+    /// Returns a receiver that changes whenever an upload waits for a metadata backup, which this broker must then write.
+    pub fn backup_requests(&self) -> watch::Receiver<()> {
+        self.backup_requests.subscribe()
+    }
+
+    /// Requests a metadata backup unless one includes `position`, and returns whether the caller should wait for it. The
+    /// wait ends once the backup is overdue, so that failing backups do not also fill the disks.
+    pub(crate) fn request_backup(&self, position: BackupPosition) -> bool {
+        !self.is_backed_up(position)
+            && self.backup_age().is_some_and(|age| age.metadata <= self.overdue_age())
+            && self.backup_requests.send(()).is_ok()
+    }
+
+    /// Returns the age after which every broker has had an attempt.
+    fn overdue_age(&self) -> Duration {
+        let brokers = brokers_with_bucket(&self.image()).count() as u32;
+        self.takeover_delay(brokers).max(OVERDUE_AGE_MIN)
     }
 
     pub(crate) fn written_backup(&self) -> Option<MetadataKey> {

@@ -101,6 +101,7 @@ pub struct Tier {
     bootstrap_slots: bootstrap::DownloadSlots,
     owner: tokio::sync::watch::Sender<owner::OwnerState>,
     backups: Mutex<duty::Backups>,
+    backup_requests: tokio::sync::watch::Sender<()>,
     /// The owner in the metadata when the tasks were started.
     initial_owner: OnceLock<Option<BucketOwner>>,
     startup_check: tokio::sync::Mutex<owner::StartupCheck>,
@@ -153,6 +154,7 @@ impl Tier {
             bootstrap_slots: bootstrap::DownloadSlots::default(),
             owner: tokio::sync::watch::Sender::default(),
             backups: Mutex::default(),
+            backup_requests: tokio::sync::watch::Sender::default(),
             initial_owner: OnceLock::new(),
             startup_check: tokio::sync::Mutex::default(),
             upload_check: tokio::sync::Mutex::default(),

@@ -3,6 +3,8 @@
 //! The periodic scan compares offsets in memory, so an idle partition costs no I/O. A job uploads one remote segment,
 //! and a partition with more data then goes to the back of the queue. After a failure or a panic, the partition is
 //! retried with a backoff.
+//!
+//! A restore finds only the partitions that the metadata backup has, so the first upload of a partition waits for one.
 
 mod job;
 mod plan;
@@ -15,6 +17,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use controller::MetadataImage;
+use controller::features::tier::image::BackupPosition;
 use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -26,13 +29,15 @@ use crate::leadership::LedPartition;
 use crate::writer::PreparedCommit;
 use crate::{PartitionKey, Tier};
 
-/// The uploader's state for a partition that has had a job.
+/// The uploader's state for a partition that has had a job, or has no remote records.
 #[derive(Debug, Default)]
 struct Tracked {
     /// Whether the partition is queued, has a job or waits for a retry.
     is_busy: bool,
     failures: u32,
     state: JobState,
+    /// A position at which the partition was tiered. It matters only while the partition has no remote records.
+    tiered_at: Option<BackupPosition>,
 }
 
 /// The end of a job's first step, which uses the bucket. The result is `None` if there was nothing to commit.
@@ -129,9 +134,18 @@ impl Uploader {
     fn queue_if_due(&mut self, partition: &LedPartition) {
         let key = partition.key;
         let state = self.tracked.get(&key).map_or_else(JobState::default, |tracked| tracked.state);
-        if self.unlisted.contains(&key)
-            || state.has_work(partition, &self.tier.image().tier.pointer(key))
-        {
+        let image = self.tier.image();
+        let pointer = image.tier.pointer(key);
+        let has_work = state.has_work(partition, &pointer);
+        if !pointer.has_records() {
+            // The periodic backup has usually reached this position long before the first segment is complete.
+            let tiered_at = &mut self.tracked.entry(key).or_default().tiered_at;
+            let position = *tiered_at.get_or_insert(image.backup_position());
+            if has_work && self.tier.request_backup(position) {
+                return;
+            }
+        }
+        if self.unlisted.contains(&key) || has_work {
             let tracked = self.tracked.entry(key).or_default();
             if !std::mem::replace(&mut tracked.is_busy, true) {
                 self.queue.push_back(key);

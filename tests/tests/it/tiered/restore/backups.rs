@@ -107,3 +107,34 @@ fn a_leader_without_access_to_the_store_backs_up_its_scheduled_records() {
     }
     assert_eq!(cluster.leader(SCHEDULE, 0, -1), 1);
 }
+
+/// No periodic backup follows the first one, and every broker leads a partition of the new topic.
+#[test]
+fn uploaded_records_of_new_topics_and_partitions_are_restored() {
+    let bucket = TestBucket::directory();
+    let cluster = tiered_cluster(&bucket, &[("barnabas.tier.backup.interval.ms", "3600000")]);
+    let upload = |partition| {
+        let leader = &mut connect_to_leader(&cluster, partition);
+        produce(leader, partition, 0..10);
+        wait_until_uploaded(leader, partition, 10);
+    };
+    let client = &mut Client::connect(&cluster.bootstrap_of(1));
+    create_tiered_topic(client, "orders", 3, &[]);
+    (0..3).for_each(|index| upload(("orders", index)));
+    let cli = Cli::anonymous(cluster.bootstrap());
+    let _ = cli.run("topic alter orders -p 4").ok();
+    upload(("orders", 3));
+    create_topic(client, "local", 1, &[("retention.ms", "-1"), ("local.retention.ms", "100")]);
+    let _ = cli.run("config set --topic local remote.storage.enable=true --yes").ok();
+    upload(("local", 0));
+    drop(cluster);
+
+    let node = tiered_node(&bucket);
+    let _broker = node.start();
+    let cli = Cli::anonymous(node.bootstrap());
+    let _ = cli.restore(&bucket, "--yes").ok();
+    for index in 0..4 {
+        assert_eq!(cli.run(&format!("consume orders -p {index}")).ok(), lines(0..10));
+    }
+    assert_eq!(cli.run("consume local").ok(), lines(0..10));
+}
