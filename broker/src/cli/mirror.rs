@@ -17,7 +17,7 @@ use node_common::shell;
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
-use self::cutover::{ChangeArgs, PromoteArgs, TopicsTarget};
+use self::cutover::{ChangeArgs, FailoverArgs, PromoteArgs, TopicsTarget};
 use self::settings::SettingsArgs;
 use self::text::Description;
 use self::transfer::{ReturnArgs, TransferArgs};
@@ -55,8 +55,9 @@ pub(super) enum MirrorCommand {
     Promote(PromoteArgs),
     /// Make mirror topics writable at once, without contacting the source.
     ///
-    /// Records that are not copied yet will be missing, and open transactions are aborted.
-    Failover(ChangeArgs),
+    /// Records that are not copied yet will be missing, and open transactions are aborted. A group that has consumed the
+    /// topics in this cluster continues from its offsets on the source, unless it has members here.
+    Failover(FailoverArgs),
     /// Cancel a promotion that still waits, or an interrupted resync, repair or return.
     ///
     /// The topics get their previous state. The writes that producers are retrying during a promotion then fail.
@@ -167,7 +168,7 @@ impl MirrorCommand {
             Self::Describe(args) => args.target.run(args, DescribeArgs::describe),
             Self::Wait(args) => args.target.run(args, WaitArgs::wait),
             Self::Promote(args) => args.change.topics.target.run(args, PromoteArgs::promote),
-            Self::Failover(args) => args.topics.target.run(args, ChangeArgs::fail_over),
+            Self::Failover(args) => args.change.topics.target.run(args, FailoverArgs::fail_over),
             Self::Cancel(args) => args.target.run(args, TopicsTarget::cancel),
             Self::Unfence(args) => args.target.run(args, TopicsTarget::unfence),
             Self::Resync(args) => args.topics.target.run(args, ChangeArgs::resync),

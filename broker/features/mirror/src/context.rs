@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::cluster::ClusterError;
+use broker_client::json_api::mirror::groups::PartitionCommit;
 use broker_client::json_api::mirror::snapshot::Snapshot;
 use broker_client::json_api::mirror::{
     MirrorRequest, PartitionProgress, PeerRequest, Query, TopicProgress,
@@ -25,7 +26,8 @@ use controller::features::mirror::image::Mirror;
 use controller::{ApiError, BoxFuture, ControllerError, MetadataImage};
 use futures_util::future::join_all;
 use node_common::sort::OrderBy as _;
-use protocol_codec::{BrokerId, ErrorCode};
+use parking_lot::Mutex;
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -58,6 +60,9 @@ pub trait ShareStore: Send + Sync {
 pub(crate) type LocalPeer =
     Box<dyn Fn(PeerRequest) -> BoxFuture<Result<Bytes, ApiError>> + Send + Sync>;
 
+/// The offsets of one group and topic, by partition.
+pub(crate) type PartitionCommits = BTreeMap<i32, PartitionCommit>;
+
 /// The state that all mirrors of a broker share.
 pub(crate) struct Context {
     pub(crate) node: Arc<NodeContext>,
@@ -68,6 +73,8 @@ pub(crate) struct Context {
     pub(crate) sources: Sources,
     pub(crate) create_topic: CreateTopic,
     pub(crate) local: LocalPeer,
+    /// The latest offsets of the source that this coordinator has not written, because their group is in use here.
+    pub(crate) withheld: Mutex<BTreeMap<(Uuid, String), PartitionCommits>>,
 }
 
 impl Context {

@@ -11,6 +11,7 @@ use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::Context;
+use crate::rehearsals;
 use crate::rules::promotion;
 use crate::selection::{Matcher, select};
 
@@ -20,7 +21,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The checks of a promotion end before the CLI's default timeout, so that it does not begin after a reported failure.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// A failover needs the other brokers only for its plan, and must not wait for them.
+/// A failover needs the sync task and the leaders only for its plan, and must not wait for them.
 const FAILOVER_PLAN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a request waits for the sync task to lift a fence.
@@ -101,15 +102,24 @@ pub(crate) async fn fail_over(
     context: &Context,
     mirror: &str,
     topics: &Selection,
+    moved: Vec<String>,
     dry_run: bool,
 ) -> Result<CutoverPlan, ApiError> {
-    select(&context.node.image(), mirror, topics, MirrorState::is_copying)?;
+    context.mirror(mirror)?;
+    let image = context.node.image();
+    let mut selected = select(&image, mirror, topics, MirrorState::is_copying)?;
+    // A promotion has already ruled out rehearsals.
+    selected.retain(|it| it.mirrored.state.is_copying() && it.mirrored.promotion.is_none());
+    let names = selected.iter().map(|it| it.name().to_owned()).collect();
+    // Once the topics are writable, a rehearsal would look like progress of the applications.
+    let warnings = rehearsals::rewind(context, mirror, names, moved, dry_run).await;
     let facts = match timeout(FAILOVER_PLAN_TIMEOUT, context.facts(mirror, None)).await {
         Ok(facts) => facts?,
         Err(_) => context.local_facts(mirror, None)?,
     };
     let earliest_ms = context.node.clock.read().earliest_ms;
-    let (plan, changes) = promotion::fail_over(&facts, &Matcher::of(topics)?, earliest_ms);
+    let (mut plan, changes) = promotion::fail_over(&facts, &Matcher::of(topics)?, earliest_ms);
+    plan.warnings.extend(warnings);
     if !dry_run {
         context.submit_all(changes).await?;
     }

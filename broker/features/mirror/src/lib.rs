@@ -15,6 +15,7 @@
 //! | `fence.rs` | making the source reject its producers |
 //! | `check.rs` | the dry run of a new mirror |
 //! | `cutover.rs` | beginning and cancelling a promotion or a failover |
+//! | `rehearsals.rs` | rewinding the groups that have consumed in this cluster before a failover |
 //! | `resync.rs`, `rewind.rs` | mirroring a writable topic again, and preparing its groups and transactions |
 //! | `transfer.rs` | the brokers' part of a repair or a return |
 //! | `source.rs`, `context.rs` | access to the source clusters, and to the brokers of this one |
@@ -38,6 +39,7 @@ mod local;
 mod offsets;
 mod producers;
 mod reader;
+mod rehearsals;
 mod resync;
 mod rewind;
 mod rules;

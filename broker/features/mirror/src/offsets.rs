@@ -36,7 +36,7 @@ pub(crate) use self::report::Scope;
 use self::round::Round;
 use self::target::is_synced;
 use self::visibility::Visibility;
-pub(crate) use self::write::{commit, send};
+pub(crate) use self::write::{commit, copy, send};
 use crate::context::Context;
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.
@@ -294,7 +294,7 @@ impl OffsetSync {
     }
 }
 
-/// Keeps what is known about the use of groups in this cluster after a failed round. A failover needs it to name the
+/// Keeps what is known about the use of groups in this cluster after a failed round, so that the status still shows the
 /// rehearsed groups when the source is gone.
 fn keep_local_use(previous: &[GroupStatus], reports: &mut BTreeMap<String, Report>) {
     for old in previous.iter().filter(|it| it.destination != GroupActivity::default()) {

@@ -30,7 +30,7 @@ use crate::rules::{Facts, goals, status};
 use crate::selection::Matcher;
 use crate::source::Sources;
 use crate::sync::{Shared, SyncTask};
-use crate::{check, cutover, definition, offsets, resync, rewind, transfer};
+use crate::{check, cutover, definition, offsets, rehearsals, resync, rewind, transfer};
 
 /// An attempt to begin or cancel a cutover fails if a topic changes its state at the same time.
 const CUTOVER_ATTEMPTS: usize = 3;
@@ -79,6 +79,7 @@ impl Mirroring {
                 sources,
                 create_topic,
                 local,
+                withheld: Mutex::default(),
             });
             Self { fetchers: Fetchers::new(context.clone()), context, tasks: Mutex::default() }
         })
@@ -138,10 +139,9 @@ impl Mirroring {
             MirrorRequest::Promote { mirror, topics, options, dry_run } => {
                 encode_body(&cutover::promote(context, &mirror, &topics, &options, dry_run).await?)
             }
-            MirrorRequest::Failover { mirror, topics, dry_run } => encode_body(
-                &cutover::fail_over(context, &context.mirror(&mirror)?.name, &topics, dry_run)
-                    .await?,
-            ),
+            MirrorRequest::Failover { mirror, topics, dry_run, moved } => {
+                encode_body(&cutover::fail_over(context, &mirror, &topics, moved, dry_run).await?)
+            }
             MirrorRequest::Cancel { mirror, topics } => encode_body(
                 &cutover::cancel(context, &context.mirror(&mirror)?.name, &topics).await?,
             ),
@@ -226,6 +226,9 @@ impl Mirroring {
                 rewind::handle(&self.context, &topics, validate_only).await?;
                 encode_body(&())
             }
+            PeerRequest::RewindGroups { mirror, topics, moved, validate_only } => encode_body(
+                &rehearsals::handle(&self.context, &mirror, &topics, &moved, validate_only).await?,
+            ),
             PeerRequest::CommitOffsets(commits) => {
                 encode_body(&offsets::commit(&self.context, &commits).await)
             }
@@ -315,6 +318,8 @@ impl Component for Mirroring {
     }
 
     fn on_metadata_update(&self, _delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let is_copied = |id| image.mirrors.topic(&id).is_some_and(|it| it.state.is_copying());
+        self.context.withheld.lock().retain(|(topic_id, _), _| is_copied(*topic_id));
         let mut tasks = self.tasks.lock();
         tasks.early_image = tasks.runtime.is_none().then(|| image.clone());
         self.update_tasks(&mut tasks, image);

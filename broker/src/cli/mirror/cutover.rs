@@ -47,6 +47,15 @@ pub(in crate::cli) struct PromoteArgs {
 }
 
 #[derive(Debug, Args)]
+pub(in crate::cli) struct FailoverArgs {
+    /// Keep the offsets of this group, because it has moved to this cluster and has no members now. May be repeated.
+    #[arg(long, value_name = "GROUP")]
+    moved: Vec<String>,
+    #[command(flatten)]
+    pub(super) change: ChangeArgs,
+}
+
+#[derive(Debug, Args)]
 pub(in crate::cli) struct TopicsTarget {
     #[command(flatten)]
     selected: TopicsArgs,
@@ -138,23 +147,26 @@ impl TopicsTarget {
     }
 }
 
-impl ChangeArgs {
+impl FailoverArgs {
     pub(super) async fn fail_over(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let TopicsTarget { selected, target } = &self.topics;
+        let TopicsTarget { selected, target } = &self.change.topics;
         let request = |dry_run| MirrorRequest::Failover {
             mirror: target.name.clone(),
             topics: selected.selection(),
             dry_run,
+            moved: self.moved.clone(),
         };
         let prompt = |_: &_| {
             "Make these topics writable, without the records that are not copied yet?".to_owned()
         };
-        match self.begin(cluster, &request, &prompt).await? {
-            Some(plan) => self.finish(cluster, &plan, target.cluster.timeout()).await,
+        match self.change.begin(cluster, &request, &prompt).await? {
+            Some(plan) => self.change.finish(cluster, &plan, target.cluster.timeout()).await,
             None => Ok(()),
         }
     }
+}
 
+impl ChangeArgs {
     /// Shows the plan of a cutover, and begins it if the operator confirms. `request` takes whether it is a dry run.
     async fn begin(
         &self,

@@ -201,23 +201,71 @@ fn a_promotion_needs_evidence_that_a_group_has_moved() {
 }
 
 #[test]
-fn a_failover_names_a_rehearsed_group_after_the_source_is_lost() {
-    let mut pair = Pair::mirroring(&["orders"]);
-    for group in ["billing", "untouched"] {
+fn a_rehearsed_group_continues_from_the_offset_of_the_source_after_a_failover() {
+    let mut pair = Pair::mirroring(&["orders", "refunds"]);
+    for group in ["billing", "shipping", "untouched"] {
         pair.source.commit(group, 2);
         wait_for_commit(&pair.destination.address, group, ORDERS, 2);
     }
-    pair.destination.commit("billing", 7);
-    pair.mirror.wait_for("the rehearsal", |it| group_status(it, "billing")["state"] == "moved");
+    assert_eq!(pair.destination.run("consume orders --group billing -n 8"), lines(2..10));
+    pair.destination.run("group seek billing --topic refunds --to 9 --yes");
+    pair.destination.commit("shipping", 9);
+    pair.source.commit("shipping", 4);
+    pair.mirror.wait_for("the rehearsals", |it| {
+        ["billing", "shipping"].map(|group| group_status(it, group)["state"].clone())
+            == ["moved", "diverged"]
+    });
     assert_contains(run_cli(&pair.destination.address, "doctor").stdout, "not synced: billing;");
 
     pair.source.kill();
     pair.mirror.wait_for("the outage", |it| group_status(it, "billing")["state"] == "unknown");
-    let output = pair.mirror.try_run("failover --yes");
+    let Pair { destination, mirror, .. } = &pair;
+    let plan = mirror.run("failover --dry-run");
+    assert_eq!(committed_offset(&destination.address, "billing", ORDERS), Some(10));
+    mirror.run("failover --yes");
+    assert_eq!(destination.run("consume orders --group billing -n 1"), lines(2..3));
+    assert_eq!(destination.run("consume orders --group shipping -n 1"), lines(4..5));
+    assert_eq!(committed_offset(&destination.address, "billing", ("refunds", 0)), Some(-1));
+    assert_contains(plan, "offsets on the source: billing, shipping.");
+
+    mirror.run("failover --yes");
+    assert_eq!(committed_offset(&destination.address, "billing", ORDERS), Some(3));
+}
+
+#[test]
+fn a_failover_rewinds_only_rehearsals_even_after_a_restart() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    let groups = ["batch", "rehearsed", "running", "only-here"];
+    for group in &groups[..3] {
+        pair.source.commit(group, 2);
+        wait_for_commit(&pair.destination.address, group, ORDERS, 2);
+    }
+    pair.source.kill();
+    groups.iter().for_each(|group| pair.destination.commit(group, 7));
+    pair.destination.restart();
+    let Pair { destination, mirror, .. } = &pair;
+    wait_for_commit(&destination.address, "running", ORDERS, 7);
+    Member::new("running", "member", "orders").heartbeat(&mut destination.client());
+
+    let output = mirror.try_run("failover --yes --moved batch");
     assert!(output.success, "{output:?}");
-    assert_contains(output.stderr, "keep those offsets: billing.");
-    pair.destination.run("group seek billing --topic orders --to start --yes");
-    wait_for_commit(&pair.destination.address, "billing", ORDERS, 0);
+    assert_contains(output.stderr, "keep their offsets: running.");
+    let offsets = groups.map(|group| committed_offset(&destination.address, group, ORDERS));
+    assert_eq!(offsets, [7, 2, 7, 7].map(Some));
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_failover_rewinds_a_rehearsed_share_group() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.source.run("group seek workers --share --topic orders --to 4 --yes");
+    pair.mirror.run("wait --group workers");
+    let consume = |site: &Site| site.run("consume orders --share-group workers -n 6");
+    assert_eq!(consume(&pair.destination), lines(4..10));
+    pair.source.kill();
+    pair.mirror.run("failover --yes");
+    pair.destination.write("orders", 10..20);
+    assert_eq!(consume(&pair.destination), lines(4..10));
 }
 
 #[test]

@@ -144,6 +144,12 @@ impl GroupView<'_> {
         })
     }
 
+    /// Returns each partition of `topic` that has an offset, with the last offset that a mirror copied for it, or -1.
+    pub fn last_copies(&self, topic: &str) -> impl Iterator<Item = (i32, i64)> {
+        let partitions = self.offsets.and_then(|offsets| offsets.get(topic));
+        partitions.into_iter().flatten().map(|(index, committed)| (*index, committed.last_copy()))
+    }
+
     /// Returns the lowest partition that the group would start at its first record, for each topic that it consumes
     /// completely. It is normally the topic's partition count.
     pub fn first_new_partitions(&self) -> BTreeMap<&str, i32> {

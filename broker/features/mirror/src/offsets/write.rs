@@ -7,14 +7,14 @@ use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::{
     CommitOutcome, GroupActivity, GroupCommit, PartitionCommit,
 };
-use broker_coordinator::group::comparison::CopyMode;
+use broker_coordinator::group::comparison::{Comparison, CopyMode};
 use broker_coordinator::runtime::partition_for;
 use futures_util::future::join_all;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };
-use protocol_codec::{BrokerId, ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
 use tokio::time::{Instant, sleep};
 
 use super::{is_synced, share};
@@ -116,18 +116,15 @@ async fn commit_one(context: &Context, commit: &GroupCommit) -> Result<CommitOut
     // Either the request was delayed, or this broker's metadata lags.
     let topic_id = topic_id.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let mode = if commit.validate_only { CopyMode::Compare } else { CopyMode::Sync };
-    let group_id = StrBytes::from(commit.group.as_str());
-    let comparison = if commit.is_share_group {
-        let offsets: BTreeMap<_, _> =
-            commit.partitions.iter().map(|it| (it.partition, it.offset)).collect();
-        share::copy(context, mode, &group_id, topic_id, &offsets).await?
+    let comparison = copy(context, mode, topic_id, commit).await?;
+    let key = (topic_id, commit.group.clone());
+    let is_copied = image.mirrors.topic(&topic_id).is_some_and(|it| it.state.is_copying());
+    if comparison.is_in_use() && is_copied {
+        let offsets = commit.partitions.iter().map(|it| (it.partition, it.clone()));
+        context.withheld.lock().entry(key).or_default().extend(offsets);
     } else {
-        let partitions = commit.partitions.iter().map(request_partition).collect();
-        let name = commit.topic.as_str().into();
-        let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
-        let request = Request { group_id, topics, ..Request::default() };
-        context.groups.copy_offsets(mode, request).await?
-    };
+        context.withheld.lock().remove(&key);
+    }
     let now_ms = context.node.clock.wall_ms();
     let age = |at_ms: i64| now_ms.saturating_sub(at_ms).max(0).unsigned_abs();
     Ok(CommitOutcome {
@@ -138,6 +135,25 @@ async fn commit_one(context: &Context, commit: &GroupCommit) -> Result<CommitOut
             commit_age_ms: comparison.committed_ms.map(age),
         },
     })
+}
+
+/// Compares the offsets with those of a group that this broker coordinates, and writes them if `mode` permits it.
+pub(crate) async fn copy(
+    context: &Context,
+    mode: CopyMode,
+    topic_id: Uuid,
+    commit: &GroupCommit,
+) -> Result<Comparison, ErrorCode> {
+    let group_id = StrBytes::from(commit.group.as_str());
+    if commit.is_share_group {
+        let offsets: BTreeMap<_, _> =
+            commit.partitions.iter().map(|it| (it.partition, it.offset)).collect();
+        return share::copy(context, mode, &group_id, topic_id, &offsets).await;
+    }
+    let partitions = commit.partitions.iter().map(request_partition).collect();
+    let name = commit.topic.as_str().into();
+    let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
+    context.groups.copy_offsets(mode, Request { group_id, topics, ..Request::default() }).await
 }
 
 fn request_partition(commit: &PartitionCommit) -> OffsetCommitRequestPartition {

@@ -448,21 +448,7 @@ pub(crate) fn fail_over(
         }
         _ => Some(topic.change(MirrorTopicChange::CancelTransfer)),
     };
-    let mut plan = plan(facts, matcher);
-    let rehearsed = status::groups_used_before_cutover(facts, matcher);
-    let names: Vec<_> = rehearsed.iter().map(|group| shell::quote(&group.group)).collect();
-    if facts.sync.is_none() {
-        plan.warnings.push("The status of the groups is unavailable. If one was rehearsed in this cluster, rewind it \
-                            with `barnabas group seek` before its application starts.".to_owned());
-    } else if !names.is_empty() {
-        plan.warnings.push(format!(
-            "These groups have already consumed in this cluster, and keep those offsets: {}. If one of them was a \
-             rehearsal, its application skips records. Before it starts, rewind it with `barnabas group seek GROUP \
-             --topic TOPIC --to start`, or to its last position on the source.",
-            list(names, ", ")
-        ));
-    }
-    (plan, facts.selected(matcher).iter().filter_map(change).collect())
+    (plan(facts, matcher), facts.selected(matcher).iter().filter_map(change).collect())
 }
 
 /// Returns the changes that cancel the incomplete operations of the selected topics, with the names of those topics.

@@ -244,10 +244,7 @@ fn group_problems(offsets: &OffsetsStatus) -> Vec<String> {
 
 /// Returns the listed groups that have used a selected topic here while it is still mirrored. They have either moved or
 /// been rehearsed, and their offsets no longer follow the source. If the source is unavailable, it uses the last comparison.
-pub(super) fn groups_used_before_cutover<'a>(
-    facts: &'a Facts,
-    matcher: &Matcher,
-) -> Vec<&'a GroupStatus> {
+fn groups_used_before_cutover<'a>(facts: &'a Facts, matcher: &Matcher) -> Vec<&'a GroupStatus> {
     let topics =
         facts.selected(matcher).into_iter().filter(|topic| topic.mirrored.state.is_copying());
     let names: Vec<&str> = topics.map(|topic| topic.name.as_str()).collect();
@@ -345,7 +342,7 @@ fn sync_notes(facts: &Facts, sync: &SyncStatus) -> Vec<String> {
     notes.extend(about(
         &rehearsed.iter().map(|group| group.group.clone()).collect::<Vec<_>>(),
         "these groups have consumed mirror topics in this cluster, so their offsets are not synced: {}; after a \
-         rehearsal, run barnabas group delete here, or they skip records after a failover",
+         rehearsal, run barnabas group delete here. A failover rewinds them unless you pass --moved",
     ));
     if let Some(acls) = &sync.acls {
         notes.extend((acls.local_only > 0).then(|| {

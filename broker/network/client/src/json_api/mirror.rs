@@ -43,8 +43,15 @@ pub enum MirrorRequest {
     /// Begins a promotion and returns its [`CutoverPlan`]. Its topics complete together, and can be written once
     /// `Describe` reports [`TopicState::Writable`]. It fails without a change if the promotion could not complete now.
     Promote { mirror: String, topics: Selection, options: PromotionOptions, dry_run: bool },
-    /// Begins a failover and returns its [`CutoverPlan`].
-    Failover { mirror: String, topics: Selection, dry_run: bool },
+    /// Begins a failover and returns its [`CutoverPlan`]. The groups that have consumed the topics in this cluster get the
+    /// source's offsets again, unless they have members or are named in `moved`.
+    Failover {
+        mirror: String,
+        topics: Selection,
+        dry_run: bool,
+        #[serde(default)]
+        moved: Vec<String>,
+    },
     /// Cancels the incomplete promotions, resyncs, repairs and returns of the topics, and returns their names. It lifts
     /// the source fences of those promotions.
     Cancel { mirror: String, topics: Selection },
@@ -147,6 +154,9 @@ pub enum PeerRequest {
     /// Fails if a group or a transaction that the broker coordinates prevents the truncation of these topics. Unless
     /// `validate_only` is set, it also rewinds their committed offsets.
     PrepareTruncation { topics: BTreeMap<String, TruncatedTopic>, validate_only: bool },
+    /// Returns the groups of this coordinator that have consumed these topics in this cluster, each with whether it has
+    /// members. Unless `validate_only` is set, those without get the source's offsets. It skips the `moved` groups.
+    RewindGroups { mirror: String, topics: Vec<String>, moved: Vec<String>, validate_only: bool },
 }
 
 impl JsonRequest for MirrorRequest {

@@ -112,7 +112,7 @@ impl Mirror {
                 let options = PromotionOptions { no_fence, idle_ms, moved: Vec::new() };
                 MirrorRequest::Promote { mirror, topics, options, dry_run: false }
             }
-            None => MirrorRequest::Failover { mirror, topics, dry_run: false },
+            None => MirrorRequest::Failover { mirror, topics, dry_run: false, moved: Vec::new() },
         };
         let result = self.send(request).await;
         if let Err(error) = &result

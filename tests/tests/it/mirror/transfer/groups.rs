@@ -37,7 +37,8 @@ fn a_return_after_a_failover_distinguishes_a_rehearsal_from_a_lost_commit() {
         wait_for_commit(&destination.address, group, ORDERS, 2);
     }
     destination.commit("rehearsed", 10);
-    mirror.run("failover --yes");
+    // The operator has mistaken the rehearsal for a move.
+    mirror.run("failover --yes --moved rehearsed");
     put(destination, "a=1");
     destination.commit("moved", 11);
     for (group, offset) in [("moved", 5), ("rehearsed", 5), ("rewound", 1)] {

@@ -8,10 +8,17 @@ use std::collections::BTreeMap;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::offset_commit::Request;
 
-use super::Offsets;
+use super::{CommittedOffset, Offsets};
 use crate::group::comparison::Comparison;
 use crate::group::kind::Group;
 use crate::group::record::{INVALID_OFFSET, STRING_BYTES_MAX};
+
+impl CommittedOffset {
+    /// Returns the offset that was last copied for this partition, or [`INVALID_OFFSET`].
+    pub(crate) fn last_copy(&self) -> i64 {
+        self.last_copy
+    }
+}
 
 /// Compares the offsets in `request` with all offsets that the group has for the same topics.
 pub(crate) fn compare(
