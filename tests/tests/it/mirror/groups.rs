@@ -54,13 +54,12 @@ fn a_group_that_was_ahead_of_the_mirror_skips_nothing_after_a_failover() {
 fn a_promotion_waits_for_the_first_commit_of_a_group_in_another_topic() {
     let pair = Pair::mirroring(&["orders", "refunds"]);
     pair.source.commit("billing", 4);
-    let client = &mut pair.source.client();
     let mut abandoned = begin_commit(&pair.source, ("refunds", 6));
     assert_contains(
         pair.mirror.try_run("promote --idle 0s --yes").failed(),
         "billing for refunds-0",
     );
-    assert_eq!(abandoned.end(client, 3, false), 0);
+    assert_eq!(abandoned.end(&mut pair.source.client(), 3, false), 0);
 
     // The write delays the promotion until the next transaction has begun.
     pair.source.write("orders", 10..11);
@@ -71,7 +70,7 @@ fn a_promotion_waits_for_the_first_commit_of_a_group_in_another_topic() {
         let reason = topic_status(status, "refunds")["waiting_for"].to_string();
         reason.contains("billing for refunds-0")
     });
-    assert_eq!(producer.end(client, 3, true), 0);
+    assert_eq!(producer.end(&mut pair.source.client(), 3, true), 0);
     pair.mirror.wait_for_state("refunds", "writable");
     assert_eq!(committed_offset(&pair.destination.address, "billing", ("refunds", 0)), Some(7));
 }
