@@ -37,8 +37,9 @@ use crate::submit::submit_in_batches;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A query can wait for the end of one round and for the next. It ends before the CLI's default timeout.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
+/// A query can wait for the end of one round and for the next, and each takes over 10 seconds while a coordinator of the
+/// source is offline. It ends before the CLI's default timeout.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(24);
 
 /// How long a query waits for a broker to start the sync task, and how often it asks.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
