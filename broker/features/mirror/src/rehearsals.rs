@@ -98,6 +98,7 @@ pub(crate) async fn handle(
     let topics = topics.iter().filter_map(|name| LocalTopic::find(&image, mirror, name));
     // A delayed request must not rewind a group after the failover.
     let topics: Vec<_> = topics.filter(|it| it.mirrored.state.is_copying()).collect();
+    let progress = context.progress(mirror).await;
     let mut used = Used::new();
     for ((group, is_share_group), copies) in last_copies(context, &topics).await? {
         let is_from_source = copies.iter().any(|(topic, copies)| {
@@ -123,6 +124,15 @@ pub(crate) async fn handle(
             };
             let mut source: PartitionCommits = copies.into_iter().map(copy).collect();
             source.extend(withheld(context, topic, &group));
+            // Below the log start offset, a consumer would apply `auto.offset.reset`, and skip to the end.
+            for log in progress.get(topic.name()).into_iter().flatten() {
+                if let Some(commit) = source.get_mut(&log.partition)
+                    && (0..log.log_start_offset).contains(&commit.offset)
+                {
+                    commit.offset = log.log_start_offset;
+                    commit.leader_epoch = -1;
+                }
+            }
             let commit = GroupCommit {
                 group: group.clone(),
                 topic: topic.name().to_owned(),

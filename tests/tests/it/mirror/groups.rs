@@ -232,6 +232,21 @@ fn a_rehearsed_group_continues_from_the_offset_of_the_source_after_a_failover() 
 }
 
 #[test]
+fn a_failover_rewinds_no_group_below_the_log_start_offset() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.source.commit("billing", 2);
+    wait_for_commit(&pair.destination.address, "billing", ORDERS, 2);
+    pair.destination.commit("billing", 7);
+    pair.source.run("topic trim orders --before 5 --yes");
+    tests::cluster::wait_until("the mirror has deleted the records", || {
+        (pair.destination.run("consume orders") == lines(5..10)).then_some(())
+    });
+    pair.source.kill();
+    pair.mirror.run("failover --yes");
+    assert_eq!(committed_offset(&pair.destination.address, "billing", ORDERS), Some(5));
+}
+
+#[test]
 fn a_failover_rewinds_only_rehearsals_even_after_a_restart() {
     let mut pair = Pair::mirroring(&["orders"]);
     let groups = ["batch", "rehearsed", "running", "only-here"];
