@@ -18,8 +18,6 @@ pub struct ElectionConfig {
     pub min_insync_replicas: usize,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
-    /// Whether `barnabas.durability` is `fsync`.
-    pub is_fsynced: bool,
 }
 
 /// The configuration of periodic partition maintenance on the active controller.

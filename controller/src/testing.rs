@@ -64,7 +64,6 @@ impl ConfigRules for TestConfigRules {
             min_insync_replicas: value("min.insync.replicas")
                 .map_or(self.min_insync_replicas, |n| n.parse().unwrap()),
             unclean: value("unclean.leader.election.enable").is_some_and(|flag| &**flag == "true"),
-            is_fsynced: value("barnabas.durability").is_some_and(|it| &**it == "fsync"),
         }
     }
 

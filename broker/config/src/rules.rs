@@ -283,9 +283,7 @@ impl BrokerConfig {
             _ => 1,
         };
         let unclean = value("unclean.leader.election.enable") == Some(Value::Boolean(true));
-        let is_fsynced =
-            matches!(value("barnabas.durability"), Some(Value::Text(it)) if it == "fsync");
-        ElectionConfig { min_insync_replicas, unclean, is_fsynced }
+        ElectionConfig { min_insync_replicas, unclean }
     }
 
     /// Returns the log config of `topic` with its overrides from the metadata.

@@ -70,7 +70,7 @@ pub struct PartitionRegistration {
     /// Former ISR or ELR members that restarted uncleanly. Unclean recovery waits for them (KIP-966).
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_known_elr: Vec<BrokerId>,
-    /// The replicas that are damaged or lack fsynced records, as a leader has last reported them, sorted by ID. A damaged
+    /// The replicas that are damaged, as a leader has last reported them, sorted by ID. A damaged
     /// replica can be in sync, because the ISR concerns only the newest records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub incomplete_replicas: Vec<BrokerId>,

@@ -331,7 +331,7 @@ mod tests {
             eligible_leader_replicas: ids(&[1]),
             ..PartitionRegistration::default()
         };
-        let config = ElectionConfig { min_insync_replicas: 1, unclean: false, is_fsynced: false };
+        let config = ElectionConfig { min_insync_replicas: 1, unclean: false };
         for (replicas, isr, leader, expected) in [
             (ids(&[1, 2]), ids(&[1, 1]), Some(1), "must be disjoint"),
             (ids(&[1, 2]), ids(&[1, 3]), Some(1), "must be a replica"),

@@ -12,8 +12,8 @@
 //! | all lost their log directory | waits for all replicas, then the most complete log |
 //! | all replicas lost their log directory | waits, because the disks may only be unmounted |
 //!
-//! With `barnabas.durability=fsync`, a power failure loses no committed record. The election then does not wait for a
-//! holder whose broker has failed, provided that a majority of the replicas have logs.
+//! The rules are the same for every `barnabas.durability`. No config proves what a replica has fsynced, and the log of a
+//! single holder could be an old backup, so no holder stands in for another one.
 //!
 //! An unclean election, by an operator or by `unclean.leader.election.enable`, does not wait for brokers that are
 //! down. It elects the most complete log among the others. If none has opened, the new leader truncates its damaged
@@ -144,9 +144,7 @@ pub(super) fn choose(
     if replicas.iter().any(|replica| replica.is_active && replica.log.is_none()) {
         return None;
     }
-    let is_fsynced = context.rules.election(&image.configs, &topic.name).is_fsynced;
-    automatic(&replicas, is_fsynced)
-        .or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
+    automatic(&replicas).or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
 }
 
 /// A replica of a leaderless partition.
@@ -158,10 +156,6 @@ struct RecoveryReplica {
     is_new: bool,
     /// The broker is unfenced and not shutting down.
     is_active: bool,
-    /// The broker is fenced, and has not announced that with a controlled shutdown.
-    has_failed: bool,
-    /// See [`PartitionRegistration::incomplete_replicas`].
-    is_incomplete: bool,
     /// `None` until the broker has reported.
     log: Option<LogState>,
 }
@@ -186,11 +180,6 @@ impl RecoveryReplica {
             is_holder: partition.is_holder(id),
             is_new: partition.adding_replicas.contains(&id),
             is_active: image.brokers.is_active(id),
-            has_failed: image
-                .brokers
-                .get(id)
-                .is_some_and(|it| it.fenced && !it.in_controlled_shutdown),
-            is_incomplete: partition.incomplete_replicas.contains(&id),
             log,
         }
     }
@@ -213,13 +202,11 @@ impl RecoveryReplica {
 }
 
 /// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
-fn automatic(replicas: &[RecoveryReplica], is_fsynced: bool) -> Option<RecoveredLeader> {
-    let skips_failed = is_fsynced && has_complete_holder(replicas);
+fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
     let holders = || replicas.iter().filter(|replica| replica.is_holder);
     let held_end = holders().filter_map(|holder| Some(holder.position()?.end_offset)).max();
     let is_awaited = |holder: &RecoveryReplica| match holder.log {
         Some(LogState::Damaged { high_watermark }) => held_end < Some(high_watermark),
-        None if skips_failed && holder.has_failed => false,
         _ => !holder.is_known(),
     };
     if holders().any(is_awaited) {
@@ -237,16 +224,6 @@ fn automatic(replicas: &[RecoveryReplica], is_fsynced: bool) -> Option<Recovered
         replicas.iter().any(|replica| !replica.is_new && replica.position().is_some());
     best.filter(|best| has_survivor && best.is_active)
         .map(|best| RecoveredLeader::Incomplete(best.id))
-}
-
-/// Returns whether a majority of the replicas have logs, and one holder reaches the highest high watermark among them.
-/// A single log could be an old snapshot or a new copy.
-fn has_complete_holder(replicas: &[RecoveryReplica]) -> bool {
-    let logs = replicas.iter().filter_map(|replica| Some((replica, replica.position()?)));
-    let committed = logs.clone().map(|(_, log)| log.high_watermark).max();
-    let mut holders =
-        logs.clone().filter(|(replica, _)| replica.is_holder && !replica.is_incomplete);
-    logs.count() * 2 > replicas.len() && holders.any(|(_, log)| Some(log.end_offset) >= committed)
 }
 
 /// Chooses the most complete log among the active brokers, or else the longest damaged one, or else an empty one.
@@ -298,8 +275,6 @@ mod tests {
             is_holder,
             is_new: false,
             is_active: true,
-            has_failed: false,
-            is_incomplete: false,
             log: Some(LogState::Present(LogEnd {
                 last_epoch: LeaderEpoch::from_wire(last_epoch),
                 end_offset: Offset(end_offset),

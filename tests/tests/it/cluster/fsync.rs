@@ -159,10 +159,8 @@ fn any_former_isr_member_has_all_records_after_a_power_failure() {
 
     let bootstrap = cluster.bootstrap_of(1);
     let leader = |topic| partitions(&bootstrap, topic).expect("a topic")[0].leader_id;
-    let [(_, three), ..] = &mut loads;
-    produce(three);
-    three.check(&bootstrap);
-    // One of two replicas is no majority.
+    // The log of a single former ISR member could be an old backup. Whether "three" waits depends on whether node 3 is
+    // fenced before the others register.
     assert_eq!(["leader", "follower"].map(leader), [-1; 2]);
     let _ = cli(&bootstrap, "cluster elect --unclean --yes").ok();
     for (_, load) in &mut loads {

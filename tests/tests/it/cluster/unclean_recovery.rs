@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::process::Command;
 
 use storage::files::running_marker;
@@ -188,4 +189,39 @@ fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
         load.check(&cluster.bootstrap());
     }
     cluster.stop_together(&NODES);
+}
+
+/// Node 1 is out of sync, node 2 starts from an old copy of its disk, and only node 3 has the newest records.
+#[test]
+fn an_outdated_replica_and_a_restored_one_wait_for_the_third() {
+    let mut cluster = Cluster::start(&[("barnabas.durability", "fsync")]);
+    create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, &[3, 2, 1]);
+    let mut load = NumberedProducer::new(&cluster.bootstrap(), TOPIC, 1);
+    produce(&mut load);
+    cluster.stop(2);
+    let backup = tempfile::tempdir().unwrap();
+    copy_logs(&cluster.data_of(2), backup.path());
+    start(&mut cluster, &[2]);
+    cluster.wait_until_healthy();
+    cluster.stop(1);
+    produce(&mut load);
+    cluster.freeze(2);
+    cluster.kill(3);
+    cluster.kill(2);
+    remove_running_marker(&cluster, 2);
+    std::fs::remove_dir_all(cluster.data_of(2).join(format!("{TOPIC}-0"))).unwrap();
+    copy_logs(backup.path(), &cluster.data_of(2));
+
+    start(&mut cluster, &[1, 2]);
+    cluster.wait_until_fenced(3);
+    start(&mut cluster, &[3]);
+    cluster.wait_until_healthy();
+    on_every_replica(&cluster.bootstrap(), TOPIC, |_| load.check(&cluster.bootstrap()));
+}
+
+/// Copies a log directory without the cluster's metadata.
+fn copy_logs(from: &Path, to: &Path) {
+    let entries = std::fs::read_dir(from).unwrap().map(|entry| entry.unwrap().path());
+    let logs = entries.filter(|path| !path.ends_with("__cluster_metadata-1"));
+    let _ = output_of(Command::new("cp").arg("-a").args(logs).arg(to), "").ok();
 }

@@ -1,9 +1,9 @@
-//! The replicas that a leader reports as incomplete, because they are damaged or have lost fsynced records. The
-//! controller avoids electing them, and does not let a reassignment leave only them.
+//! The replicas that a leader reports as incomplete, because they are damaged. The controller avoids electing them,
+//! and does not let a reassignment leave only them.
 //!
 //! Invariant: only a fetch in this leader epoch removes a follower from the list in the metadata.
 
-use protocol_codec::{BrokerId, Offset};
+use protocol_codec::BrokerId;
 
 use super::{FollowerState, LeaderState};
 use crate::repair::Health;
@@ -16,8 +16,6 @@ pub(super) struct IncompleteReplicas {
     /// The list in the pending proposal, which a retry must repeat.
     pub(super) proposed: Vec<BrokerId>,
     is_leader_damaged: bool,
-    /// The high watermark if the topic has `barnabas.durability=fsync`.
-    fsynced_end: Option<Offset>,
 }
 
 impl LeaderState {
@@ -25,13 +23,6 @@ impl LeaderState {
     #[inline]
     pub(crate) fn set_damaged(&mut self, is_damaged: bool) {
         self.incomplete.is_leader_damaged = is_damaged;
-    }
-
-    /// Records the offset below which the ELR members have fsynced the log. It is `None` unless the topic has
-    /// `barnabas.durability=fsync` and a replica is out of sync.
-    #[inline]
-    pub(crate) fn set_fsynced_end(&mut self, end: Option<Offset>) {
-        self.incomplete.fsynced_end = end;
     }
 
     /// Returns the incomplete replicas, sorted by ID.
@@ -54,13 +45,7 @@ impl LeaderState {
     fn is_incomplete(&self, follower: &FollowerState) -> bool {
         match follower.end {
             None => self.incomplete.registered.contains(&follower.id),
-            Some(end) => follower.health != Health::Intact || self.lacks_fsynced(follower.id, end),
+            Some(_) => follower.health != Health::Intact,
         }
-    }
-
-    /// Returns whether unclean recovery could mistake a follower for one that has all committed records.
-    fn lacks_fsynced(&self, id: BrokerId, end: Offset) -> bool {
-        let fsynced_end = self.incomplete.fsynced_end.filter(|_| self.has_elr);
-        fsynced_end.is_some_and(|it| end < it.max(self.epoch_start) && !self.isr.contains(&id))
     }
 }

@@ -240,9 +240,6 @@ impl Partition {
         let before = offsets(log);
         let is_damaged = self.health() != Health::Intact;
         state.set_damaged(is_damaged);
-        let is_fsynced = !log.view().are_replicas_in_sync
-            && log.config().durability == storage::Durability::Fsync;
-        state.set_fsynced_end(is_fsynced.then_some(before.high_watermark));
         if let Some(follower) = state.follower_to_recopy().filter(|_| !repair::is_under_repair(log))
         {
             state.start_recopy(follower, min_isr);
