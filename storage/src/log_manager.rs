@@ -248,7 +248,7 @@ impl ManagedDir {
     /// Returns whether to sync the whole file system for this many logs. That is slower for a few logs, because it also
     /// waits for unrelated data.
     fn should_sync_filesystem(&self, logs: usize) -> bool {
-        logs >= SYNCFS_LOGS_MIN && self.is_online() && self.fs().can_sync_all()
+        logs >= SYNCFS_LOGS_MIN && self.is_online() && self.fs().can_sync_all(self.path())
     }
 
     /// Makes the whole log directory durable and returns whether that succeeded. See [`LogDir::sync_all`].

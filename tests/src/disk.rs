@@ -140,7 +140,8 @@ impl LoopDisk {
         self.directory.path().join("image")
     }
 
-    fn mount(&self) {
+    /// Mounts the disk.
+    pub fn mount(&self) {
         run(Command::new("mount").args(["-o", "loop"]).arg(self.image()).arg(self.path()));
     }
 }

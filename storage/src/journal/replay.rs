@@ -368,7 +368,7 @@ impl<'a> JournalReader<'a> {
 
     /// Writes the ranges to the segments and fsyncs them. Returns the number of bytes that they lacked.
     fn write_back(&self, dir: &LogDir, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
-        let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all();
+        let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all(self.dir);
         let threads = (segments.len() / SEGMENTS_PER_THREAD).min(THREADS_MAX);
         let results = for_each(segments.iter().collect(), threads, |(path, pieces)| {
             let written = self.write_segment(dir, path, pieces, !sync_all);

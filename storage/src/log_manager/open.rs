@@ -208,7 +208,7 @@ impl ManagedDir {
     fn enable_sync_all(&self) {
         let fs = Arc::clone(&self.context.fs);
         let path = self.path().to_owned();
-        if fs.can_sync_all() {
+        if fs.can_sync_all(&path) {
             let sync_all = Box::new(move || fs.sync_all(&path));
             self.context.open_files.enable_sync_all(self.log_dir(), sync_all);
         }

@@ -117,8 +117,8 @@ pub trait Fs: Debug + Send + Sync + 'static {
     }
     /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Returns whether [`Fs::sync_all`] is supported.
-    fn can_sync_all(&self) -> bool {
+    /// Returns whether [`Fs::sync_all`] is supported for the directory `path`.
+    fn can_sync_all(&self, _path: &Path) -> bool {
         false
     }
     /// Makes everything below a directory durable, as if each file and directory were fsynced. Returns any error that

@@ -144,12 +144,16 @@ pub fn set_receive_window_max(socket: BorrowedFd<'_>, bytes: usize) -> io::Resul
     linux_or!(linux::set_receive_window_max(socket, bytes), Ok(()))
 }
 
-/// Returns whether [`sync_file_system`] reports write errors, which `syncfs` does since Linux 5.8.
-pub(crate) fn sync_file_system_reports_errors() -> bool {
+/// Returns whether [`sync_file_system`] makes the files in `dir` durable and reports write errors. On other file systems,
+/// such as FUSE, it can succeed without writing anything.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn can_sync_file_system(dir: &Path) -> bool {
     let release = proc_field("sys/kernel/osrelease", "").unwrap_or_default();
     let mut numbers = release.split(['.', '-']).map(str::parse::<u32>);
     let version = numbers.next().zip(numbers.next());
-    matches!(version, Some((Ok(major), Ok(minor))) if (major, minor) >= (5, 8))
+    // Before Linux 5.17, `syncfs` discarded the errors of the file system itself.
+    matches!(version, Some((Ok(major), Ok(minor))) if (major, minor) >= (5, 17))
+        && linux_or!(linux::is_supported_file_system(dir).unwrap_or(false), false)
 }
 
 /// Fsyncs the whole file system that contains `file`. Fails with `Unsupported` if [`is_portable`].
@@ -277,11 +281,14 @@ mod linux {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
+    pub(super) fn is_supported_file_system(dir: &Path) -> io::Result<bool> {
+        Ok(SUPPORTED_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u32)))
+    }
+
     pub(super) fn boot_and_mount_id(dir: &Path) -> io::Result<(String, u64)> {
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
         let mount = statx(CWD, dir, AtFlags::empty(), MOUNT_ID_UNIQUE)?;
-        let is_supported = SUPPORTED_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u32));
-        if !is_supported || mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
+        if !is_supported_file_system(dir)? || mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
             return super::unsupported();
         }
         Ok((boot_id.trim().to_owned(), mount.stx_mnt_id))

@@ -209,7 +209,7 @@ impl Fs for Disks {
         disk.fsync(|| disk.files().sync_dir(path))?
     }
 
-    fn can_sync_all(&self) -> bool {
+    fn can_sync_all(&self, _: &Path) -> bool {
         true
     }
 

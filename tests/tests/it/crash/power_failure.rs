@@ -3,6 +3,7 @@
 //! The in-memory tests in `storage/src` cover harsher write reorderings than ext4 produces.
 
 mod commit_paths;
+mod fuse;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};

@@ -211,8 +211,8 @@ impl Fs for FaultyFs {
         self.inner.sync_dir(path)
     }
 
-    fn can_sync_all(&self) -> bool {
-        self.inner.can_sync_all()
+    fn can_sync_all(&self, path: &Path) -> bool {
+        self.inner.can_sync_all(path)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {

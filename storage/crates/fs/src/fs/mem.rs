@@ -258,7 +258,7 @@ impl Fs for MemFs {
         Ok(())
     }
 
-    fn can_sync_all(&self) -> bool {
+    fn can_sync_all(&self, _path: &Path) -> bool {
         true
     }
 

@@ -5,8 +5,8 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -101,9 +101,8 @@ impl Fs for RealFs {
         fsync_if_enabled(|| fs::File::open(path)?.sync_all())
     }
 
-    fn can_sync_all(&self) -> bool {
-        static CAN: OnceLock<bool> = OnceLock::new();
-        *CAN.get_or_init(platform::sync_file_system_reports_errors)
+    fn can_sync_all(&self, path: &Path) -> bool {
+        platform::can_sync_file_system(path)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
@@ -111,7 +110,7 @@ impl Fs for RealFs {
     }
 
     fn open_for_sync_all(&self, path: &Path) -> io::Result<Option<OwnedFd>> {
-        let is_used = self.can_sync_all() && !IS_FSYNC_DISABLED.load(Ordering::Relaxed);
+        let is_used = self.can_sync_all(path) && !IS_FSYNC_DISABLED.load(Ordering::Relaxed);
         is_used.then(|| fs::File::open(path).map(OwnedFd::from)).transpose()
     }
 

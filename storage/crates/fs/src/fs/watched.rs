@@ -91,8 +91,8 @@ impl Fs for WatchedFs {
         self.watch.call(Long, || self.dir_syncs.run(path, || self.inner.sync_dir(path)))
     }
 
-    fn can_sync_all(&self) -> bool {
-        self.inner.can_sync_all()
+    fn can_sync_all(&self, path: &Path) -> bool {
+        self.root.is_some() || self.inner.can_sync_all(path)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
