@@ -8,6 +8,7 @@
 //! |---|---|
 //! | one is missing, or its log is offline | waits |
 //! | one is damaged, and no other reaches its high watermark | waits |
+//! | the only log is empty | waits for all replicas, because its folder may be lost |
 //! | at least one has a log | the most complete log |
 //! | all lost their log directory | waits for all replicas, then the most complete log |
 //! | all replicas lost their log directory | waits, because the disks may only be unmounted |
@@ -209,7 +210,10 @@ fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
         Some(LogState::Damaged { high_watermark }) => held_end < Some(high_watermark),
         _ => !holder.is_known(),
     };
-    if holders().any(is_awaited) {
+    let is_unproven = held_end == Some(Offset::ZERO)
+        && holders().filter_map(RecoveryReplica::position).count() == 1
+        && replicas.iter().any(|replica| !replica.is_new && !replica.is_known());
+    if is_unproven || holders().any(is_awaited) {
         return None;
     }
     let best = most_complete(replicas.iter());

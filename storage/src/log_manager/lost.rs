@@ -5,11 +5,18 @@
 //!
 //! A checkpoint entry can also predate the deletion of its topic. A deleted partition is therefore durably removed from
 //! the checkpoints before its renamed directory is removed ([`ManagedDir::remove`]) and before its name is
-//! reused. An entry with neither a directory nor a renamed one thus means data loss. Only partitions that were in the
-//! metadata before this startup are reported as lost ([`LogManager::check_not_lost`]). Other entries are dropped, but
-//! only after [`LogManager::end_loss_checks`], because the node may restart before it has received the metadata.
+//! reused. An entry without a directory thus means data loss, unless a renamed directory has the entry's topic ID.
+//! Only partitions that were in the metadata before this startup are reported as lost ([`LogManager::check_not_lost`]).
+//! Other entries are dropped, but only after [`LogManager::end_loss_checks`], because the node may restart before it has
+//! received the metadata.
+//!
+//! The lack of an entry proves nothing by itself. See [`RecoveryReport::may_hide_lost_logs`].
+//!
+//! [`RecoveryReport::may_hide_lost_logs`]: super::report::RecoveryReport::may_hide_lost_logs
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io;
+use std::path::Path;
 
 use protocol_codec::{Offset, Uuid};
 
@@ -20,7 +27,9 @@ use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     self, OffsetEntry, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
-use crate::fs::DirEntry;
+use crate::files::envelope::FileError;
+use crate::files::partition_metadata::{self, PartitionMetadataError};
+use crate::fs::{DirEntry, Fs};
 
 /// The checkpoint entry of a missing partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,31 +40,70 @@ pub(crate) struct CheckpointedOffset {
 }
 
 /// Returns the partitions that had records according to `checkpoints`, but have no directory among the `entries` of the
-/// log directory. Deleted and stray partitions are excluded.
+/// log directory `dir`. A log that was renamed, as for its deletion, is not missing.
 pub(crate) fn missing_partition_dirs(
+    fs: &dyn Fs,
+    dir: &Path,
     entries: &[DirEntry],
     checkpoints: &[(&'static str, &HashMap<TopicPartition, Offset>)],
-) -> BTreeMap<TopicPartition, CheckpointedOffset> {
+) -> io::Result<BTreeMap<TopicPartition, CheckpointedOffset>> {
     let mut present = HashSet::new();
-    for entry in entries.iter().filter(|entry| entry.is_dir) {
-        let renamed = || TopicPartition::from_dir_name(entry.name.rsplit_once('.')?.0);
-        present.extend(match classify(&entry.name) {
-            SubdirKind::Partition(partition) => Some(partition),
-            SubdirKind::Deleted | SubdirKind::StrayOrFuture => renamed(),
-            SubdirKind::Ignored | SubdirKind::Unknown => None,
-        });
+    let mut renamed: HashMap<TopicPartition, Vec<&str>> = HashMap::new();
+    for DirEntry { name, .. } in entries.iter().filter(|entry| entry.is_dir) {
+        match classify(name) {
+            SubdirKind::Partition(partition) => _ = present.insert(partition),
+            SubdirKind::Deleted | SubdirKind::StrayOrFuture => {
+                let original = name.rsplit_once('.').map(|(original, _)| original);
+                if let Some(partition) = original.and_then(TopicPartition::from_dir_name) {
+                    renamed.entry(partition).or_default().push(name);
+                }
+            }
+            SubdirKind::Ignored | SubdirKind::Unknown => {}
+        }
     }
     let mut missing = BTreeMap::new();
-    for (checkpoint, offsets) in checkpoints {
-        for (partition, end) in offsets.iter().filter(|(_, end)| **end > Offset::ZERO) {
-            if !present.contains(partition) {
+    for (checkpoint, ends) in checkpoints {
+        let is_absent = |(partition, end): &(&TopicPartition, &Offset)| {
+            **end > Offset::ZERO && !present.contains(*partition)
+        };
+        let absent: Vec<_> = ends.iter().filter(is_absent).collect();
+        if absent.is_empty() {
+            continue;
+        }
+        let stored = match offsets::read_entries(fs, dir, checkpoint) {
+            Err(FileError::Io(error)) => return Err(error),
+            stored => stored.unwrap_or_default(),
+        };
+        for (partition, end) in absent {
+            let names = renamed.get(partition).map_or(&[][..], Vec::as_slice);
+            if !has_log_of(fs, dir, names, stored.get(partition))? {
                 missing
                     .entry(partition.clone())
                     .or_insert(CheckpointedOffset { checkpoint, end: *end });
             }
         }
     }
-    missing
+    Ok(missing)
+}
+
+/// Returns whether one of the directories `names` has the topic ID of `entry`. That of an earlier topic with the same name
+/// does not account for a missing log.
+fn has_log_of(
+    fs: &dyn Fs,
+    dir: &Path,
+    names: &[&str],
+    entry: Option<&OffsetEntry>,
+) -> io::Result<bool> {
+    for name in names {
+        match partition_metadata::read(fs, &dir.join(name)) {
+            Err(PartitionMetadataError::Io(error)) => return Err(error),
+            Ok(id @ Some(_)) if entry.is_none_or(|it| it.offset_for(id).is_some()) => {
+                return Ok(true);
+            }
+            _ => {}
+        }
+    }
+    Ok(false)
 }
 
 /// A missing partition directory.
@@ -69,13 +117,18 @@ pub(super) struct LostLog {
 
 impl ManagedDir {
     /// Returns the missing partition directories, once for each checkpoint, because these may name different topic IDs.
-    pub(super) fn lost_logs(&self, entries: &[DirEntry]) -> Vec<(TopicPartition, LostLog)> {
+    pub(super) fn lost_logs(
+        &self,
+        entries: &[DirEntry],
+    ) -> io::Result<Vec<(TopicPartition, LostLog)>> {
         let checkpoints = self.log_dir().checkpoints().lock();
         let mut lost = Vec::new();
         for name in [RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT] {
             let Some(offsets) = checkpoints.get(name) else { continue };
             let ends = offsets::without_ids(offsets);
-            for (partition, missing) in missing_partition_dirs(entries, &[(name, &ends)]) {
+            for (partition, missing) in
+                missing_partition_dirs(self.fs(), self.path(), entries, &[(name, &ends)])?
+            {
                 let reason = format!(
                     "the directory is missing, but {name} shows that the records before offset \
                      {} were durable: if no other replica repairs it, restore the directory, or run \
@@ -88,7 +141,7 @@ impl ManagedDir {
                 lost.push((partition, LostLog { failed, entry }));
             }
         }
-        lost
+        Ok(lost)
     }
 }
 

@@ -63,6 +63,13 @@ impl ManagedDir {
                 .ok()?;
             self.log_dir().checkpoints().lock().insert(name, offsets);
         }
+        let lost = self
+            .lost_logs(&entries)
+            .inspect_err(|e| fail(e, "cannot read a renamed log in"))
+            .ok()?;
+        // Loading has removed a copy that is corrupt.
+        let has_list = self.fs().exists(&offsets::copy_path(path, RECOVERY_POINT_CHECKPOINT));
+        report.may_hide_lost_logs |= !(self.is_clean && has_list.unwrap_or(false));
         if self.is_clean {
             clean_shutdown::remove(self.fs(), path)
                 .inspect_err(|error| fail(error, "cannot remove the clean shutdown marker of"))
@@ -73,7 +80,7 @@ impl ManagedDir {
         }
         Some(DirLoader {
             dir: self,
-            lost: self.lost_logs(&entries),
+            lost,
             sync_later: !self.is_clean && self.should_sync_filesystem(partitions.len()),
             partitions,
             done: AtomicUsize::new(0),

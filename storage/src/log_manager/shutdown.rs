@@ -1,11 +1,12 @@
 //! Clean shutdown: makes all logs durable, then writes the clean shutdown marker.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{LogManager, ManagedDir};
 use crate::commit::target::SyncTarget;
-use crate::files::checkpoint::offsets;
+use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
 use crate::files::clean_shutdown;
 use crate::log::{CloseError, Log};
 use crate::threads::for_each;
@@ -69,13 +70,24 @@ impl LogManager {
         if any_failed || !self.write_checkpoints(dir) || !dir.close_journal() {
             return false;
         }
-        offsets::export_durably(dir.fs(), path)
+        write_empty_recovery_points(dir)
+            .and_then(|()| offsets::export_durably(dir.fs(), path))
             .and_then(|()| clean_shutdown::write(dir.fs(), path, broker_epoch))
             .inspect_err(|error| {
                 dir.log_dir().handle_write_error(error, "write of the clean shutdown marker");
             })
             .is_ok()
     }
+}
+
+/// Writes the checkpoint of the recovery points although no log has one, as the proof that all logs are empty.
+fn write_empty_recovery_points(dir: &ManagedDir) -> io::Result<()> {
+    let name = RECOVERY_POINT_CHECKPOINT;
+    let is_empty = dir.log_dir().checkpoints().lock().get(name).is_none_or(Offsets::is_empty);
+    if is_empty && !dir.fs().exists(&offsets::copy_path(dir.path(), name))? {
+        offsets::write(dir.fs(), dir.path(), name, &Offsets::new())?;
+    }
+    Ok(())
 }
 
 /// Closes all logs of a log directory and returns whether that succeeded.

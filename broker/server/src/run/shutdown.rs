@@ -166,10 +166,10 @@ pub(super) async fn stop(mut node: Node) {
         tier.record_shutdown().await;
     }
     node.broker.controller().shutdown().await;
-    drop(node.lifecycle);
+    drop(node.lifecycle.take());
     // A process that never registered has changed nothing, so it keeps the previous epoch.
     let broker_epoch = match node.epoch.get() {
-        -1 => node.stopped_epoch.unwrap_or(-1),
+        -1 => node.lossless_epoch().unwrap_or(-1),
         epoch => epoch,
     };
     let logs = node.logs.clone();

@@ -186,7 +186,8 @@ pub(super) struct Node {
     peers: Option<Arc<QuorumPeers>>,
     recovery: RecoveryReport,
     /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
-    pub(super) stopped_epoch: Option<i64>,
+    stopped_epoch: Option<i64>,
+    has_caught_up: bool,
     sockets: StartupListeners,
     /// The URLs of the web console.
     pub(super) console_urls: Vec<String>,
@@ -332,6 +333,7 @@ pub(super) async fn start(
         peers: quorum.peers(),
         recovery,
         stopped_epoch,
+        has_caught_up: false,
         sockets,
         console_urls,
         registry_urls,
@@ -348,6 +350,7 @@ impl Node {
         // The timeout starts again here, so that log recovery does not count against it.
         let deadline = RegistrationDeadline::start(&self.broker.config());
         self.respond_while(deadline.limit(self.wait_for_quorum())).await?;
+        self.has_caught_up = true;
         self.broker.authenticator().set_caught_up();
         if self.broker.config().peers.auto_join && self.broker.config().roles.is_controller() {
             spawn(joining::join_voters(self.broker.controller().clone()));
@@ -474,6 +477,15 @@ impl Node {
         }
     }
 
+    /// Returns the broker epoch since which this node has lost no data. A replica that is empty must prove that it is new.
+    /// Otherwise it may have lost its folder, and the controller compares the logs before it elects this broker.
+    pub(super) fn lossless_epoch(&self) -> Option<i64> {
+        // Before the metadata has arrived, any replica may be empty.
+        let may_be_empty =
+            || !self.has_caught_up || self.broker.replicas().has_empty_electable_replica();
+        self.stopped_epoch.filter(|_| !(self.recovery.may_hide_lost_logs && may_be_empty()))
+    }
+
     fn heartbeater(&self) -> Result<Heartbeater, StartError> {
         let controller = self.broker.controller();
         let config = self.broker.config();
@@ -488,7 +500,7 @@ impl Node {
             rack: config.rack.as_deref().map(Into::into),
             log_dirs: self.logs.online_directory_ids(),
             // The partition logs of a restored node are as old as its metadata.
-            previous_broker_epoch: self.stopped_epoch.filter(|_| !controller.was_restored()),
+            previous_broker_epoch: self.lossless_epoch().filter(|_| !controller.was_restored()),
             replaces_epoch: None,
         };
         let heartbeat_ms = config.controller.broker_heartbeat_interval_ms;

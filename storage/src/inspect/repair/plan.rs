@@ -61,7 +61,7 @@ pub(super) fn add_steps(
     let checkpoints =
         [(RECOVERY_POINT_CHECKPOINT, &recovery_points), (REPLICATION_CHECKPOINT, &high_watermarks)];
     for (partition, CheckpointedOffset { checkpoint, end }) in
-        missing_partition_dirs(&entries, &checkpoints)
+        missing_partition_dirs(fs, dir, &entries, &checkpoints).map_err(failed)?
     {
         let path = dir.join(partition.dir_name());
         let log = Some(LogRepair::RemoveFromCheckpoints { checkpoint, end });

@@ -58,6 +58,7 @@ impl Checkpoints {
     /// directory after the listing.
     pub(super) fn check_missing_dirs(
         &self,
+        fs: &dyn Fs,
         dir: &Path,
         entries: &[DirEntry],
         report: &mut VerifyReport,
@@ -69,9 +70,11 @@ impl Checkpoints {
             (RECOVERY_POINT_CHECKPOINT, &self.recovery_points),
             (REPLICATION_CHECKPOINT, &self.high_watermarks),
         ];
-        for (partition, CheckpointedOffset { checkpoint, end }) in
-            missing_partition_dirs(entries, &checkpoints)
-        {
+        let missing = missing_partition_dirs(fs, dir, entries, &checkpoints).inspect_err(|error| {
+            let message = format!("a renamed log cannot be read: {error}");
+            report.add_corruption(dir, None, Remedy::RestoreFile, message);
+        });
+        for (partition, CheckpointedOffset { checkpoint, end }) in missing.unwrap_or_default() {
             let message =
                 format!("it has offset {end} for {partition}, whose directory is missing");
             report.add_corruption(&dir.join(checkpoint), None, Remedy::RepairLog, message);

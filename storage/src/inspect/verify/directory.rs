@@ -61,7 +61,7 @@ pub(super) fn verify(
             format!("there is no {CLEAN_SHUTDOWN_FILE}: the next startup recovers this directory");
         report.note(note);
     }
-    checkpoints.check_missing_dirs(dir, entries, report);
+    checkpoints.check_missing_dirs(fs, dir, entries, report);
     meter.total = dirs.iter().map(|(_, dir)| partition::size(fs, dir)).sum();
     for (partition, dir) in &dirs {
         report.merge(partition::verify(fs, partition, dir, checkpoints, meter));

@@ -225,3 +225,56 @@ fn copy_logs(from: &Path, to: &Path) {
     let logs = entries.filter(|path| !path.ends_with("__cluster_metadata-1"));
     let _ = output_of(Command::new("cp").arg("-a").args(logs).arg(to), "").ok();
 }
+
+/// Stops both replicas of a recreated topic, the leader last, and removes the leader's folder and the files in `lost`.
+fn the_last_leader_loses_its_folder(min_isr: &str, stop: fn(&mut Cluster, i32), lost: &[&str]) {
+    let mut cluster = Cluster::start(&[("min.insync.replicas", min_isr)]);
+    let create = |cluster: &Cluster| {
+        create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, &[3, 2]);
+        let mut load = NumberedProducer::new(&cluster.bootstrap(), TOPIC, 1);
+        produce(&mut load);
+        load
+    };
+    drop(create(&cluster));
+    let _ = barnabas(&cluster, &format!("topic delete {TOPIC} --yes")).ok();
+    let load = create(&cluster);
+    cluster.stop(2);
+    stop(&mut cluster, 3);
+    let data = cluster.data_of(3);
+    std::fs::remove_dir_all(data.join(format!("{TOPIC}-0"))).unwrap();
+    lost.iter().for_each(|name| drop(std::fs::remove_file(data.join(name))));
+    // Any later change of the directory hides the removal from the running marker.
+    File::create(data.join("notes")).unwrap();
+
+    start(&mut cluster, &[3]);
+    start(&mut cluster, &[2]);
+    cluster.wait_until_healthy();
+    on_every_replica(&cluster.bootstrap(), TOPIC, |_| load.check(&cluster.bootstrap()));
+}
+
+#[test]
+fn the_folder_of_a_deleted_topic_does_not_hide_a_missing_one() {
+    the_last_leader_loses_its_folder("2", Cluster::stop, &[]);
+}
+
+#[test]
+fn a_folder_that_is_lost_with_its_checkpoint_is_not_new() {
+    let checkpoints = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
+    the_last_leader_loses_its_folder("1", Cluster::stop, &checkpoints);
+}
+
+#[test]
+fn a_folder_that_is_lost_before_its_first_checkpoint_is_not_new() {
+    the_last_leader_loses_its_folder("2", Cluster::kill, &[]);
+}
+
+#[test]
+fn a_replica_that_never_had_records_leads_without_the_other_one() {
+    let mut cluster = Cluster::start(&[]);
+    create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, &[3, 2]);
+    cluster.wait_until_healthy();
+    cluster.stop(2);
+    cluster.stop(3);
+    start(&mut cluster, &[3]);
+    assert_eq!(cluster.leader(TOPIC, 0, 2), 3);
+}

@@ -76,6 +76,15 @@ impl LogReporter {
 }
 
 impl ReplicaManager {
+    /// Returns whether a replica without records could be elected, so that other replicas would truncate theirs.
+    pub fn has_empty_electable_replica(&self) -> bool {
+        self.topics().partitions().any(|partition| {
+            partition.has_followers()
+                && partition.replication().is_electable_here
+                && partition.log().is_some_and(|log| log.log_end_offset() == Offset::ZERO)
+        })
+    }
+
     /// Returns a report for each replica on this broker whose partition has no working leader.
     pub fn log_reports(&self) -> Vec<LogReport> {
         let all_dirs_online = self.logs().all_online();
