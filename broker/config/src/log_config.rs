@@ -180,15 +180,16 @@ mod tests {
     }
 
     #[test]
-    fn defaults_match_kafka() {
-        assert_eq!(config(&[]).log_config([]), LogConfig::default());
+    fn defaults_match_kafka_except_for_the_durability() {
+        let expected = LogConfig { durability: Durability::Fsync, ..LogConfig::default() };
+        assert_eq!(config(&[]).log_config([]), expected);
     }
 
     /// Returns the first field of `config` that differs from the default, and the number of other such fields.
     fn changed(config: &LogConfig) -> (String, usize) {
         let text = |config: &LogConfig| format!("{config:?}").replace("LogConfig { ", "");
         let config = text(config);
-        let default = text(&LogConfig::default());
+        let default = text(&self::config(&[]).log);
         let fields = config.split(", ").zip(default.split(", "));
         let mut changed = fields.filter(|(field, default)| field != default);
         let first = changed.next().and_then(|(field, _)| field.split_once(':'));
@@ -212,7 +213,7 @@ mod tests {
                 continue;
             }
             let other = match key.name {
-                "barnabas.durability" => "fsync",
+                "barnabas.durability" => "kafka",
                 "barnabas.replication.transport" => "bucket",
                 "cleanup.policy" => "",
                 "compression.type" => "gzip",

@@ -440,6 +440,6 @@ mod tests {
         let live = live();
         let none = ConfigsImage::default();
         live.update_from_image(&none);
-        assert_eq!(live.load().topic_log_config(&none, "t"), LogConfig::default());
+        assert_eq!(live.load().topic_log_config(&none, "t"), self::live().load().log);
     }
 }

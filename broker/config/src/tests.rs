@@ -49,7 +49,7 @@ fn zero_configuration_is_one_node_on_localhost() {
     assert_eq!(config.offsets.offsets_topic_replication_factor, 1);
     assert_eq!(config.offsets.offsets_retention_ms, 7 * 24 * 3_600_000);
     assert_eq!(config.groups.group_initial_rebalance_delay_ms, 0);
-    assert_eq!(config.log.durability, Durability::FsyncIfAlone);
+    assert_eq!(config.log.durability, Durability::Fsync);
     assert_eq!((loaded.warnings, loaded.notes), (vec![], vec![]));
 }
 

@@ -325,7 +325,7 @@ impl SyncTarget for Log {
     }
 
     fn flush_if_due(&self, now_ms: i64) -> Option<i64> {
-        let flush_ms = self.config.load().flush_ms;
+        let flush_ms = self.config.load().flush_delay_ms();
         // A `Writer` would mark the log as changed in every tick.
         let due = self.state.lock().unflushed.poll(flush_ms, now_ms);
         match due {

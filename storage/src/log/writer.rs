@@ -281,7 +281,7 @@ impl<'a> Writer<'a> {
     #[inline]
     pub(super) fn after_append(&mut self, bytes: u64, config: &LogConfig, now_ms: i64) {
         self.log.context().dir.note_appended(bytes);
-        if let Some(due_ms) = self.unflushed.schedule(config.flush_ms, now_ms) {
+        if let Some(due_ms) = self.unflushed.schedule(config.flush_delay_ms(), now_ms) {
             self.log.context().sync_queue.timer().add(due_ms, self.log.this.clone());
         }
     }

@@ -43,7 +43,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "A log directory or the metadata log counts as hung if its disk makes no progress for this long. \
          Nodes with healthier disks then take over. The default tolerates an fsync of 5 s, and lets clients \
          resume within 10 s of a hang."),
-    string("barnabas.durability").default("fsync-if-alone").one_of(DURABILITIES).cluster_wide().implemented(
+    string("barnabas.durability").default("fsync").one_of(DURABILITIES).cluster_wide().implemented(
         "The default of the topic config barnabas.durability, also for the internal topics. A broker that \
          starts with kafka has no journal, so each partition that needs an fsync gets its own."),
     boolean("barnabas.group.share.adaptive.acquisition.enable").default("true").implemented(

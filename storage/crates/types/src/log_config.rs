@@ -150,6 +150,19 @@ pub enum CompressionType {
     Zstd,
 }
 
+impl LogConfig {
+    /// Returns how long a record may wait for an fsync. With [`Durability::Fsync`], even one that no producer waits for is
+    /// on the disk within a second, unless `flush.ms` is set.
+    #[inline]
+    pub fn flush_delay_ms(&self) -> i64 {
+        const HALF_A_SECOND: i64 = 500;
+        match (self.durability, self.flush_ms) {
+            (Durability::Fsync, i64::MAX) => HALF_A_SECOND,
+            (_, flush_ms) => flush_ms,
+        }
+    }
+}
+
 impl Default for LogConfig {
     fn default() -> Self {
         Self {
@@ -164,6 +177,7 @@ impl Default for LogConfig {
             max_message_bytes: (1 << 20) + 12,
             barnabas_read_only: false,
             uses_bucket_transport: false,
+            // The broker's table of configs replaces this with `Fsync`.
             durability: Durability::FsyncIfAlone,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,

@@ -281,6 +281,25 @@ fn flush_ms_syncs_at_the_tick() {
 }
 
 #[test]
+fn records_that_nobody_waits_for_are_fsynced_within_a_second() {
+    for (durability, flush_ms, durable_end) in [
+        (Durability::Fsync, i64::MAX, 1),
+        (Durability::Fsync, 5_000, 0),
+        (Durability::Kafka, i64::MAX, 0),
+    ] {
+        let disk = TestDisk::new();
+        let log = disk.create();
+        log.update_config(LogConfig { durability, flush_ms, ..LogConfig::default() });
+        log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::Leader, 1000).unwrap();
+        log.context().sync_queue.run_pending();
+        assert_eq!((log.high_watermark(), log.durable_end()), (Offset(1), Offset(0)));
+        log.context().sync_queue.timer().fire(1999);
+        log.context().sync_queue.run_pending();
+        assert_eq!(log.durable_end(), Offset(durable_end), "{durability:?}, {flush_ms}");
+    }
+}
+
+#[test]
 fn failed_fsync_is_permanent_and_fails_waiters() {
     let disk = TestDisk::new();
     let log = disk.create();

@@ -1,4 +1,4 @@
-//! With `barnabas.durability=fsync`, every in-sync replica fsyncs a record before it is acknowledged.
+//! By default, every in-sync replica fsyncs a record before it is acknowledged.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -95,7 +95,7 @@ fn position(topic: &str, offset: i64) -> TopicPartitionList {
 
 #[test]
 #[ignore = "needs root; run ./test full"]
-fn only_fsynced_topics_survive_a_power_failure_of_all_nodes() {
+fn default_topics_and_offsets_survive_a_power_failure_of_all_nodes() {
     let disk = LoopDisk::new(1024);
     let mut cluster = start_on(&disk);
     let mut control = create(&cluster, "control", &NODES, &[FSYNC_IF_ALONE]);
@@ -112,8 +112,6 @@ fn only_fsynced_topics_survive_a_power_failure_of_all_nodes() {
     wait_until("the first commit", || commit(1));
     produce(&mut control);
     loads.iter_mut().for_each(|(_, load)| produce(load));
-    let mut admin = Client::connect(&cluster.bootstrap_of(1));
-    configs::set_for_all_brokers(&mut admin, DURABILITY, "fsync");
     wait_for_configs(&cluster, "barrier");
 
     loads.iter_mut().for_each(|(_, load)| produce(load));
@@ -278,7 +276,8 @@ fn fsynced_writes_continue_while_one_disk_hangs_or_is_full() {
 
 #[test]
 fn doctor_and_policies_check_the_durability() {
-    let node = Node::new().with("offsets.topic.num.partitions", "1");
+    let node =
+        Node::new().with("offsets.topic.num.partitions", "1").with(DURABILITY, "fsync-if-alone");
     let _broker = node.start();
     let bootstrap = node.bootstrap();
     let mut client = Client::connect(&bootstrap);

@@ -14,7 +14,8 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let topics = topics::list(cluster).await?;
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let durabilities = describe_for_topics(cluster, &names, DURABILITY).await?;
-    let is_fsynced = |name: &str| durabilities.get(name).is_some_and(|it| has_value(it, "fsync"));
+    // Brokers omit the key while it has its default.
+    let is_fsynced = |name: &str| durabilities.get(name).is_none_or(|it| has_value(it, "fsync"));
     let mut fsynced = Vec::new();
     let mut unsynced = Vec::new();
     for name in names {
@@ -28,28 +29,18 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     if fsynced.is_empty() {
         return Ok(report);
     }
-    // Every topic has this key, so its absence means that the user may not read the topic's configs.
     let intervals = describe_for_topics(cluster, &unsynced, "flush.messages").await?;
     for topic in unsynced.into_iter().filter_map(internal_topics::find) {
         let name = topic.name;
         let contents = topic.contents;
-        match intervals.get(name) {
-            Some(interval) if has_value(interval, "1") => {}
-            Some(_) => {
-                let message = format!(
-                    "{DURABILITY} is fsync for {} but not for {name}, so a power failure of several \
-                     machines can lose recent changes to {contents}; run barnabas config set --topic \
-                     {name} {DURABILITY}=fsync",
-                    abbreviate(&fsynced)
-                );
-                report.findings.push(Finding::advice(Check::Config, message));
-            }
-            None => report.skip(
-                Check::Config,
-                format!(
-                    "checking the durability of {name} requires DescribeConfigs permission on it"
-                ),
-            ),
+        if !intervals.get(name).is_some_and(|interval| has_value(interval, "1")) {
+            let message = format!(
+                "{DURABILITY} is fsync for {} but not for {name}, so a power failure of several \
+                 machines can lose recent changes to {contents}; run barnabas config set --topic \
+                 {name} {DURABILITY}=fsync",
+                abbreviate(&fsynced)
+            );
+            report.findings.push(Finding::advice(Check::Config, message));
         }
     }
     Ok(report)

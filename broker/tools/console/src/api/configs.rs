@@ -93,7 +93,7 @@ async fn describe(
     // Brokers omit these keys while they are unset, but users need their rows to set them.
     for (name, default) in [
         (DELETION_PROTECTION, "false"),
-        (DURABILITY, "fsync-if-alone"),
+        (DURABILITY, "fsync"),
         (LEADER_RACKS, ""),
         (REPLICATION_TRANSPORT, "direct"),
     ] {

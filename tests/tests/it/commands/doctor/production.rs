@@ -60,7 +60,7 @@ fn a_default_node_is_not_ready() {
     let report = Checklist::run(&args, &[("KAFKA_LOG_DIRS", "/tmp/kafka-logs")]);
     let problems = "authentication authorization internal-topics log-dirs nodes replication";
     assert_eq!((&*report.items("problem"), report.exit_code), (problems, 3), "{}", report.text);
-    let advice = "addresses backups deletion-protection durability racks retention";
+    let advice = "addresses backups deletion-protection racks retention";
     assert_eq!(report.items("advice"), advice, "{}", report.text);
     report.assert_has(&[
         "the number of controllers is 1",

@@ -96,10 +96,10 @@ fn unclean_election(facts: &ClusterFacts) -> Vec<Outcome> {
 
 fn durability(facts: &ClusterFacts) -> Vec<Outcome> {
     let mut outcomes = facts.gaps();
-    outcomes.extend(facts.forbidden(DURABILITY, "kafka", "fsync-if-alone", "one power failure"));
-    let is_default = |value: Option<&str>| value.is_none_or(|value| value == "fsync-if-alone");
-    let brokers = facts.brokers(DURABILITY, &is_default).map(|ids| format!("broker {ids}"));
-    let topics = facts.topics(&|_, configs| is_default(value(configs, DURABILITY)));
+    outcomes.extend(facts.forbidden(DURABILITY, "kafka", "fsync", "one power failure"));
+    let is_weaker = |value: Option<&str>| value == Some("fsync-if-alone");
+    let brokers = facts.brokers(DURABILITY, &is_weaker).map(|ids| format!("broker {ids}"));
+    let topics = facts.topics(&|_, configs| is_weaker(value(configs, DURABILITY)));
     outcomes.extend(brokers.or(topics.map(|names| format!("topic {names}"))).map(|subject| {
         Outcome::advice(format!(
             "{DURABILITY} is fsync-if-alone for {subject}, which tolerates a power failure of one machine; \

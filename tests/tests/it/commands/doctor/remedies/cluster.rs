@@ -75,7 +75,7 @@ const UNSAFE_DEFAULTS: [(&str, &str, &str); 6] = [
     ("offsets.topic.replication.factor", "1", "3"),
     ("transaction.state.log.min.isr", "1", "2"),
     ("unclean.leader.election.enable", "true", "false"),
-    ("barnabas.durability", "kafka", "fsync-if-alone"),
+    ("barnabas.durability", "kafka", "fsync"),
 ];
 
 #[test]
@@ -131,6 +131,7 @@ fn fix_topics(doctor: &Doctor, at: &str) {
     retention.wait_until_gone();
     doctor.fix("not protected from deletion by default", "config set", "--yes");
 
+    run(at, "config set --all-brokers barnabas.durability=fsync-if-alone --yes");
     let power_loss = doctor.find("set it to fsync");
     for (topic, config, text) in [
         ("orders", "min.insync.replicas=1", "acknowledges records"),
