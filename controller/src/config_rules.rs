@@ -14,8 +14,8 @@ pub type ConfigMap = BTreeMap<Arc<str>, Arc<str>>;
 /// The topic configs that affect leader elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionConfig {
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: usize,
+    /// `min.insync.replicas`, if it is set.
+    pub min_insync_replicas: Option<usize>,
     /// `unclean.leader.election.enable`.
     pub unclean: bool,
 }

@@ -21,7 +21,7 @@ pub(crate) mod arbitrary;
 #[derive(Debug, Default)]
 pub(crate) struct TestConfigRules {
     /// The static `min.insync.replicas` of the active controller. Other nodes may have a different one.
-    pub(crate) min_insync_replicas: usize,
+    pub(crate) min_insync_replicas: Option<usize>,
     /// The value of every metadata limit. `None` means unlimited.
     pub(crate) metadata_limit: Option<usize>,
 }
@@ -62,7 +62,8 @@ impl ConfigRules for TestConfigRules {
         };
         ElectionConfig {
             min_insync_replicas: value("min.insync.replicas")
-                .map_or(self.min_insync_replicas, |n| n.parse().unwrap()),
+                .map(|n| n.parse().unwrap())
+                .or(self.min_insync_replicas),
             unclean: value("unclean.leader.election.enable").is_some_and(|flag| &**flag == "true"),
         }
     }

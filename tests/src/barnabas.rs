@@ -58,6 +58,11 @@ impl Node {
         self.properties.push((key.to_owned(), value.to_owned()));
     }
 
+    /// Removes one `server.properties` key for the next startup.
+    pub fn unset(&mut self, key: &str) {
+        self.properties.retain(|(name, _)| name != key);
+    }
+
     /// Stores the logs under `disk`.
     #[must_use]
     pub fn on(mut self, disk: &Path) -> Self {

@@ -177,6 +177,11 @@ impl Cluster {
         self.members[index(id)].node.set(key, value);
     }
 
+    /// Removes a `server.properties` key for a node's next startup.
+    pub fn unset(&mut self, id: i32, key: &str) {
+        self.members[index(id)].node.unset(key);
+    }
+
     /// Selects the binary for a node's next startup.
     pub fn set_binary(&mut self, id: i32, binary: &Path) {
         self.members[index(id)].node.set_binary(binary);

@@ -94,12 +94,11 @@ fn parse(entry: &str) -> Result<NewTopic, String> {
 
 impl BrokerConfig {
     /// Returns the number of brokers that must be running before `topic` can be created. On a single node that no other
-    /// node can join this is 1, like every other replication factor. It is -1 if the controller decides.
+    /// node can join this is 1, like every other replication factor. It is -1 if that depends on the cluster.
     pub fn initial_replication_factor(&self, topic: &NewTopic) -> i16 {
         match topic.replication_factor {
             _ if self.roles.is_controller() && self.listeners.controller.is_empty() => 1,
-            -1 if !self.roles.is_controller() => self.explicit_replication_factor().unwrap_or(-1),
-            -1 => self.topics.default_replication_factor,
+            -1 => self.explicit_replication_factor().unwrap_or(-1),
             factor => factor,
         }
     }
@@ -107,7 +106,7 @@ impl BrokerConfig {
     /// Returns whether this node has initial topics and needs no other node to create them. It then creates them before
     /// it serves its first client.
     pub fn creates_initial_topics_alone(&self) -> bool {
-        let is_unreplicated = |topic| self.initial_replication_factor(topic) == 1;
+        let is_unreplicated = |topic| self.initial_replication_factor(topic) <= 1;
         self.roles.is_broker()
             && self.controller.quorum.is_empty()
             && !self.initial_topics.is_empty()

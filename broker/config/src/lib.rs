@@ -37,6 +37,7 @@ mod providers;
 pub mod quorum;
 mod reader;
 pub mod registry;
+pub mod replica_defaults;
 mod report;
 mod rules;
 mod sasl;

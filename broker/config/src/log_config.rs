@@ -56,6 +56,9 @@ pub(super) fn defaults(layers: &Layers) -> LogConfig {
     if table::broker_synonyms("log.roll.jitter.ms").iter().all(|name| layers.get(name).is_none()) {
         config.segment_jitter_ms = None;
     }
+    if layers.get("min.insync.replicas").is_none() {
+        config.min_insync_replicas = None;
+    }
     if let Ok(Some(Value::Number(ms))) = layers.value("barnabas.tier.max.lag.ms") {
         config.tier_max_lag_ms = ms;
     }
@@ -137,7 +140,7 @@ fn set_number(config: &mut LogConfig, name: &str, number: i64) {
         "max.decompressed.message.bytes" => config.max_decompressed_message_bytes = int,
         "compression.gzip.level" => config.compression_gzip_level = int,
         "compression.zstd.level" => config.compression_zstd_level = int,
-        "min.insync.replicas" => config.min_insync_replicas = int,
+        "min.insync.replicas" => config.min_insync_replicas = usize::try_from(number).ok(),
         _ => {}
     }
 }

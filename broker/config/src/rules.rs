@@ -11,6 +11,7 @@ use controller::config_rules::{
 };
 use controller::error::ApiError;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
+use controller::image::topics::effective_min_isr;
 use controller::state::resolve_change;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::internal_topics::SHARE_STATE_TOPIC;
@@ -21,6 +22,7 @@ use storage_types::LogConfig;
 use super::alter::{self, AlterConfigError, Configs};
 use super::describe::Overrides;
 use super::policy::Subject;
+use super::replica_defaults::MIN_ISR;
 use super::settings::{Layers, Origin};
 use super::table::{ConfigKey, Scope};
 use super::value::Value;
@@ -92,6 +94,13 @@ impl ConfigRules for LiveConfig {
                 TopicChange::Create { replication_factor: count, .. }
                 | TopicChange::ReplicationFactor(count),
             ) => Some(count.to_string()),
+            (Subject::Config(key), TopicChange::Create { configs, replication_factor, .. })
+                if key.name == MIN_ISR
+                    && !configs.contains_key(MIN_ISR)
+                    && layers.get(MIN_ISR).is_none() =>
+            {
+                Some(effective_min_isr(None, replication_factor).to_string())
+            }
             (Subject::Config(key), TopicChange::Create { configs: proposed, .. }) => {
                 effective(key, proposed.get(key.name).map(|text| &**text))
             }
@@ -279,8 +288,8 @@ impl BrokerConfig {
             self.layers.first_valid_value(name, set.map(|text| &**text))
         };
         let min_insync_replicas = match value("min.insync.replicas") {
-            Some(Value::Number(number)) => usize::try_from(number).unwrap_or(1),
-            _ => 1,
+            Some(Value::Number(number)) => usize::try_from(number).ok(),
+            _ => None,
         };
         let unclean = value("unclean.leader.election.enable") == Some(Value::Boolean(true));
         ElectionConfig { min_insync_replicas, unclean }
@@ -381,7 +390,7 @@ mod tests {
             apply(&MetadataImage::default(), position, &records).unwrap()
         };
         let min = |set: &[(ConfigResource, &str)]| {
-            live.election(&image(set).configs, "t").min_insync_replicas
+            live.election(&image(set).configs, "t").min_insync_replicas.unwrap()
         };
         let all = ConfigResource::default_broker;
         assert_eq!(min(&[]), 3);

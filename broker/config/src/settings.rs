@@ -110,7 +110,7 @@ impl Layers {
         layers.into_iter().find_map(|layer| layer.get(name))
     }
 
-    /// Returns the first valid value among `texts`, the static config and the default.
+    /// Returns the first valid value among `texts` and the static config.
     pub(super) fn first_valid_value<'a>(
         &'a self,
         name: &str,
@@ -118,7 +118,7 @@ impl Layers {
     ) -> Option<Value> {
         let key = table::find(Scope::Broker, name)?;
         let fixed = self.static_configs.get(name).map(|setting| setting.value.as_str());
-        let mut texts = texts.chain(fixed).chain(key.default);
+        let mut texts = texts.chain(fixed);
         texts.find_map(|text| value::parse(key, name, text).ok())
     }
 

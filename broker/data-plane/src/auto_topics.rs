@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_security::context::RequestContext;
-use controller::ControllerHandle;
 use controller::command::{Charged, CreateTopics, MutatingClient, NewTopic, Throttled};
+use controller::{ControllerHandle, MetadataImage};
 use node_common::fair_share::FairShare;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::internal_topics::SCHEMAS_TOPIC;
@@ -76,9 +76,7 @@ impl AutoTopicCreator {
     ) {
         let config = self.config.load();
         let image = self.controller.image();
-        // Fenced brokers count, because an outage must not lower the replication factor or the effective minimum ISR.
-        let brokers = image.brokers.iter();
-        let brokers = brokers.filter(|broker| image.brokers.accepts_replicas(broker.id)).count();
+        let brokers = image.brokers.replication_factor_max();
         let user = client.as_ref().map(|client| client.user.clone());
         let topics: Vec<NewTopic> = {
             let mut in_flight = self.in_flight.lock();
@@ -99,18 +97,22 @@ impl AutoTopicCreator {
         }
         let names = topics.iter().map(|topic| topic.name.clone()).collect();
         let pending = PendingCreation { names, user, in_flight: self.in_flight.clone() };
-        let command = Charged { client, command: create_command(topics, &config) };
+        let command = Charged { client, command: create_command(topics, &config, &image) };
         spawn(submit(self.controller.clone(), command, pending));
     }
 }
 
 /// Builds the command for topics that the broker creates by itself. A count of -1 selects the default.
-pub fn create_command(topics: Vec<NewTopic>, config: &BrokerConfig) -> CreateTopics {
+pub fn create_command(
+    topics: Vec<NewTopic>,
+    config: &BrokerConfig,
+    image: &MetadataImage,
+) -> CreateTopics {
     CreateTopics {
         topics,
         validate_only: false,
         default_num_partitions: config.topics.num_partitions,
-        default_replication_factor: config.topics.default_replication_factor,
+        default_replication_factor: config.default_replication_factor(image),
     }
 }
 

@@ -147,6 +147,12 @@ impl BrokersImage {
         !self.is_cordoned(broker_id) && self.drain(broker_id).is_none()
     }
 
+    /// Returns the highest replication factor that a new topic can have. Fenced brokers count, because an outage must not
+    /// lower the durability of a topic for good.
+    pub fn replication_factor_max(&self) -> usize {
+        self.iter().filter(|broker| self.accepts_replicas(broker.id)).count().max(1)
+    }
+
     /// Returns the brokers that are new or draining. A mark outlasts a restart, and ends when the broker is
     /// unregistered.
     pub fn marks(&self) -> &BrokerMarks {

@@ -128,8 +128,9 @@ impl PartitionRegistration {
     }
 
     /// Returns the ISR size required to commit a record.
-    pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
-        effective_min_isr(min_insync_replicas, self.replicas.len(), self.adding_replicas.len())
+    pub fn effective_min_isr(&self, min_insync_replicas: Option<usize>) -> usize {
+        let replicas = self.replicas.len().saturating_sub(self.adding_replicas.len());
+        effective_min_isr(min_insync_replicas, replicas)
     }
 
     /// Returns the log directory of the broker's replica, or `None` if the broker has no replica.
@@ -170,14 +171,18 @@ impl PartitionRegistration {
     }
 }
 
-/// Returns `min.insync.replicas`, capped at the number of replicas. Replicas that a reassignment is adding do not
-/// count, so that the partition stays writable while they catch up.
-pub(crate) fn effective_min_isr(
-    min_insync_replicas: usize,
-    replicas: usize,
-    adding: usize,
-) -> usize {
-    min_insync_replicas.min(replicas.saturating_sub(adding)).max(1)
+/// The replication factor of a topic that has none configured, if the cluster has that many brokers.
+pub const DEFAULT_REPLICATION_FACTOR: usize = 3;
+
+/// Returns the ISR size that a partition needs to commit a record. `replicas` excludes those that a reassignment is adding,
+/// so that the partition stays writable while they catch up.
+///
+/// `min_insync_replicas` is `None` unless that config is set. A record then needs a second disk, provided that one replica
+/// can still be down.
+#[inline]
+pub fn effective_min_isr(min_insync_replicas: Option<usize>, replicas: usize) -> usize {
+    let default = if replicas >= DEFAULT_REPLICATION_FACTOR { 2 } else { 1 };
+    min_insync_replicas.unwrap_or(default).min(replicas).max(1)
 }
 
 /// Returns the ISR that remains when a reassignment completes, or `None` if there is no reassignment or a replica still

@@ -119,7 +119,7 @@ impl Decide for RegisterBroker {
 }
 
 /// Returns the record that makes this controller's static `min.insync.replicas` the cluster-wide default, if the broker
-/// would otherwise use 1. Kafka always copies the value, which makes later changes of the static configs ineffective.
+/// would otherwise use the default. Kafka always copies the value, which makes later changes of the static configs ineffective.
 fn inherited_min_isr(
     image: &MetadataImage,
     request: &RegisterBroker,
@@ -130,7 +130,8 @@ fn inherited_min_isr(
         return None;
     }
     let min_isr = context.rules.election(&ConfigsImage::default(), "").min_insync_replicas;
-    (min_isr > 1).then(|| MetadataRecord::Config {
+    // A stored 1 would outlive the file, and keep the safer default from ever applying.
+    min_isr.filter(|min_isr| *min_isr > 1).map(|min_isr| MetadataRecord::Config {
         resource,
         name: MIN_ISR.into(),
         value: Some(min_isr.to_string().into()),

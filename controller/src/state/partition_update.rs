@@ -207,7 +207,9 @@ impl<'a> PartitionUpdate<'a> {
     /// Returns whether the ISR may commit records and survives a power failure without any other replica.
     fn is_isr_sufficient(&self) -> bool {
         let min = self.config.min_insync_replicas;
-        self.isr.len() >= effective_min_isr(min, self.replicas.len(), self.adding.len())
+        let replicas = self.replicas.len().saturating_sub(self.adding.len());
+        // The leader's own file may allow it to commit alone, and only then does it report an fsync.
+        self.isr.len() >= effective_min_isr(min.or(Some(1)), replicas)
             && (self.isr.len() >= 2 || self.flushed)
     }
 
@@ -331,7 +333,7 @@ mod tests {
             eligible_leader_replicas: ids(&[1]),
             ..PartitionRegistration::default()
         };
-        let config = ElectionConfig { min_insync_replicas: 1, unclean: false };
+        let config = ElectionConfig { min_insync_replicas: None, unclean: false };
         for (replicas, isr, leader, expected) in [
             (ids(&[1, 2]), ids(&[1, 1]), Some(1), "must be disjoint"),
             (ids(&[1, 2]), ids(&[1, 3]), Some(1), "must be a replica"),

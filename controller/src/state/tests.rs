@@ -181,7 +181,7 @@ impl ScenarioCluster {
         }
         // Simulates a failover to a controller with a different properties file.
         if let Some(min) = line.strip_prefix("file min.insync.replicas=") {
-            self.rules.min_insync_replicas = min.parse().unwrap();
+            self.rules.min_insync_replicas = Some(min.parse().unwrap());
             return String::new();
         }
         if let Some(limit) = line.strip_prefix("limits ") {

@@ -8,6 +8,7 @@ mod bucket_transport;
 mod chaos;
 mod damaged_metadata;
 mod dedicated;
+mod default_replicas;
 mod deleted_topics;
 mod describe_producers;
 mod drain;

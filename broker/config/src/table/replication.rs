@@ -10,7 +10,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("auto.leader.rebalance.enable").default("true").implemented(
         "Whether leadership is periodically moved back to the preferred replicas."),
     int("default.replication.factor").default("1").implemented(
-        "The replication factor of a topic that is created without one."),
+        "The replication factor of a topic that is created without one. If unset, it is the number of brokers, \
+         up to 3."),
     int("delete.records.purgatory.purge.interval.requests").default("1")
         .not_applicable(reasons::PURGATORY,
         "How many completed DeleteRecords requests Kafka keeps before it purges them."),
@@ -23,7 +24,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("leader.imbalance.check.interval.seconds").default("300").min(1).implemented(
         "How often the controller checks for partitions that are not led by their preferred replica."),
     int("min.insync.replicas").default("1").min(1).cluster_wide().relieves_disks().implemented(
-        "The minimum ISR size at which a partition accepts writes with acks=all."),
+        "The minimum ISR size at which a partition accepts writes with acks=all. If unset, it is 2 for a \
+         partition with three or more replicas."),
     int("num.partitions").default("1").min(1).implemented(
         "The number of partitions of a topic that is created without a partition count."),
     int("num.replica.fetchers").default("1").min(1).cluster_wide().implemented(

@@ -131,7 +131,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The minimum time before a record of a compacted topic can be compacted."),
     int("min.insync.replicas").default("1").min(1).falls_back_to(&["min.insync.replicas"])
         .relieves_disks().implemented(
-        "The minimum ISR size at which a partition accepts writes with acks=all."),
+        "The minimum ISR size at which a partition accepts writes with acks=all. If unset, it is 2 for a \
+         partition with three or more replicas."),
     boolean("preallocate").default("false").falls_back_to(&["log.preallocate"])
         .not_applicable(reasons::PREALLOCATE,
         "Whether a new segment file is preallocated to its full size."),

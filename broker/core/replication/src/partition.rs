@@ -260,7 +260,7 @@ impl Partition {
 
     /// Returns whether the ISR is large enough for `acks=all`. As in Kafka, the minimum is capped at the replica count.
     #[inline]
-    pub fn has_enough_in_sync(&self, min_insync_replicas: i32) -> bool {
+    pub fn has_enough_in_sync(&self, min_insync_replicas: Option<usize>) -> bool {
         self.replication().is_enough(min_insync_replicas)
     }
 

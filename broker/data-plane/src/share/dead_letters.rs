@@ -280,7 +280,7 @@ async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
         configs: vec![(ENABLE.into(), Some("true".into()))],
         ..NewTopic::default()
     };
-    let command = create_command(vec![new], &context.node.config());
+    let command = create_command(vec![new], &context.node.config(), &context.node.image());
     let outcome = context.node.controller.submit(command).await;
     let topics = outcome.map_err(|error| DlqError::NotCreated(error.to_string()))?;
     if let Some(error) = topics.into_iter().find_map(|topic| topic.result.err())

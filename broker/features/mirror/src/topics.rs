@@ -288,11 +288,10 @@ fn changes(
     let partitions = &candidate.source.partitions;
     let source_epochs = partitions.iter().map(|it| LeaderEpoch(it.leader_epoch)).collect();
     let Some(local) = candidate.local else {
-        // Fenced brokers count, because an outage must not lower the replication factor.
-        let brokers = image.brokers.iter().filter(|it| image.brokers.accepts_replicas(it.id));
+        let brokers = image.brokers.replication_factor_max();
         // A partition has additional replicas during a reassignment.
         let replicas = partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
-        let inherited = i16::try_from(replicas.min(brokers.count()).max(1)).unwrap_or(i16::MAX);
+        let inherited = i16::try_from(replicas.clamp(1, brokers)).unwrap_or(i16::MAX);
         let mut source = described.get(candidate.name).into_iter().flatten().flatten();
         let retention = source.find(|config| config.name == delete_retention::KEY);
         return vec![MirrorChange::CreateTopic(NewMirrorTopic {

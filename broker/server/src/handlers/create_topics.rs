@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker_config::BrokerConfig;
-use broker_config::describe;
+use broker_config::{describe, replica_defaults};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::ApiError;
@@ -65,7 +65,7 @@ pub(super) async fn create(
         topics: unique.iter().map(new_topic).collect(),
         validate_only: request.validate_only,
         default_num_partitions: config.topics.num_partitions,
-        default_replication_factor: config.topics.default_replication_factor,
+        default_replication_factor: config.default_replication_factor(&image),
     };
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, strict_quota_version, command).await;
@@ -193,5 +193,9 @@ fn configs(config: &BrokerConfig, created: &CreatedTopic) -> Vec<CreatableTopicC
         config_source: entry.source.wire_id(),
         is_sensitive: entry.is_sensitive,
     };
-    describe::topic(config, &overrides).into_iter().map(entry).collect()
+    let replicas = usize::from(created.replication_factor.unsigned_abs());
+    replica_defaults::apply(describe::topic(config, &overrides), replicas)
+        .into_iter()
+        .map(entry)
+        .collect()
 }

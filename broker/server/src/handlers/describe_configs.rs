@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use broker_config::describe;
 use broker_config::describe::{ConfigEntry, Overrides};
+use broker_config::{describe, replica_defaults};
 use broker_security::Operation;
 use broker_security::context::RequestContext;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ResourceConfigs};
@@ -105,17 +105,19 @@ fn entries(
     let set = kind.and_then(|kind| image.configs.get(&ConfigResource::new(kind, name)));
     match kind {
         Some(ConfigResourceType::Topic) => {
-            check_topic_exists(image, name)?;
+            let replicas = replication_factor(image, name)?;
             // Topic lists request one config of thousands of topics.
             let is_requested = |name: &str| keys.is_none_or(|keys| keys.contains(name));
-            Ok(describe::topic_subset(&config, &overrides(set), &is_requested))
+            let entries = describe::topic_subset(&config, &overrides(set), &is_requested);
+            Ok(replica_defaults::apply(entries, replicas))
         }
         Some(ConfigResourceType::Broker) if name.is_empty() => {
             Ok(describe::default_broker(&config))
         }
         Some(ConfigResourceType::Broker) => {
             check_local_broker(name, config.node_id, " or empty string,")?;
-            Ok(describe::broker(&config))
+            let replicas = usize::from(config.default_replication_factor(image).unsigned_abs());
+            Ok(replica_defaults::apply(describe::broker(&config), replicas))
         }
         Some(ConfigResourceType::Group) => {
             check_not_empty(name, "Group name")?;
@@ -142,9 +144,11 @@ const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being m
      client library or the message was sent to an incompatible broker. See the broker logs for more \
      details.";
 
-fn check_topic_exists(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
-    if image.topics.by_name(name).is_some() {
-        return Ok(());
+/// Returns the replication factor of a topic's first partition, or the error for an unknown topic.
+fn replication_factor(image: &MetadataImage, name: &str) -> Result<usize, ApiError> {
+    if let Some(topic) = image.topics.by_name(name) {
+        let first = topic.partition(0);
+        return Ok(first.map_or(1, |it| it.replicas.len().saturating_sub(it.adding_replicas.len())));
     }
     match controller::state::topic_name::invalid_reason(name) {
         Some(reason) => Err(ApiError::new(ErrorCode::InvalidTopicException, reason)),

@@ -51,7 +51,7 @@ impl DevOptions {
 }
 
 async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Result<(), StartError> {
-    let command = create_command(topics, &broker.config());
+    let command = create_command(topics, &broker.config(), &broker.image());
     for topic in broker.controller().submit(command).await? {
         if let Err(error) = topic.result {
             let name = topic.name;

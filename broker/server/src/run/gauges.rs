@@ -21,7 +21,7 @@ use broker_replication::Partition;
 use broker_replication::partition::ReplicaSummary;
 use broker_replication::repair::RepairKind;
 use controller::MetadataImage;
-use controller::image::topics::{PartitionRegistration, TopicImage};
+use controller::image::topics::{PartitionRegistration, TopicImage, effective_min_isr};
 use node_common::prometheus::exposition::Exposition;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
@@ -239,7 +239,7 @@ fn collect_partition(
     };
     // Replicas that a reassignment is adding do not count as under-replicated.
     let ReplicaSummary { replicas, in_sync, .. } = partition.replication();
-    let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1).min(replicas);
+    let min_isr = effective_min_isr(log.config().min_insync_replicas, replicas);
     if partition.is_leader() {
         totals.under_replicated += usize::from(in_sync < replicas);
         let is_enough = partition.has_enough_in_sync(log.config().min_insync_replicas);

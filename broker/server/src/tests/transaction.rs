@@ -32,7 +32,7 @@ async fn state_topic_and_max_timeout_follow_config() {
     let topic = image.topics.by_name(TRANSACTION_STATE_TOPIC).unwrap();
     assert_eq!(topic.partition_count(), 3);
     let config = broker.config().topic_log_config(&image.configs, TRANSACTION_STATE_TOPIC);
-    assert_eq!((config.segment_bytes, config.min_insync_replicas), (2_000_000, 2));
+    assert_eq!((config.segment_bytes, config.min_insync_replicas), (2_000_000, Some(2)));
 
     let mut init = init_producer_id::Request {
         transactional_id: Some(ID.into()),

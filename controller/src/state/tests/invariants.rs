@@ -266,7 +266,8 @@ impl ReplicationModel {
     /// nothing while the partition has an ELR, regardless of its own config.
     fn commit(&mut self, name: &'static str, min: usize) {
         let current = partition(&self.cluster.image, name);
-        let is_enough = !current.has_elr() && current.isr.len() >= current.effective_min_isr(min);
+        let is_enough =
+            !current.has_elr() && current.isr.len() >= current.effective_min_isr(Some(min));
         if current.leader.is_some() && is_enough {
             let is_in_sync = |id: &BrokerId| current.isr.contains(id);
             self.complete.get_mut(name).unwrap().retain(is_in_sync);

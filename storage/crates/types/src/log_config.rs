@@ -51,7 +51,8 @@ pub struct LogConfig {
     pub compression_type: CompressionType,
     pub compression_gzip_level: i32,
     pub compression_zstd_level: i32,
-    pub min_insync_replicas: i32,
+    /// `None` unless `min.insync.replicas` is set, because its default depends on the number of replicas.
+    pub min_insync_replicas: Option<usize>,
     pub unclean_leader_election_enable: bool,
     /// Sealed segments are uploaded to the bucket (KIP-405).
     pub remote_storage_enable: bool,
@@ -193,7 +194,7 @@ impl Default for LogConfig {
             compression_type: CompressionType::Producer,
             compression_gzip_level: -1,
             compression_zstd_level: 3,
-            min_insync_replicas: 1,
+            min_insync_replicas: None,
             unclean_leader_election_enable: false,
             remote_storage_enable: false,
             remote_log_copy_disable: false,

@@ -220,7 +220,7 @@ async fn a_leader_copies_only_while_it_and_the_required_followers_have_space() {
     let logs = open_logs();
     let partition = lead(&logs);
     let log = partition.log().unwrap();
-    log.update_config(LogConfig { min_insync_replicas: 2, ..LogConfig::default() });
+    log.update_config(LogConfig { min_insync_replicas: Some(2), ..LogConfig::default() });
     elect(&partition, 9, i32::MAX, None);
     for (is_leader_full, is_disk_full, has_room) in
         [(true, false, false), (false, true, false), (false, false, true)]

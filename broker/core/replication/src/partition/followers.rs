@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use controller::image::topics::PartitionRegistration;
+use controller::image::topics::effective_min_isr;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic, repair};
 
@@ -176,8 +177,7 @@ impl Partition {
     }
 
     fn min_isr(&self, log: &Log) -> usize {
-        let configured = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
-        configured.min(self.replication().replicas)
+        effective_min_isr(log.config().min_insync_replicas, self.replication().replicas)
     }
 
     /// Returns the offset below which no record reappears after a crash or a clean election. `log` must be this

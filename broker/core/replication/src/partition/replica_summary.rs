@@ -1,6 +1,6 @@
 //! The replica and ISR counts of a partition, which requests read without a lock.
 
-use controller::image::topics::PartitionRegistration;
+use controller::image::topics::{PartitionRegistration, effective_min_isr};
 use protocol_codec::BrokerId;
 
 /// A summary of a partition's replicas and ISR in the metadata.
@@ -39,8 +39,8 @@ impl ReplicaSummary {
     }
 
     #[inline]
-    pub(super) fn is_enough(self, min_insync_replicas: i32) -> bool {
-        let required = usize::try_from(min_insync_replicas).unwrap_or(1).min(self.replicas);
+    pub(super) fn is_enough(self, min_insync_replicas: Option<usize>) -> bool {
+        let required = effective_min_isr(min_insync_replicas, self.replicas);
         // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing.
         let clears_elr = self.in_sync == 1 && required <= 1;
         self.in_sync >= required && (!self.has_elr || clears_elr)

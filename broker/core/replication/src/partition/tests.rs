@@ -27,7 +27,7 @@ fn min_isr_is_capped_at_the_replica_count() {
         let replicas = BrokerId::list_from_wire(replicas);
         let isr = BrokerId::list_from_wire(isr);
         let registration = PartitionRegistration { replicas, isr, ..Default::default() };
-        ReplicaSummary::new(&registration, BrokerId(0)).is_enough(required)
+        ReplicaSummary::new(&registration, BrokerId(0)).is_enough(Some(required))
     };
     assert!(is_enough(&[0, 1, 2], &[0, 1], 2) && !is_enough(&[0, 1, 2], &[0], 2));
     assert!(is_enough(&[0], &[0], 2) && !is_enough(&[0], &[], 2));
@@ -42,7 +42,7 @@ fn nothing_is_committed_without_an_eligible_replica() {
         eligible_leader_replicas: BrokerId::list_from_wire(&[2]),
         ..Default::default()
     };
-    assert!(!ReplicaSummary::new(&registration, BrokerId(0)).is_enough(1));
+    assert!(!ReplicaSummary::new(&registration, BrokerId(0)).is_enough(Some(1)));
 }
 
 /// An adding replica can join the ISR and become the leader before this broker learns of it. So can the last

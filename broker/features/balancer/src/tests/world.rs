@@ -44,7 +44,7 @@ impl ConfigRules for Rules {
         None
     }
     fn election(&self, _: &ConfigsImage, _: &str) -> ElectionConfig {
-        ElectionConfig { min_insync_replicas: 1, unclean: false }
+        ElectionConfig { min_insync_replicas: Some(1), unclean: false }
     }
     fn internal_replication_factor(&self, _: &str) -> Option<usize> {
         None

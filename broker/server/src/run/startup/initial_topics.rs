@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_restore::RestorePending;
-use controller::ControllerError;
 use controller::command::NewTopic;
+use controller::image::topics::DEFAULT_REPLICATION_FACTOR;
+use controller::{ControllerError, MetadataImage};
 use node_common::task::spawn;
 use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
@@ -26,6 +27,7 @@ const PLACEMENT_DELAY: Duration = Duration::from_secs(3);
 
 /// Creates the topics, or starts a task for them if they need other nodes or must wait for a restore.
 pub(super) async fn start(broker: &Arc<Broker>) -> Result<(), StartError> {
+    wait_for_first_registrations(broker).await;
     let is_immediate =
         broker.config().creates_initial_topics_alone() && broker.pending_restore().is_none();
     if broker.config().initial_topics.is_empty() || is_immediate {
@@ -47,6 +49,23 @@ pub(super) async fn start(broker: &Arc<Broker>) -> Result<(), StartError> {
         }
     });
     Ok(())
+}
+
+/// Waits briefly for the other voters of a new cluster to register as brokers. Until then, a topic with the default
+/// replication factor would get too few replicas.
+async fn wait_for_first_registrations(broker: &Broker) {
+    let config = Arc::clone(&broker.config());
+    if !config.roles.is_controller() || config.explicit_replication_factor().is_some() {
+        return;
+    }
+    let deadline = Instant::now() + PLACEMENT_DELAY;
+    let is_incomplete = |image: Arc<MetadataImage>| {
+        let expected = image.voters.voters.len().min(DEFAULT_REPLICATION_FACTOR);
+        image.brokers.len() < expected && image.topics.iter().next().is_none()
+    };
+    while is_incomplete(broker.image()) && Instant::now() < deadline {
+        sleep(RETRY_BACKOFF).await;
+    }
 }
 
 async fn create_all(broker: &Broker) -> Result<(), StartError> {
@@ -106,7 +125,7 @@ enum Attempt {
 }
 
 async fn create(broker: &Broker, topic: &NewTopic) -> Result<Attempt, StartError> {
-    let command = create_command(vec![topic.clone()], &broker.config());
+    let command = create_command(vec![topic.clone()], &broker.config(), &broker.image());
     let result = match broker.controller().submit(command).await {
         Ok(mut results) => results.pop().map(|topic| topic.result),
         Err(error @ (ControllerError::NotController { .. } | ControllerError::OutcomeUnknown)) => {

@@ -54,8 +54,7 @@ impl Problems {
                     continue;
                 }
                 let min_isr = *configured.get_or_insert_with(|| {
-                    let log = config.topic_log_config(&image.configs, name);
-                    usize::try_from(log.min_insync_replicas).unwrap_or(1)
+                    config.topic_log_config(&image.configs, name).min_insync_replicas
                 });
                 let partition = image.topics.by_name(name).and_then(|it| it.partition(index));
                 if partition.is_none_or(|it| in_sync >= it.effective_min_isr(min_isr)) {

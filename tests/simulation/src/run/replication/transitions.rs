@@ -57,7 +57,7 @@ fn check_elr(
     }
     let is_forgotten = |id: &&BrokerId| new.has_replica(**id) && !new.is_holder(**id);
     match old.isr.iter().find(is_forgotten) {
-        Some(id) if new.isr.len() < new.effective_min_isr(plan.min_insync_replicas) => {
+        Some(id) if new.isr.len() < new.effective_min_isr(Some(plan.min_insync_replicas)) => {
             Err(format!("does not move broker {id} to its ELR"))
         }
         _ => Ok(()),

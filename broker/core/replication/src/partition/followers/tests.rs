@@ -69,7 +69,10 @@ async fn a_rejected_proposal_makes_the_sessions_read_the_partition_again() {
 async fn a_committed_batch_succeeds_although_the_isr_shrinks_while_its_request_waits() {
     let logs = open_logs();
     let partition = lead(&logs);
-    partition.update_config(Arc::new(LogConfig { min_insync_replicas: 2, ..LogConfig::default() }));
+    partition.update_config(Arc::new(LogConfig {
+        min_insync_replicas: Some(2),
+        ..LogConfig::default()
+    }));
     let log = partition.log().unwrap();
     let mut wait = DelayedProduce::default();
     for number in 0..2 {
@@ -86,7 +89,7 @@ async fn a_committed_batch_succeeds_although_the_isr_shrinks_while_its_request_w
         ..PartitionRegistration::default()
     };
     partition.update(&shrunk, WriteMode::default());
-    assert!(!partition.has_enough_in_sync(2));
+    assert!(!partition.has_enough_in_sync(Some(2)));
     let failed = wait.wait(std::time::Duration::from_secs(1)).await;
     assert_eq!(failed, [(1, NotCommitted::TimedOut)]);
 }
@@ -244,6 +247,10 @@ async fn metadata_that_violates_an_invariant_fails_the_log() {
 async fn a_rejected_append_makes_the_idle_leader_of_a_failed_log_resign() {
     let logs = open_logs();
     let partition = lead(&logs);
+    partition.update_config(Arc::new(LogConfig {
+        min_insync_replicas: Some(1),
+        ..LogConfig::default()
+    }));
     let log = partition.log().unwrap();
     let session = LastFetch::default();
     let run_checks = || {

@@ -73,7 +73,10 @@ async fn a_leader_rejects_producers_while_it_needs_a_follower_with_a_full_disk()
     for (min_insync_replicas, is_disk_full, is_needed) in
         [(1, true, false), (2, true, true), (2, false, false)]
     {
-        log.update_config(LogConfig { min_insync_replicas, ..LogConfig::default() });
+        log.update_config(LogConfig {
+            min_insync_replicas: Some(min_insync_replicas),
+            ..LogConfig::default()
+        });
         serve(&partition, FollowerFetch { is_disk_full, ..fetch_of(1, 0..0) });
         assert_eq!(partition.needs_full_follower(log, BrokerId(1)), is_needed);
         assert_eq!(partition.check_followers_have_space().is_err(), is_needed);
