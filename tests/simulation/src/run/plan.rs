@@ -69,7 +69,7 @@ pub(crate) enum Feature {
 
     /// Every replica fsyncs before it acknowledges, so all machines may lose power together.
     FlushEveryMessage,
-    /// The same guarantee through `barnabas.durability=fsync`.
+    /// The same guarantee through the default `barnabas.durability`. Other seeds have `fsync-if-alone`.
     Fsync,
     /// All machines lose power at once. A seed has it exactly if it has one of the previous two features.
     PowerOutage,
@@ -197,7 +197,7 @@ impl Plan {
             // A random number would change the other features of the seeds in regressions.txt.
             Feature::Schemas => seed % 4 == 3,
             Feature::DamageFile => seed % 5 < 2,
-            Feature::Fsync => seed % 7 == 4,
+            Feature::Fsync => seed % 7 >= 2,
             Feature::ChangeDurability => matches!(seed % 11, 4 | 7 | 10),
             Feature::BucketTransport => seed % 13 >= 6,
             Feature::Maintenance => seed % 17 >= 13,
@@ -324,6 +324,9 @@ impl Plan {
     /// Returns the configs of a node as `key=value`, except for its directories.
     pub(super) fn node_configs(&self, id: MachineId) -> Vec<String> {
         let mut configs = self.identity(id);
+        if !self.has(Feature::Fsync) {
+            configs.push("barnabas.durability=fsync-if-alone".to_owned());
+        }
         if self.has(Feature::DamageFile) {
             configs.push("barnabas.scrub.interval.ms=3000".to_owned());
         }
@@ -353,7 +356,6 @@ impl Plan {
             Feature::Settings => AUTHORIZER,
             Feature::Heal => HEALING,
             Feature::FlushEveryMessage => &["log.flush.interval.messages=1"],
-            Feature::Fsync => &["barnabas.durability=fsync"],
             Feature::DataLoss => &["unclean.leader.election.enable=true"],
             _ => &[],
         };
