@@ -27,7 +27,7 @@ use tests::store_proxy::{Method, StoreFault, StoreProxy};
 use tests::topics::create_topic;
 use tests::transactions::ABORT_GRACE_KEY;
 
-use self::faults::Machines;
+use self::faults::{Fault, Machines};
 use self::plan::{Planner, Round};
 use self::report::Report;
 
@@ -234,6 +234,11 @@ fn start_cluster(
     let mut cluster = Cluster::with_nodes(setup.nodes, Some(network), &properties);
     if setup.system == System::Kafka {
         cluster.use_kafka();
+    } else if setup.min_isr == 2 {
+        for id in cluster.nodes() {
+            cluster.unset(id, "min.insync.replicas");
+            cluster.unset(id, "default.replication.factor");
+        }
     }
     for (id, disk) in (1..).zip(disks) {
         cluster.move_to(id, &disk.path());
@@ -266,11 +271,16 @@ fn hang_downloads_at_random(store: &StoreProxy, numbers: &mut SeededRng) {
 }
 
 fn run_round(round: &Round, mut machines: Machines<'_>, numbers: &mut SeededRng) {
+    let is_outage = round.len() > 1 && round.iter().all(|(fault, _)| *fault == Fault::PowerFailure);
+    if is_outage {
+        // No node may fsync while another one loses power.
+        round.iter().for_each(|(_, id)| machines.cluster.freeze(*id));
+    }
     let mut active = Vec::new();
     for (fault, id) in round.iter().copied() {
         let injected = machines.inject(fault, id, SeededRng::new(numbers.next_u64()));
         // The other nodes must cope with the first fault. A quarter of the rounds move on before they can.
-        if active.is_empty() && numbers.index(4) > 0 {
+        if active.is_empty() && !is_outage && numbers.index(4) > 0 {
             machines.wait_for_failover(&injected);
         } else {
             pause(numbers);

@@ -1,6 +1,7 @@
 //! Chooses the faults of each round, within the guarantees of the system under test.
 //!
-//! Barnabas's guarantees are in `docs/operate/durability.md`. At most one machine per round loses power or data.
+//! Barnabas's guarantees are in `docs/operate/durability.md`. All machines may lose power together. In other rounds, at
+//! most one loses power or data.
 
 use seeded_rng::SeededRng;
 
@@ -13,18 +14,27 @@ pub(super) type Round = Vec<(Fault, i32)>;
 /// Kills, clean shutdowns and power failures are more frequent, because their overlap tests the choice of the next leader.
 const FREQUENT: [Fault; 3] = [Fault::Kill, Fault::Stop, Fault::PowerFailure];
 
+/// The first round and every one after this many is a power outage.
+const ROUNDS_PER_OUTAGE: usize = 8;
+
 pub(super) struct Planner {
     setup: Setup,
+    rounds: usize,
     /// The first faults of the next rounds. Every kind has its turn before one repeats.
     deck: Vec<Fault>,
 }
 
 impl Planner {
     pub(super) fn new(setup: Setup) -> Self {
-        Self { setup, deck: Vec::new() }
+        Self { setup, rounds: 0, deck: Vec::new() }
     }
 
     pub(super) fn next_round(&mut self, numbers: &mut SeededRng) -> Round {
+        let is_outage_due = self.rounds.is_multiple_of(ROUNDS_PER_OUTAGE);
+        self.rounds += 1;
+        if is_outage_due && self.setup.system == System::Barnabas {
+            return (1..).take(self.setup.nodes).map(|id| (Fault::PowerFailure, id)).collect();
+        }
         if self.deck.is_empty() {
             // Kafka does not repair a damaged file.
             let repairs = self.setup.system == System::Barnabas;
