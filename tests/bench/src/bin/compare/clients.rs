@@ -64,11 +64,11 @@ pub(crate) enum Variant {
     FsyncAll,
     /// Like `NoFsync`, with an even writeback, and the time of a plain fsync on the same disk added to each latency.
     Limit,
-    /// The relays add no delay.
+    /// Like `NoFsync`, with relays that add no delay.
     Relayed,
-    /// The relays add a round trip of 2 ms.
+    /// Like `NoFsync`, with relays that add a round trip of 2 ms.
     Delayed,
-    /// The consumer reads all partitions from the first node.
+    /// Like `NoFsync`, with a consumer that reads all partitions from the first node.
     FollowerFetching,
 }
 
@@ -195,18 +195,22 @@ const PRODUCERS: Suite = Suite { loads: &EIGHT_PRODUCERS, ..DEFAULTS };
 const LIBRDKAFKA: Suite = Suite { loads: &[UNTHROTTLED[0], UNTHROTTLED[2]], ..DEFAULTS };
 const SECURED: Suite =
     Suite { setup: Setup::Secured, loads: &[UNTHROTTLED[1], UNTHROTTLED[2]], ..DEFAULTS };
-const CLUSTER: Suite =
-    Suite { setup: Setup::Cluster, loads: &REPLICATED, barnabas: &[Untuned, OneNode], ..HEADLINE };
+const CLUSTER: Suite = Suite {
+    setup: Setup::Cluster,
+    loads: &REPLICATED,
+    barnabas: &[Untuned, NoFsync, OneNode],
+    ..HEADLINE
+};
 const FSYNC: Suite = Suite {
     setup: Setup::Cluster,
     loads: &[REPLICATED_ONE, REPLICATED[0]],
-    barnabas: &[Untuned, FsyncAll],
+    barnabas: &[NoFsync, FsyncAll],
     kafka: &[FsyncAll],
 };
 const FOLLOWERS: Suite = Suite {
     setup: Setup::Cluster,
     loads: &[REPLICATED[0], REPLICATED_PACED],
-    barnabas: &[Untuned, FollowerFetching],
+    barnabas: &[NoFsync, FollowerFetching],
     kafka: &[],
 };
 const ZONES: Suite = Suite {
@@ -221,7 +225,7 @@ const TAIL_LOCAL: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned, Limit],
 const TAIL_CLOUD: Suite = Suite { setup: EXT4, ..TAIL_LOCAL };
 const TAIL_XFS: Suite = Suite { setup: Setup::Cloud { mkfs: "mkfs.xfs" }, ..TAIL_LOCAL };
 const TAIL_FSYNC: Suite =
-    Suite { loads: &[REPLICATED_LONG], barnabas: &[FsyncAll, Untuned, Limit], ..FSYNC };
+    Suite { loads: &[REPLICATED_LONG], barnabas: &[FsyncAll, NoFsync, Limit], ..FSYNC };
 
 /// Groups with the same setup are adjacent, because they share a warm Kafka.
 pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[

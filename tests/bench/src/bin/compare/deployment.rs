@@ -110,7 +110,7 @@ impl Deployment {
     }
 
     /// Like [`Deployment::three_nodes`], but the brokers reach each other through relays. Clients and controllers
-    /// connect directly.
+    /// connect directly, and no node fsyncs.
     pub(crate) fn three_zones(binary: Option<&Path>) -> Self {
         let zones = NODES.map(|_| {
             let internal = format!("127.0.0.1:{}", free_port());
@@ -129,6 +129,7 @@ impl Deployment {
                     "PLAINTEXT:PLAINTEXT,BROKER:PLAINTEXT,CONTROLLER:PLAINTEXT",
                 ),
                 ("inter.broker.listener.name", "BROKER"),
+                ("barnabas.durability", "kafka"),
             ]
         });
         let mut nodes =

@@ -172,10 +172,14 @@ impl Session {
             (FsyncAll, Contestant::Barnabas | Contestant::Baseline) => {
                 Some(("barnabas.durability", "fsync"))
             }
-            (NoFsync | OneNode | Limit, _) => Some(("barnabas.durability", "kafka")),
-            (FollowerFetching, _) => Some(("replica.selector.class", RACK_AWARE)),
+            (NoFsync | OneNode | Limit | FollowerFetching, _) => {
+                Some(("barnabas.durability", "kafka"))
+            }
             _ => None,
         });
+        properties.extend(
+            (variant == FollowerFetching).then_some(("replica.selector.class", RACK_AWARE)),
+        );
         if self.setup == Some(Setup::Cluster) && variant != OneNode {
             return Rc::new(Deployment::three_nodes_with(binary.as_deref(), &properties));
         }

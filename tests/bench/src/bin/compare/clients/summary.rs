@@ -43,7 +43,7 @@ const DEFAULTS: Case = defaults("Defaults", "java");
 const SECURED: Case = defaults("Defaults, TLS, SASL and LZ4", "java-secured");
 const NEITHER: Case = versus("Neither fsyncs", ONE_NODE, NoFsync, Untuned);
 const BOTH: Case = versus("Both fsync", ONE_NODE, Untuned, Flush);
-const CLUSTER: Case = defaults("Three nodes", "java-cluster");
+const CLUSTER: Case = versus("Three nodes, neither fsyncs", "java-cluster", NoFsync, Untuned);
 const CLUSTER_FSYNC: Case = versus("Three nodes, both fsync", "java-fsync", FsyncAll, FsyncAll);
 
 const THROUGHPUT: [Case; 12] = [
@@ -57,15 +57,15 @@ const THROUGHPUT: [Case; 12] = [
     BOTH,
     versus("Both fsync, slow fsync", ONE_NODE, Slow, SlowFlush),
     CLUSTER,
-    versus("Three nodes, 2 ms apart", "java-zones", Delayed, Delayed),
+    versus("Three nodes, neither fsyncs, 2 ms apart", "java-zones", Delayed, Delayed),
     CLUSTER_FSYNC,
 ];
 
 const REPLICATION: [Case; 4] = [
-    option("Three replicas, against one node without fsync", "java-cluster", Untuned, OneNode),
-    option("Fsync on every replica, against none", "java-fsync", FsyncAll, Untuned),
+    option("Three replicas, against one node", "java-cluster", NoFsync, OneNode),
+    option("Fsync on every replica, against none", "java-fsync", FsyncAll, NoFsync),
     option("2 ms between brokers, against no delay", "java-zones", Delayed, Relayed),
-    option("Follower fetching, against leaders only", "java-followers", FollowerFetching, Untuned),
+    option("Follower fetching, against leaders only", "java-followers", FollowerFetching, NoFsync),
 ];
 
 /// Each case, and the key of its load.
