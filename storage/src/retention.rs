@@ -6,11 +6,14 @@
 //! If all disks of a partition are full, its followers cannot fetch the last records, so the high watermark never reaches
 //! the end of their segment. Retention then selects the committed part of that segment.
 
+mod arrival;
+
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};
 use storage_types::LogConfig;
 
+pub use self::arrival::{ArrivalLimits, age_start_ms};
 use crate::clock_reading::ClockReading;
 use crate::delay::Delay;
 use crate::log::{Log, Maintenance};
@@ -33,12 +36,14 @@ pub struct RetentionInputs {
     pub local_now: ClockReading,
     /// Whether the bucket is known to have the uploaded records, so that their local copies may be deleted.
     pub has_uploads: bool,
+    pub arrival_limits: ArrivalLimits,
 }
 
 /// Returns the inputs for an exact clock that shows `now_ms`, and an intact bucket.
 impl From<i64> for RetentionInputs {
     fn from(now_ms: i64) -> Self {
-        Self { now: now_ms.into(), local_now: now_ms.into(), has_uploads: true }
+        let now = now_ms.into();
+        Self { now, local_now: now, has_uploads: true, arrival_limits: ArrivalLimits::default() }
     }
 }
 
@@ -60,6 +65,44 @@ struct RetentionLimits {
     now: ClockReading,
     /// In a tiered log, the offset below which all records are uploaded or deleted.
     remote_end: Option<Offset>,
+    arrival_limits: ArrivalLimits,
+}
+
+impl RetentionLimits {
+    /// Returns whether the records of `segment`, which end at `end_offset`, exceed `ms`.
+    fn has_expired(
+        &self,
+        log: &Log,
+        segment: &Segment,
+        end_offset: Offset,
+    ) -> Result<bool, SegmentError> {
+        if !is_too_old(log, segment, self.ms, self.is_tiered, self.now)? {
+            return Ok(false);
+        }
+        // The bucket has these records, or the leader has deleted them.
+        if self.is_tiered || end_offset <= self.start_offset || segment.size() == 0 {
+            return Ok(true);
+        }
+        let arrival_ms = segment.modified_ms(log.fs())?;
+        if self.now.age_ms(arrival_ms) > self.ms {
+            return Ok(true);
+        }
+        // The largest timestamp would hide expired batches that follow a current one.
+        let last_ms = last_timestamp(log, segment, end_offset).unwrap_or(arrival_ms);
+        let limit_ms = self.arrival_limits.before(end_offset).unwrap_or(self.ms);
+        Ok(self.now.age_ms(age_start_ms(last_ms, arrival_ms, limit_ms, self.now)) > self.ms)
+    }
+}
+
+/// Returns the largest timestamp of the last batch of `segment`, or `None` if that is unreadable.
+fn last_timestamp(log: &Log, segment: &Segment, end_offset: Offset) -> Option<i64> {
+    let position = segment.position_before(log.fs(), end_offset - 1).ok()?;
+    let mut scan = segment.scan(log.fs(), position, segment.size()).ok()?;
+    let mut last_ms = None;
+    while let Some(batch) = scan.next().ok()? {
+        last_ms = Some(batch.header.max_timestamp);
+    }
+    last_ms
 }
 
 /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
@@ -88,6 +131,7 @@ pub(crate) fn prepare_retention(log: &Log, inputs: RetentionInputs) -> Result<bo
     if config.rolls_when_idle {
         roll_for_cleaning(log, &config, inputs.now.wall_ms)?;
     }
+    roll_for_expiry(log, &config, inputs.now.wall_ms)?;
     Ok(!deletable(log, inputs)?.segments.is_empty() || expired_prefix(log, inputs)?.is_some())
 }
 
@@ -149,6 +193,23 @@ fn roll_for_cleaning(log: &Log, config: &LogConfig, now_ms: i64) -> Result<(), C
     Ok(())
 }
 
+/// Applies `segment.ms` by the clock if the records had expired when they arrived. Timestamps in seconds would roll the
+/// active segment a thousand times later, and each append postpones its expiry.
+fn roll_for_expiry(log: &Log, config: &LogConfig, now_ms: i64) -> Result<(), ChangeError> {
+    let is_due = |active: &Arc<Segment>| {
+        active.first_timestamp().is_some_and(|first_ms| {
+            let created_ms = active.created_ms(now_ms);
+            created_ms.saturating_sub(first_ms) > config.retention_ms
+                && now_ms.saturating_sub(created_ms) > config.segment_ms
+        })
+    };
+    let expires = config.cleanup_policy.delete && config.retention_ms >= 0;
+    if expires && log.segment_list().last().is_some_and(is_due) {
+        log.roll()?;
+    }
+    Ok(())
+}
+
 /// Selects the oldest segments that may be deleted. Kafka checks start offset, size and age in separate passes, with the
 /// same result.
 pub(crate) fn deletable(log: &Log, inputs: RetentionInputs) -> Result<Deletion, SegmentError> {
@@ -187,8 +248,7 @@ fn deletable_of(
         let left = excess.and_then(|excess| excess.checked_sub(segment.size()));
         let is_deletable = before_start
             || end_offset <= limits.end_offset
-                && (left.is_some()
-                    || is_too_old(log, segment, limits.ms, limits.is_tiered, limits.now)?);
+                && (left.is_some() || limits.has_expired(log, segment, end_offset)?);
         if !is_deletable {
             break;
         }
@@ -221,8 +281,7 @@ fn expired_prefix(
             .is_ok_and(|limit| limits.size.saturating_sub(limit) >= kept.position);
         let is_deletable = end_offset <= limits.start_offset
             || end_offset <= limits.end_offset
-                && (is_excess
-                    || is_too_old(log, segment, limits.ms, limits.is_tiered, limits.now)?);
+                && (is_excess || limits.has_expired(log, segment, end_offset)?);
         let segment = Arc::clone(segment);
         Ok(is_deletable.then_some(ExpiredPrefix {
             segment,
@@ -251,6 +310,7 @@ fn retention_limits(
             is_tiered: false,
             now: inputs.now,
             remote_end: None,
+            arrival_limits: inputs.arrival_limits,
         });
     }
     let log_start = log.log_start_offset();
@@ -263,6 +323,7 @@ fn retention_limits(
         is_tiered: true,
         now: inputs.local_now,
         remote_end: Some(remote.map_or(log_start, |range| range.end_offset)),
+        arrival_limits: inputs.arrival_limits,
     };
     if let Some(range) = remote
         && inputs.has_uploads

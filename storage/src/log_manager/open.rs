@@ -126,6 +126,7 @@ impl LogManager {
         };
         manager.check_disk_space();
         manager.remove_redundant_start_offsets();
+        manager.load_arrival_limits();
         Ok((Arc::new(manager), report))
     }
 }

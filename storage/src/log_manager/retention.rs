@@ -1,17 +1,25 @@
-//! The exceptions to the retention of each log, which the clock and tiered storage impose.
+//! The exceptions to the retention of each log, which the clock, tiered storage and earlier configs impose.
 //!
-//! They are not stored, and end when the log is reopened. Retention receives their effect as [`RetentionInputs`].
+//! Retention receives their effect as [`RetentionInputs`]. They end when the log is reopened, except that a clean shutdown
+//! stores the [`ArrivalLimits`], because a restart is how a static retention changes. The body of the [`Envelope`] in
+//! `barnabas-retention` has one line per limit: `TOPIC PARTITION TOPIC_ID END_OFFSET RETENTION_MS`. These facts stay true, so
+//! an outdated file is harmless.
 
 use std::ptr;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::Offset;
 use storage_types::LogConfig;
 
-use super::LogManager;
+use super::{LogEntry, LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
+use crate::files::envelope::Envelope;
+use crate::fs::replace_file;
 use crate::log::Log;
-use crate::retention::RetentionInputs;
+use crate::retention::{ArrivalLimits, RetentionInputs};
+
+const FILE: Envelope = Envelope { name: "barnabas-retention", version: 1, bytes_max: 256 << 20 };
 
 /// The exceptions for one log. The default has none.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,6 +29,30 @@ pub(super) struct RetentionExceptions {
     /// The same for `local.retention.ms`.
     accepted_local_jump_ms: Option<i64>,
     is_upload_missing: bool,
+    arrival_limits: ArrivalLimits,
+}
+
+impl LogEntry {
+    /// Records that the log's latest records have arrived under its current config, if that is its topic's config.
+    fn record_arrival_limit(&mut self) {
+        if self.is_claimed {
+            let limit_ms = self.log.config().retention_ms;
+            self.retention.arrival_limits.record(self.log.log_end_offset(), limit_ms);
+        }
+    }
+}
+
+/// Applies one line of [`FILE`], unless it is malformed or its log is gone.
+fn load_line(logs: &mut LogTable, line: &str) -> Option<()> {
+    let [topic, partition, topic_id, end, limit_ms] = line.split(' ').collect::<Vec<_>>()[..]
+    else {
+        return None;
+    };
+    let entry = logs.by_partition.get_mut(&TopicPartition::new(topic, partition.parse().ok()?))?;
+    (entry.topic_id? == topic_id.parse().ok()?).then_some(())?;
+    let end_offset = Offset(end.parse().ok()?).min(entry.log.log_end_offset());
+    entry.retention.arrival_limits.record(end_offset, limit_ms.parse().ok()?);
+    Some(())
 }
 
 impl LogManager {
@@ -34,6 +66,41 @@ impl LogManager {
     pub fn set_upload_missing(&self, partition: &TopicPartition, is_missing: bool) {
         if let Some(entry) = self.logs.write().by_partition.get_mut(partition) {
             entry.retention.is_upload_missing = is_missing;
+        }
+    }
+
+    /// Remembers the `retention.ms` under which the records of `partition` have arrived. Call it before the log receives a
+    /// new config.
+    pub fn record_arrival_limit(&self, partition: &TopicPartition) {
+        if let Some(entry) = self.logs.write().by_partition.get_mut(partition) {
+            entry.record_arrival_limit();
+        }
+    }
+
+    /// Reads the [`ArrivalLimits`] of all logs. Without them, a lower retention can only take effect later.
+    pub(super) fn load_arrival_limits(&self) {
+        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
+            let Ok(Some(text)) = FILE.read(dir.fs(), &dir.path().join(FILE.name)) else { continue };
+            let mut logs = self.logs.write();
+            text.lines().for_each(|line| _ = load_line(&mut logs, line));
+        }
+    }
+
+    /// Writes the [`ArrivalLimits`] of the logs in `dir`. A failure is only logged, because the disk may be full.
+    pub(super) fn store_arrival_limits(&self, dir: &ManagedDir) {
+        let mut text = String::new();
+        for entry in self.logs.write().by_partition.values_mut().filter(|it| it.dir == dir.index) {
+            entry.record_arrival_limit();
+            let TopicPartition { topic, partition } = entry.log.topic_partition();
+            let Some(id) = entry.topic_id else { continue };
+            let line = |(end, limit_ms)| format!("{topic} {partition} {id} {end} {limit_ms}\n");
+            text.extend(entry.retention.arrival_limits.iter().map(line));
+        }
+        let path = dir.path().join(FILE.name);
+        if !text.is_empty()
+            && let Err(error) = replace_file(dir.fs(), &path, &FILE.wrap(text))
+        {
+            tracing::warn!(path = %path.display(), %error, "Failed to store the retention of the logs");
         }
     }
 
@@ -77,6 +144,7 @@ impl LogManager {
             local_now: after_accepting(exceptions.accepted_local_jump_ms),
             has_uploads: self.is_bucket_verified.load(Ordering::Relaxed)
                 && entry.is_some_and(|entry| !entry.retention.is_upload_missing),
+            arrival_limits: exceptions.arrival_limits,
         }
     }
 }

@@ -70,6 +70,7 @@ impl LogManager {
         if any_failed || !self.write_checkpoints(dir) || !dir.close_journal() {
             return false;
         }
+        self.store_arrival_limits(dir);
         write_empty_recovery_points(dir)
             .and_then(|()| offsets::export_durably(dir.fs(), path))
             .and_then(|()| clean_shutdown::write(dir.fs(), path, broker_epoch))

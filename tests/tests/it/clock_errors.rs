@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use protocol_codec::messages::{api_versions, describe_transactions};
 use tests::barnabas::Node;
@@ -306,6 +307,12 @@ fn new_records_expire_after_a_night_of_downtime() {
     NODES.into_iter().for_each(|id| cluster.kill(id));
     set_all_clocks(&cluster, 0);
     cluster.start_all();
+    // The kernel dates the files, and its clock was not set back.
+    let evening = SystemTime::now() - Duration::from_hours(8);
+    for id in NODES {
+        let path = cluster.data_of(id).join(format!("lowered-0/{:020}.log", 0));
+        fs::File::open(path).unwrap().set_modified(evening).unwrap();
+    }
 
     let end = PartitionClient::new(bootstrap, "short").write(&[Record::new("morning")]) + 1;
     for id in NODES {

@@ -159,7 +159,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("retention.ms").default("604800000").min(-1)
         .falls_back_to(&["log.retention.ms", "log.retention.minutes", "log.retention.hours"])
         .relieves_disks().implemented(
-        "How long records are retained. -1 means unlimited."),
+        "How long records are retained after their timestamp, or after their arrival if they had already \
+         expired then. -1 means unlimited."),
     int("segment.bytes").default("1073741824").min(1_048_576)
         .falls_back_to(&["log.segment.bytes"]).relieves_disks().implemented("The maximum size of a segment file."),
     int("segment.index.bytes").default("10485760").min(4)

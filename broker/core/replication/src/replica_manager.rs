@@ -328,6 +328,7 @@ impl ReplicaManager {
                     jump_ms,
                 );
             }
+            self.logs.record_arrival_limit(partition.topic_partition());
             let used_bucket = partition.uses_bucket_transport();
             partition.update_config(config.clone());
             if used_bucket != config.uses_bucket_transport {

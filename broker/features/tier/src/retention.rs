@@ -4,7 +4,8 @@
 //! uploader commits a shorter manifest, and garbage collection deletes the objects.
 //!
 //! Each pass first treats the remote data as one segment, which needs no manifest. Expired data is therefore deleted
-//! from the local disk also if the bucket becomes unreachable, even if it was never uploaded.
+//! from the local disk also if the bucket becomes unreachable, even if it was never uploaded. Only the manifest
+//! tells when the remote records arrived, so without it they count as no older than the next local segment.
 //!
 //! The configs of a cluster that has started from old disks may be outdated, and a reclaim keeps its start offsets. Retention
 //! therefore waits for that reclaim. It also waits for the first check of the bucket's owner, unless the leader's disk is full.
@@ -21,6 +22,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use protocol_codec::{ErrorCode, Offset};
 use storage::remote::Manifest;
+use storage::retention::{RetentionInputs, age_start_ms};
 use storage::{Log, tiering};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -200,18 +202,27 @@ async fn check(
     candidate: Candidate,
     manifest: Option<Arc<Manifest>>,
 ) -> Result<Option<Expiry>, TierError> {
-    let now = tier.logs().retention_inputs(&candidate.partition.log, tier.now()).now;
+    let RetentionInputs { now, arrival_limits, .. } =
+        tier.logs().retention_inputs(&candidate.partition.log, tier.now());
     tier.blocking(move || {
         let Candidate { partition, inputs: Inputs { pointer, limits, .. } } = candidate;
         let log = &partition.log;
-        let mut spans = remote_spans(&pointer, manifest.as_deref());
         if !partition.is_active() {
             return Ok(None);
         }
         let high_watermark = log.high_watermark();
-        for segment in tiering::local_segments(log).map_err(TierError::log)? {
+        let start_ms = |end_offset, timestamp_ms, arrival_ms| {
+            let limit_ms = arrival_limits.before(end_offset).or(limits.ms).unwrap_or(-1);
+            age_start_ms(timestamp_ms, arrival_ms, limit_ms, now)
+        };
+        let local = tiering::local_segments(log).map_err(TierError::log)?;
+        let next = local.iter().find(|segment| segment.end_offset >= pointer.end_offset);
+        let arrival_max_ms = next.map_or(i64::MAX, |segment| segment.modified_ms);
+        let mut spans = remote_spans(&pointer, manifest.as_deref(), arrival_max_ms, start_ms);
+        for segment in local {
             let end_offset = segment.end_offset;
-            let timestamp_ms = segment.largest_timestamp_ms;
+            let timestamp_ms =
+                start_ms(end_offset, segment.largest_timestamp_ms, segment.modified_ms);
             let mut size = segment.size;
             if end_offset <= pointer.end_offset {
                 continue;
@@ -235,13 +246,19 @@ async fn check(
     .await
 }
 
-/// Returns the remote segments that have records in the log. Without a manifest, they form one span.
-fn remote_spans(pointer: &ManifestPointer, manifest: Option<&Manifest>) -> Vec<Span> {
+/// Returns the remote segments that have records in the log. Without a manifest, they form one span, which
+/// arrived by `arrival_max_ms`. `start_ms` maps a segment's end offset, timestamp and arrival to the time from which it ages.
+fn remote_spans(
+    pointer: &ManifestPointer,
+    manifest: Option<&Manifest>,
+    arrival_max_ms: i64,
+    start_ms: impl Fn(Offset, i64, i64) -> i64,
+) -> Vec<Span> {
     let Some(manifest) = manifest else {
         let all = Span {
             end_offset: pointer.end_offset,
             size: pointer.size_bytes,
-            timestamp_ms: pointer.max_timestamp_ms,
+            timestamp_ms: pointer.max_timestamp_ms.max(arrival_max_ms),
         };
         return pointer.has_records().then_some(all).into_iter().collect();
     };
@@ -250,7 +267,11 @@ fn remote_spans(pointer: &ManifestPointer, manifest: Option<&Manifest>) -> Vec<S
         .map(|segment| Span {
             end_offset: segment.end_offset,
             size: segment.size,
-            timestamp_ms: segment.retention_timestamp_ms(),
+            timestamp_ms: start_ms(
+                segment.end_offset,
+                segment.retention_timestamp_ms(),
+                segment.modified_ms,
+            ),
         })
         .collect()
 }

@@ -217,3 +217,20 @@ fn a_crash_during_the_deletion_of_a_part_of_a_segment_keeps_the_rest() {
     }
     assert_eq!(starts, [0, 40].into());
 }
+
+#[test]
+fn a_segment_whose_records_arrived_expired_rolls_by_the_clock() {
+    const NOW_MS: i64 = 1_800_000_000_000;
+    for (timestamp, is_rolled) in [(NOW_MS / 1_000, true), (NOW_MS, false)] {
+        let disk = TestDisk::with(|config| config.segment_ms = 100);
+        let log = disk.create().lead_alone(0);
+        let epoch = LeaderEpoch(0);
+        log.append_as_leader(&batch(1, timestamp), epoch, RequiredAcks::Leader, NOW_MS).unwrap();
+        let segments_at = |now_ms: i64| {
+            retention::prepare_retention(&log, now_ms.into()).unwrap();
+            log.segment_count()
+        };
+        assert_eq!(segments_at(NOW_MS + 100), 1);
+        assert_eq!(segments_at(NOW_MS + 101), 1 + usize::from(is_rolled));
+    }
+}

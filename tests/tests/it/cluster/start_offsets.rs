@@ -1,16 +1,19 @@
 //! Deliberate deletions reach all replicas, but one replica's lost files or wrong config delete nothing.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::delete_records;
+use protocol_codec::records::BatchBuilder;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs;
 use tests::replica::{start_offset, wait_for_start};
-use tests::runbook::{check_on_every_replica, partitions, read_all};
-use tests::schedule::{PartitionClient, Record};
+use tests::runbook::{assign, check_on_every_replica, partitions, read_all};
+use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::topics::create_topic_on;
+use tests::transactions::produce_request;
 
 use crate::commands::run_cli;
 
@@ -165,4 +168,88 @@ fn a_static_retention_applies_only_once_most_brokers_have_it() {
     wait_until("doctor finds no problem", || {
         run_cli(&cluster.bootstrap(), "doctor").success.then_some(())
     });
+}
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Creates a topic that node 1 leads, and writes one batch with each timestamp.
+fn fill_at(cluster: &Cluster, topic: &str, replicas: &[i32], timestamps: &[i64]) {
+    create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), topic, replicas);
+    timestamps.iter().for_each(|timestamp| write_at(cluster, topic, *timestamp));
+}
+
+fn write_at(cluster: &Cluster, topic: &str, timestamp: i64) {
+    let request = produce_request(BatchBuilder::new(), (topic, &[0]), &[(timestamp, vec![1])]);
+    wait_until("node 1 accepts the record", || {
+        let response = Client::connect(&cluster.bootstrap_of(1)).call(9, &request);
+        (response.responses[0].partition_responses[0].error_code == 0).then_some(())
+    });
+}
+
+/// Waits for a whole pass of retention on every node, which lies between two deletions in the new topic `clock`.
+fn wait_for_retention(cluster: &Cluster, clock: &str) {
+    fill_at(cluster, clock, &NODES, &[]);
+    set(cluster, clock, ("retention.ms", "1"));
+    for end in 1..=2 {
+        PartitionClient::new(&cluster.bootstrap(), clock).write(&[Record::new("x")]);
+        NODES.into_iter().for_each(|id| wait_until_freed(cluster, id, clock, end - 1));
+    }
+}
+
+fn wait_until_freed(cluster: &Cluster, id: i32, topic: &str, base_offset: i64) {
+    let path = cluster.data_of(id).join(format!("{topic}-0/{:020}.log", base_offset + 1));
+    let freed = cluster.data_of(id).join(format!("{topic}-0/{base_offset:020}.log"));
+    wait_until(&format!("node {id} deletes a segment of {topic}"), || {
+        (path.exists() && !freed.exists()).then_some(())
+    });
+}
+
+#[test]
+fn records_that_arrive_expired_are_kept_for_the_retention_time() {
+    let mut cluster = Cluster::start(&[CHECK_OFTEN]);
+    cluster.wait_until_healthy();
+    let seconds = now_ms() / 1_000;
+    fill_at(&cluster, "seconds", &NODES, &[seconds]);
+    fill_at(&cluster, "aged", &NODES, &[seconds]);
+    // The first record expires with the shorter retention, but shares its segment with one that arrived expired.
+    fill_at(&cluster, "mixed", &NODES, &[now_ms() - 3 * DAY_MS, seconds]);
+    for topic in ["seconds", "mixed"] {
+        set(&cluster, topic, ("retention.ms", &(2 * DAY_MS).to_string()));
+    }
+    wait_for_retention(&cluster, "before");
+    cluster.kill(3);
+    cluster.stop_together(&[1, 2]);
+    let path = cluster.data_of(1).join(format!("aged-0/{:020}.log", 0));
+    let eight_days_ago = SystemTime::now() - Duration::from_hours(8 * 24);
+    fs::File::open(path).expect("the record is kept").set_modified(eight_days_ago).unwrap();
+
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    wait_for_retention(&cluster, "after");
+    for id in NODES {
+        for topic in ["seconds", "mixed"] {
+            let start = wait_until("the replica responds", || start_offset(&cluster, id, topic));
+            assert_eq!(start, 0, "{topic} on node {id}");
+        }
+    }
+    // The files of the followers are recent, as after a copy.
+    assign(&cluster.bootstrap(), "aged", &[NODES.into()]);
+    NODES.into_iter().for_each(|id| wait_until_freed(&cluster, id, "aged", 0));
+}
+
+#[test]
+fn a_lower_retention_frees_space_at_once_on_replicas_that_have_just_copied_their_log() {
+    let mut cluster = Cluster::start(&[CHECK_OFTEN]);
+    cluster.wait_until_healthy();
+    for topic in ["dynamic", "static"] {
+        fill_at(&cluster, topic, &[1], &[now_ms() - 3 * DAY_MS]);
+        assign(&cluster.bootstrap(), topic, &[vec![2, 3, 1]]);
+    }
+    set(&cluster, "dynamic", ("retention.ms", &DAY_MS.to_string()));
+    NODES.into_iter().for_each(|id| wait_until_freed(&cluster, id, "dynamic", 0));
+
+    cluster.stop_together(&NODES);
+    NODES.into_iter().for_each(|id| cluster.configure(id, "log.retention.hours", "24"));
+    cluster.start_all();
+    NODES.into_iter().for_each(|id| wait_until_freed(&cluster, id, "static", 0));
 }

@@ -227,3 +227,29 @@ fn delete_records_without_a_controller_logs_the_cause() {
     assert_eq!(result, Err(ErrorCode::RequestTimedOut.code()));
     let _ = cluster.broker(1).process().wait_for_line("DeleteRecords failed to advance");
 }
+
+#[test]
+fn records_that_arrive_expired_are_kept_in_the_bucket_for_the_retention_time() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    let now_ms = tests::schedule::now_ms();
+    for (topic, timestamp) in [("seconds", now_ms / 1_000), ("old", now_ms - 1_800_000)] {
+        create_tiered_topic(client, topic, 1, &[("retention.ms", "3600000")]);
+        let records: Vec<_> = (0..10).map(|offset| (timestamp, value_at(offset))).collect();
+        let _ = client.call(9, &produce_request(BatchBuilder::new(), (topic, &[0]), &records));
+        wait_until_only_remote(client, (topic, 0), 10);
+    }
+    broker.stop();
+
+    let _broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    for topic in ["seconds", "old"] {
+        configs::set(client, (TOPIC, topic), &[("retention.ms", "600000")]);
+    }
+    wait_for_start(client, ("old", 0), 10);
+    assert_records(client, ("seconds", 0), 0..10);
+    configs::set(client, (TOPIC, "seconds"), &[("retention.ms", "100")]);
+    wait_for_start(client, ("seconds", 0), 10);
+}

@@ -59,13 +59,14 @@ const FILES: &[(&str, &str, Range<usize>)] = &[
     ("*/barnabas/selected-profile", "", 0..0),
 ];
 
-/// The files that no other build has to read, because they are temporary, hold only disk space or charts, or describe the
-/// machine.
+/// The files that no other build has to read, because they are temporary, hold only disk space, charts or hints, or
+/// describe the machine.
 const NOT_READ: &[&str] = &[
     "*/.lock",
     "*reserve",
     "*/barnabas-load-history",
     "*/barnabas-probe",
+    "*/barnabas-retention",
     "*/barnabas-running",
     "*.tmp",
     "*.deleted",
