@@ -69,7 +69,8 @@ impl BrokerMetadataListener {
                 self.replicas.update_config(topic, &log_config(image, topic));
             });
         };
-        if self.changes_raised_retention(delta, image) || changed(ConfigResourceType::Broker) {
+        if changed(ConfigResourceType::Broker) || self.changes_raised_retention(delta, image) {
+            self.warn_of_raised_retention(image);
             // Topics without overrides inherit the broker's values.
             image.topics.iter().for_each(|topic| update(&topic.name));
         } else {
@@ -110,21 +111,22 @@ impl BrokerMetadataListener {
         log
     }
 
-    /// Returns whether the registrations of other brokers have changed the default retention of this one, and logs it.
+    /// Returns whether the registrations of other brokers have changed the default retention of this one.
     fn changes_raised_retention(&self, delta: &MetadataDelta, image: &MetadataImage) -> bool {
-        if delta.brokers_changed.is_empty() {
-            return false;
-        }
+        let raised = |image| self.config.load().raised_retention(image);
+        !delta.brokers_changed.is_empty() && raised(image) != raised(&delta.previous)
+    }
+
+    fn warn_of_raised_retention(&self, image: &MetadataImage) {
         let config = self.config.load();
-        let raised = config.raised_retention(image);
-        let has_changed = raised != config.raised_retention(&delta.previous);
-        for (key, value) in raised.iter().filter(|_| has_changed && config.roles.is_broker()) {
+        for (key, value) in
+            config.raised_retention(image).iter().filter(|_| config.roles.is_broker())
+        {
             tracing::warn!(
-                "The static default of {key} is lower on this broker than on at least half of the brokers, so {value} \
-                 applies instead (-1 is unlimited). Set the same log.retention.* on all brokers, or use barnabas config set --all-brokers"
+                "The default of {key} deletes more on this broker than on at least half of the brokers, so {key}={value} \
+                 applies instead. Set the same value on all brokers, or use barnabas config set --all-brokers"
             );
         }
-        has_changed
     }
 
     /// Handles changed broker registrations while this broker is serving.

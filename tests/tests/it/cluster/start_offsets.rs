@@ -9,7 +9,7 @@ use protocol_codec::records::BatchBuilder;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs;
-use tests::replica::{start_offset, wait_for_start};
+use tests::replica::{has_removed, start_offset, wait_for_start};
 use tests::runbook::{assign, check_on_every_replica, partitions, read_all};
 use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::topics::create_topic_on;
@@ -155,7 +155,7 @@ fn a_static_retention_applies_only_once_most_brokers_have_it() {
     set(&cluster, "later", ("retention.ms", "1"));
     wait_for_start(&cluster, 1, "later", 3);
     assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), 3);
-    let _ = cluster.broker(1).process().wait_for_line("static default of retention.ms is lower");
+    let _ = cluster.broker(1).process().wait_for_line("default of retention.ms deletes more");
     let report = run_cli(&cluster.bootstrap(), "doctor").failed();
     assert!(report.contains("log.retention.ms differs between brokers"), "{report}");
 
@@ -189,6 +189,7 @@ fn write_at(cluster: &Cluster, topic: &str, timestamp: i64) {
 /// Waits for a whole pass of retention on every node, which lies between two deletions in the new topic `clock`.
 fn wait_for_retention(cluster: &Cluster, clock: &str) {
     fill_at(cluster, clock, &NODES, &[]);
+    set(cluster, clock, ("cleanup.policy", "delete"));
     set(cluster, clock, ("retention.ms", "1"));
     for end in 1..=2 {
         PartitionClient::new(&cluster.bootstrap(), clock).write(&[Record::new("x")]);
@@ -252,4 +253,61 @@ fn a_lower_retention_frees_space_at_once_on_replicas_that_have_just_copied_their
     NODES.into_iter().for_each(|id| cluster.configure(id, "log.retention.hours", "24"));
     cluster.start_all();
     NODES.into_iter().for_each(|id| wait_until_freed(&cluster, id, "static", 0));
+}
+
+/// Writes two values of one key to a new topic that node 1 leads. Each gets its own sealed segment.
+fn write_two_values(cluster: &Cluster, topic: &str, config: (&str, &str)) {
+    fill_at(cluster, topic, &NODES, &[]);
+    set(cluster, topic, ("min.cleanable.dirty.ratio", "0"));
+    set(cluster, topic, config);
+    let mut producer = PartitionClient::new(&cluster.bootstrap(), topic);
+    for key in ["a", "a", "b"] {
+        producer.write(&[Record::new("x".repeat(600_000)).key(key)]);
+    }
+}
+
+fn wait_for_compaction(cluster: &Cluster, id: i32, topic: &str) {
+    wait_until("the first value is removed", || has_removed(cluster, id, topic, 0).then_some(()));
+}
+
+const CLEAN_OFTEN: (&str, &str) = ("log.cleaner.backoff.ms", "50");
+
+#[test]
+fn a_broker_whose_file_lacks_the_compact_policy_deletes_no_keys() {
+    let mut cluster = Cluster::new(&[SMALL_SEGMENTS, CHECK_OFTEN, CLEAN_OFTEN]);
+    [2, 3].into_iter().for_each(|id| cluster.configure(id, "log.cleanup.policy", "compact"));
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    write_two_values(&cluster, "keys", ("retention.ms", "1"));
+    wait_for_retention(&cluster, "clock");
+    assert_eq!(start_offset(&cluster, 1, "keys"), Some(0));
+    wait_for_compaction(&cluster, 2, "keys");
+    let report = run_cli(&cluster.bootstrap(), "doctor").failed();
+    assert!(report.contains("log.cleanup.policy differs between brokers"), "{report}");
+
+    let _ =
+        run_cli(&cluster.bootstrap(), "config set --all-brokers log.cleanup.policy=compact --yes")
+            .ok();
+    wait_for_compaction(&cluster, 1, "keys");
+    assert_eq!(read_all(&cluster.bootstrap(), "keys").len(), 2);
+}
+
+#[test]
+fn the_dynamic_defaults_of_one_broker_delete_nothing() {
+    let cluster = Cluster::start(&[SMALL_SEGMENTS, CHECK_OFTEN, CLEAN_OFTEN]);
+    cluster.wait_until_healthy();
+    let configure = |id: i32, configs: &[(&str, &str)]| {
+        let mut client = Client::connect(&cluster.bootstrap_of(id));
+        configs::set(&mut client, (configs::BROKER, &id.to_string()), configs);
+    };
+    configure(1, &[("log.cleanup.policy", "compact,delete"), ("log.retention.bytes", "0")]);
+    write_two_values(&cluster, "events", ("retention.ms", "-1"));
+    // The cleaner of node 1 has had its turn once it has compacted a later topic.
+    write_two_values(&cluster, "later", ("cleanup.policy", "compact"));
+    wait_for_compaction(&cluster, 1, "later");
+    wait_for_retention(&cluster, "clock");
+    assert_eq!(read_all(&cluster.bootstrap(), "events").len(), 3);
+
+    configure(2, &[("log.retention.bytes", "0")]);
+    wait_for_start(&cluster, 1, "events", 3);
 }

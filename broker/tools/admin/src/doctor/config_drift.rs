@@ -20,12 +20,13 @@ const GROUPS_CLAIM: &str = "barnabas.oauth.groups.claim";
 const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
 const SSO: &str = "single sign-on depends on the node that the load balancer chooses";
 const DURABILITY: &str = "the durability of a partition changes with its leader";
-const RETENTION: &str = "the brokers disagree about which records to delete";
+const RETENTION: &str =
+    "a broker keeps the records that only a minority would delete, and its disk can fill up";
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
 const FOLLOWERS: &str = "follower fetching depends on the leader of a partition";
 
 /// The compared keys, each with the severity and the effect of a difference.
-const KEYS: [(&str, Level, &str); 26] = [
+const KEYS: [(&str, Level, &str); 31] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
@@ -39,6 +40,11 @@ const KEYS: [(&str, Level, &str); 26] = [
     ("min.insync.replicas", Level::Problem, DURABILITY),
     ("unclean.leader.election.enable", Level::Problem, DURABILITY),
     ("log.cleanup.policy", Level::Problem, RETENTION),
+    ("log.cleaner.delete.retention.ms", Level::Problem, RETENTION),
+    ("log.cleaner.max.compaction.lag.ms", Level::Problem, RETENTION),
+    ("log.cleaner.min.compaction.lag.ms", Level::Problem, RETENTION),
+    ("log.local.retention.bytes", Level::Problem, RETENTION),
+    ("log.local.retention.ms", Level::Problem, RETENTION),
     ("log.retention.bytes", Level::Problem, RETENTION),
     ("log.retention.hours", Level::Problem, RETENTION),
     ("log.retention.minutes", Level::Problem, RETENTION),
