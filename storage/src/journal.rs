@@ -36,11 +36,13 @@
 //! | `dirty_table.rs` | the frames that each partition needs, and its durable end offset |
 //! | `flush_schedule.rs` | the order and pace of flushing dirty partitions |
 //! | `write.rs` | writing frames |
+//! | `erase.rs` | overwriting dead frames |
 //! | `replay.rs` | replay at startup |
 //! | `pending.rs` | a read-only view of the result of a replay |
 //! | `listing.rs` | the contents for `barnabas storage dump` |
 
 mod dirty_table;
+mod erase;
 mod flush_schedule;
 mod format;
 pub mod listing;
@@ -125,6 +127,7 @@ pub struct Journal {
     /// Held while a frame is written and fsynced. Taken before `dirty_table`.
     file: IoMutex<JournalFile>,
     dirty_table: Mutex<DirtyTable>,
+    erasure_requests: Mutex<erase::Requests>,
 }
 
 impl Journal {
@@ -183,6 +186,7 @@ impl Journal {
                 path: path.clone(),
                 file: IoMutex::new(JournalFile::new(generation, was_open)),
                 dirty_table: Mutex::new(table),
+                erasure_requests: Mutex::new(Some(next_sequence..=next_sequence)),
             })
         });
         Ok(JournalStartup { journal, durable_ends, segments, bytes_written })

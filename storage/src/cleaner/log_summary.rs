@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use protocol_codec::{Offset, ProducerId};
 
+use crate::clock_reading::ClockReading;
 use crate::log::{Log, Maintenance};
 use crate::log_segments::with_next_base;
 use crate::producer_state::ProducerStateEntry;
 use crate::producers;
+use crate::retention::age_start_ms;
 use crate::segment::{Segment, SegmentError};
 use crate::segment_change::{ChangeError, SegmentChange, StateChange};
 
@@ -87,11 +89,33 @@ fn summary_of(
             segment_summary.largest_timestamp = Some(segment.largest_timestamp(log.fs())?);
         }
         if is_dirty && config.max_compaction_lag_ms < now_ms {
-            segment_summary.first_timestamp = segment.first_batch_timestamp(log.fs())?;
+            segment_summary.first_timestamp = match segment.first_batch_timestamp(log.fs())? {
+                Some(..=0) => Some(segment.modified_ms(log.fs())?),
+                first_ms => first_ms,
+            };
         }
         summary.segments.push(segment_summary);
     }
     Ok(summary)
+}
+
+/// Rolls the active segment if its first record has exceeded `max.compaction.lag.ms`. Only an append would roll it otherwise.
+/// Timestamps that were overdue on arrival do not count, or each append would cause a compaction.
+pub(crate) fn roll_if_overdue(log: &Log, now: ClockReading) -> Result<(), ChangeError> {
+    let lag_ms = log.config().max_compaction_lag_ms;
+    let is_overdue = log.with_segments(|segments| -> Result<_, SegmentError> {
+        let Some(active) = segments.list().last().filter(|last| last.size() > 0) else {
+            return Ok(false);
+        };
+        let first_ms = active.first_batch_timestamp(segments.fs())?.unwrap_or(i64::MAX);
+        let start_ms = age_start_ms(first_ms, active.modified_ms(segments.fs())?, lag_ms, now);
+        // The creation time is lost in a restart, and the timestamp may be in the future.
+        Ok(now.wall_ms.saturating_sub(start_ms.min(active.created_ms(now.wall_ms))) > lag_ms)
+    })?;
+    if is_overdue {
+        log.roll()?;
+    }
+    Ok(())
 }
 
 /// Returns the last record of each producer, by producer ID.

@@ -96,8 +96,13 @@ impl DirtyTable {
         self.next_sequence - 1
     }
 
+    /// Returns the oldest frame that a replay would read.
+    pub(super) fn recorded_tail(&self) -> u64 {
+        self.recorded_tail
+    }
+
     /// Returns the oldest frame that is still needed.
-    fn tail(&self) -> u64 {
+    pub(super) fn tail(&self) -> u64 {
         self.needs.first().map_or(self.next_sequence, |(sequence, _)| *sequence)
     }
 

@@ -5,6 +5,7 @@
 //! the file grows, unless the disk is full. A quiet journal stays at about 10 MiB.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::format::BLOCK_BYTES;
 
@@ -154,6 +155,15 @@ impl FrameRing {
         self.head = slot.position + bytes;
         self.used += bytes;
         self.frames.push_back(FrameLocation { sequence, position: slot.position, bytes });
+    }
+
+    /// Returns the positions of the whole blocks in `range` that belong to no live frame.
+    pub(super) fn dead_blocks(&self, range: Range<u64>) -> Vec<u64> {
+        let live = self.frames.iter().map(|frame| frame.position..frame.position + frame.bytes);
+        let live: Vec<_> = live.filter(|it| it.start < range.end && it.end > range.start).collect();
+        let blocks =
+            (range.start / BLOCK_BYTES..range.end / BLOCK_BYTES).map(|it| it * BLOCK_BYTES);
+        blocks.filter(|block| !live.iter().any(|frame| frame.contains(block))).collect()
     }
 
     /// Releases all frames.

@@ -436,3 +436,29 @@ fn replay_rejects_an_illegal_topic_name_or_a_negative_partition() {
         assert!(matches!(fixture.try_start(false), Err(JournalError::Corrupt { .. })), "{topic}");
     }
 }
+
+#[test]
+fn an_erasure_waits_for_the_flush_and_spares_later_frames() {
+    let mut fixture = JournalFixture::new();
+    let mut old = fixture.partition(1, 0);
+    let mut new = fixture.partition(1, 1);
+    let is_stored = |fixture: &JournalFixture, partition: &TestPartition| {
+        let journal = fixture.journal();
+        journal.erase(&|| true).unwrap();
+        let file = crate::fs::read_file(&*journal.fs, &journal.path, u64::MAX / 2).unwrap();
+        file.windows(partition.bytes.len()).any(|bytes| bytes == partition.bytes)
+    };
+    fixture.append(&mut old, 100);
+    fixture.commit(&mut [&mut old]).unwrap();
+    fixture.journal().request_erasure();
+    fixture.append(&mut new, 5000);
+    fixture.commit(&mut [&mut new]).unwrap();
+    assert!(is_stored(&fixture, &old));
+    fixture.flush(&mut old);
+    assert!(!is_stored(&fixture, &old));
+
+    fixture.mem.crash();
+    assert_eq!(fixture.start().durable_ends[&old.key], Offset(100));
+    assert_eq!((fixture.read(&old), fixture.read(&new)), (old.bytes.clone(), new.bytes.clone()));
+    assert!(!is_stored(&fixture, &new), "a restart has lost the requests");
+}

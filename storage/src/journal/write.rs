@@ -44,7 +44,7 @@ pub(super) struct JournalFile {
     /// The header on disk marks this generation as live.
     is_open: bool,
     /// No more writes are allowed, after a clean shutdown or a failed write or fsync.
-    is_closed: bool,
+    pub(super) is_closed: bool,
     filled: u64,
     buffer: Vec<u8>,
 }
@@ -232,7 +232,7 @@ impl Journal {
         Ok(file)
     }
 
-    fn io_error(&self, action: &str, source: io::Error) -> CommitError {
+    pub(super) fn io_error(&self, action: &str, source: io::Error) -> CommitError {
         CommitError::Io { action: format!("cannot {action} {}", self.path.display()), source }
     }
 }

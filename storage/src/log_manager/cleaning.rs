@@ -20,12 +20,16 @@ use crate::cleaner::{CleanerStatus, log_summary, thread_limits, usable_cleaner_t
 use crate::clock_reading::ClockReading;
 use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
+use crate::journal::CommitError;
 use crate::log::Log;
 use crate::threads::{StopSignal, ThreadGroup};
 use crate::{RateLimiter, TopicPartition, repair};
 
 /// Delay before compaction of a log is retried after the disk was full.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
+
+/// The pause between two steps of erasing a journal, in which commits can use it.
+const ERASURE_PAUSE: Duration = Duration::from_millis(10);
 
 /// The time source of the log cleaner, and of the throttle for moves between log directories.
 pub trait CleanerClock: Send + Sync + 'static {
@@ -162,6 +166,7 @@ impl LogManager {
         clock: &dyn CleanerClock,
     ) -> bool {
         let now = clock.read();
+        self.enforce_deadlines(now, stop);
         let (selected, reset) = self.scan_logs(now);
         for (log, first_dirty_offset) in reset {
             self.catch_panic(&log, || self.update_first_dirty_offset(&log, first_dirty_offset));
@@ -173,6 +178,31 @@ impl LogManager {
         let Some(last) = cleaned.flatten() else { return false };
         state.last.insert(thread, last);
         true
+    }
+
+    /// Does what `max.compaction.lag.ms` needs besides compaction: seals the overdue active segments, and erases the removed
+    /// values from the journals.
+    fn enforce_deadlines(&self, now: ClockReading, stop: &StopSignal) {
+        let mut logs = self.claimed_logs(has_deadline);
+        logs.retain(|log| {
+            log.failure().is_none() && !log.dir().is_offline() && !log.dir().is_hung()
+        });
+        for log in &logs {
+            if let Some(Err(error)) =
+                self.catch_panic(log, || log_summary::roll_if_overdue(log, now))
+            {
+                tracing::warn!(log = %log.topic_partition(), %error, "Failed to roll a segment for compaction");
+            }
+        }
+        for dir in &self.dirs {
+            if let Some(journal) = dir.context.sync_queue.journal()
+                && logs.iter().any(|log| log.dir().path() == dir.path())
+                && let Err(error @ CommitError::Io { .. }) =
+                    journal.erase(&|| stop.wait(ERASURE_PAUSE))
+            {
+                dir.log_dir().take_offline(&error.to_string());
+            }
+        }
     }
 
     /// Runs one step of compacting `log`. A panic marks only this log as uncleanable.
@@ -276,8 +306,13 @@ impl LogManager {
             throttle: &throttle,
             before_replacing: &before_replacing,
         };
-        let stats =
-            cleaning.run().inspect_err(|it| self.handle_clean_error(log, it, now.wall_ms)).ok()?;
+        let cleaned = cleaning.run();
+        // The next tick schedules the removal of the replaced files.
+        log.set_changed(true);
+        if let Some((journal, _)) = log.journal().filter(|_| has_deadline(log)) {
+            journal.request_erasure();
+        }
+        let stats = cleaned.inspect_err(|it| self.handle_clean_error(log, it, now.wall_ms)).ok()?;
         let took_ms = clock.monotonic_ms().saturating_sub(started_ms);
         self.update_first_dirty_offset(log, stats.end_offset);
         log_stats(log, &stats, took_ms);
@@ -357,6 +392,12 @@ impl CleanerState {
         self.postponed_until_ms
             .retain(|_, until_ms| backoff.contains(&until_ms.saturating_sub(now_ms)));
     }
+}
+
+/// Returns whether `log` is compacted and has a `max.compaction.lag.ms`.
+fn has_deadline(log: &Log) -> bool {
+    let config = log.config();
+    config.cleanup_policy.compact && config.max_compaction_lag_ms < i64::MAX
 }
 
 /// Makes the whole log durable, because compaction relies on later batches. A transaction marker or a producer's latest

@@ -104,7 +104,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long records of a tiered log are retained locally. -2 uses retention.ms."),
     long("max.compaction.lag.ms").default("9223372036854775807").min(1)
         .falls_back_to(&["log.cleaner.max.compaction.lag.ms"]).implemented(
-        "The maximum time before a record of a compacted topic is compacted."),
+        "The maximum time before a record of a compacted topic is compacted, even if the partition is idle. \
+         The removed values are also erased from the journal."),
     int("max.decompressed.message.bytes").default("2147483639").range(1, 2_147_483_639)
         .falls_back_to(&["max.decompressed.message.bytes"]).implemented(
         "The maximum decompressed size of a record in a compressed batch."),

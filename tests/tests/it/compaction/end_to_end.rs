@@ -325,3 +325,57 @@ fn dedupe_buffer_size_applies_dynamically() {
     clean("4.0%", 2);
     broker.stop();
 }
+
+/// Returns whether any file below `path` contains `text`.
+fn is_stored(path: &std::path::Path, text: &str) -> bool {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|entry| is_stored(&entry.path(), text)),
+        // It holds only disk space, and is large.
+        Err(_) if path.to_string_lossy().ends_with("reserve") => false,
+        // A file that was renamed after the listing may still exist.
+        Err(_) => fs::read(path).map_or(true, |it| String::from_utf8_lossy(&it).contains(text)),
+    }
+}
+
+#[test]
+fn a_deleted_value_leaves_the_disks_of_an_idle_partition() {
+    use tests::cluster::{Cluster, NODES, wait_until};
+    use tests::schedule::{PartitionClient, Record};
+
+    let cluster = Cluster::start(&[
+        ("barnabas.durability", "fsync"),
+        ("log.cleaner.backoff.ms", "50"),
+        ("log.segment.delete.delay.ms", "100"),
+        ("log.flush.offset.checkpoint.interval.ms", "1000"),
+    ]);
+    cluster.wait_until_healthy();
+    let client = &mut Client::connect(&cluster.bootstrap_of(1));
+    let configure = |client: &mut Client, topic, config| {
+        tests::configs::set(client, (tests::configs::TOPIC, topic), &[config]);
+    };
+    for (topic, value) in [("patient", "value without a deadline"), (TOPIC, "erased value")] {
+        tests::topics::create_topic_on(client, topic, &NODES);
+        configure(client, topic, ("cleanup.policy", "compact"));
+        let mut writer = PartitionClient::new(&cluster.bootstrap(), topic);
+        // Some commits fsync the segment instead.
+        wait_until("each journal has the value", || {
+            writer.write(&[Record::new(value).key("a")]);
+            let has_value = |id| {
+                let journal = cluster.data_of(id).join("barnabas-journal");
+                journal.exists() && is_stored(&journal, value)
+            };
+            NODES.into_iter().all(has_value).then_some(())
+        });
+        writer.write(&[Record::new("kept").key("b"), Record::tombstone("a")]);
+    }
+
+    configure(client, "patient", ("max.compaction.lag.ms", "3600000"));
+    configure(client, TOPIC, ("max.compaction.lag.ms", "500"));
+    for id in NODES {
+        wait_until(&format!("the value has left node {id}"), || {
+            (!is_stored(&cluster.data_of(id), "erased value")).then_some(())
+        });
+    }
+    let read = |topic| read_all(&cluster.bootstrap(), topic);
+    assert_eq!((read(TOPIC).len(), read("patient")[0].offset), (2, 0));
+}
