@@ -69,7 +69,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("offsets.retention.check.interval.ms").default("600000").min(1).implemented(
         "How often committed offsets are checked for expiry."),
     int("offsets.retention.minutes").default("10080").min(1).implemented(
-        "How long committed offsets are retained after the group becomes empty or unsubscribes from the topic."),
+        "How long committed offsets are retained after the group becomes empty or unsubscribes from the topic. \
+         Unless this config is set, they are retained for up to 400 days while they have unread records."),
     int("offsets.topic.compression.codec").default("0").implemented(
         "The compression of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 \
          (zstd). A batch that would not shrink stays uncompressed."),

@@ -1,7 +1,8 @@
 //! Samples the lag of the groups that this broker coordinates, and publishes it with its causes.
 //!
 //! Each round takes a sample of every group, completes it with one DescribeLag request per leader, and passes it to
-//! [`broker_coordinator::lag`]. Requests and scrapes read only the published result.
+//! [`broker_coordinator::lag`]. Requests and scrapes read only the published result. The samples also decide which
+//! overdue offsets expire.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -129,6 +130,7 @@ async fn round(
                 partition.leader = query.and_then(|query| query.sample_for(partition));
             }
         }
+        broker.groups().expire_finished_offsets(&groups);
         publish_causes(broker, histories, &mut groups);
         publish_lag(broker, &image, &groups);
     });

@@ -8,6 +8,8 @@ mod consumer;
 mod share;
 mod streams;
 
+use std::collections::BTreeSet;
+
 use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::messages::{
     delete_groups, describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit,
@@ -26,6 +28,7 @@ use super::event::{
     ClientInfo, Event, GroupResponse, InitialOffsets, JoinRequest, OffsetFetch, Token, TxnCommit,
 };
 use super::offsets;
+use crate::lag::GroupSample;
 use crate::runtime::owned::owned_str;
 use crate::runtime::{Reply, await_reply};
 
@@ -193,6 +196,24 @@ impl GroupCoordinator {
     /// Stores the habit of a group, without waiting. If that fails, the next sample has the previous habit.
     pub fn set_habit(&self, group_id: &StrBytes, habit: GroupHabitValue) {
         drop(self.submit(group_id, |token| Event::SetHabit(token, group_id.clone(), habit)));
+    }
+
+    /// Expires the overdue offsets that have no unread records according to `samples`, without waiting. A leader that has not
+    /// responded keeps them. An offset below the log start offset is out of range, so clients reset it as if it had expired.
+    pub fn expire_finished_offsets(&self, samples: &[GroupSample]) {
+        let mut overdue = BTreeSet::new();
+        self.visit_machines(|machine| overdue.extend(machine.overdue.iter().cloned()));
+        for GroupSample { id, partitions, .. } in
+            samples.iter().filter(|it| overdue.contains(&it.id))
+        {
+            let finished = partitions.iter().filter_map(|(key, partition)| {
+                let (offset, leader) = partition.committed.zip(partition.leader.as_ref())?;
+                let is_finished = leader.lag.records == 0 || offset < leader.log.start_offset;
+                is_finished.then(|| (key.clone(), offset))
+            });
+            let finished = finished.collect();
+            drop(self.submit(id, |token| Event::OffsetsFinished(token, id.clone(), finished)));
+        }
     }
 
     /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.

@@ -27,6 +27,8 @@ pub struct GroupConfig {
     pub offsets_commit_timeout: Duration,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// Whether an offset outlives its retention while it has unread records, because no retention is configured.
+    pub keeps_unread_offsets: bool,
     /// `offsets.retention.check.interval.ms`
     pub retention_check_interval_ms: i64,
     /// `barnabas.offsets.commit.new.partitions`
@@ -60,6 +62,7 @@ impl GroupConfig {
             offset_metadata_bytes_max: offsets.offset_metadata_max_bytes,
             offsets_commit_timeout: Duration::from_millis(offsets.offsets_commit_timeout_ms),
             offsets_retention_ms: offsets.offsets_retention_ms,
+            keeps_unread_offsets: !broker.is_explicit("offsets.retention.minutes"),
             retention_check_interval_ms: offsets.offsets_retention_check_interval_ms,
             commits_new_partitions: offsets.commits_new_partitions,
             offsets_topic_partitions: offsets.offsets_topic_num_partitions,
@@ -84,6 +87,7 @@ impl Default for GroupConfig {
             offset_metadata_bytes_max: 4_096,
             offsets_commit_timeout: Duration::from_secs(5),
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
+            keeps_unread_offsets: false,
             retention_check_interval_ms: 600_000,
             commits_new_partitions: false,
             offsets_topic_partitions: 50,

@@ -4,7 +4,7 @@
 //! token. Each token gets exactly one response, possibly from a later event: JoinGroup waits for the other members, and
 //! SyncGroup for the leader's assignment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_codec::coordinator_records::consumer_offsets::GroupHabitValue;
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology::TopicInfo;
@@ -184,7 +184,12 @@ pub enum Event {
     TopicsDeleted(Vec<DeletedTopic>),
     /// Stores how a group usually runs, unless it has been deleted.
     SetHabit(Token, StrBytes, GroupHabitValue),
+    /// The partition leaders have measured the lag of a group with overdue offsets.
+    OffsetsFinished(Token, StrBytes, FinishedOffsets),
 }
+
+/// The committed offsets that are known to have no unread records, by topic name and partition.
+pub type FinishedOffsets = BTreeMap<(StrBytes, i32), i64>;
 
 /// A transactional offset commit. Topics have both name and ID, and unknown topics are already rejected.
 #[derive(Debug, Clone, PartialEq)]
@@ -247,6 +252,7 @@ pub enum GroupResponse {
     /// Fails if the marker is fenced or a duplicate.
     TransactionEnded(Result<(), ErrorCode>),
     HabitSet,
+    OffsetsChecked,
 }
 
 /// The outcome of one event of the group state machine.

@@ -28,7 +28,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_config::BrokerConfig;
@@ -72,6 +72,8 @@ pub struct GroupMachine {
     offsets: Offsets,
     /// By group ID. The fixed charge of a group covers its entry.
     habits: BTreeMap<StrBytes, GroupHabitValue>,
+    /// The groups whose [overdue offsets](offsets::expire) the last cleanup has kept, until their lag is reported.
+    pub(super) overdue: BTreeSet<StrBytes>,
     producers: ProducerCache,
     /// Transactions that are being verified before their first commit in this partition.
     verifications: Verifications,
@@ -102,6 +104,7 @@ impl StateMachine for GroupMachine {
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
             habits: BTreeMap::new(),
+            overdue: BTreeSet::new(),
             producers: ProducerCache::default(),
             verifications: Verifications::default(),
             timers: Timers::default(),
@@ -343,6 +346,10 @@ impl GroupMachine {
                 out.records.extend(exists.then(|| GroupRecord::habit(&group_id, Some(habit))));
                 out.reply(token, GroupResponse::HabitSet);
             }
+            Event::OffsetsFinished(token, group_id, finished) => {
+                self.expire_finished(now, &mut out, &group_id, &finished);
+                out.reply(token, GroupResponse::OffsetsChecked);
+            }
             Event::TopicsDeleted(topics) => {
                 let mut ctx = context!(self, now, &mut out);
                 offsets::delete::delete_of_topics(&mut ctx, &self.offsets, &topics);
@@ -479,6 +486,7 @@ impl GroupMachine {
             | Event::TxnOffsetCommit(..)
             | Event::EndTransaction(..)
             | Event::TopicsDeleted(_)
+            | Event::OffsetsFinished(..)
             | Event::SetHabit(..) => false,
         }
     }

@@ -1,5 +1,7 @@
 //! Offset commits, fetches and expiration, and the admin APIs for groups and offsets.
 
+use std::ops::Bound;
+
 use protocol_codec::messages::{offset_commit, offset_delete};
 use protocol_codec::{ErrorCode, ProducerId, StrBytes};
 use storage::{EndTransaction, ProducerBatch};
@@ -8,7 +10,9 @@ use tracing::info;
 use super::GroupMachine;
 use crate::group::comparison::{Comparison, CopyMode};
 use crate::group::describe;
-use crate::group::event::{GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCommit};
+use crate::group::event::{
+    FinishedOffsets, GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCommit,
+};
 use crate::group::kind::Group;
 use crate::group::offsets;
 use crate::group::offsets::new_partitions::ConsumedTopics;
@@ -222,13 +226,47 @@ impl GroupMachine {
 
     /// Expires offsets, and removes groups that have neither members nor offsets left.
     pub(super) fn clean_up(&mut self, now: Now, out: &mut Outcome) {
+        let ctx = context!(self, now, out);
+        self.overdue = offsets::expire::select_overdue(&ctx, self.groups.values(), &self.offsets);
+        self.expire_groups(now, out, (Bound::Unbounded, Bound::Unbounded));
+    }
+
+    /// Expires the overdue offsets of a group if all of them are `finished`. Otherwise, the next cleanup asks again.
+    pub(super) fn expire_finished(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        group_id: &StrBytes,
+        finished: &FinishedOffsets,
+    ) {
+        let Some(group) = self.groups.get(group_id) else { return };
+        let overdue = offsets::expire::overdue(&context!(self, now, out), group, &self.offsets);
+        let is_finished = overdue.into_iter().all(|(topic, index, offset)| {
+            let partition = self.image.topics.by_name(topic).and_then(|it| it.partition(index));
+            finished
+                .get(&(topic.clone(), index))
+                .map_or(partition.is_none(), |it| *it == offset.offset)
+        });
+        if self.overdue.remove(group_id) && is_finished {
+            self.expire_groups(now, out, (Bound::Included(group_id), Bound::Included(group_id)));
+        }
+    }
+
+    fn expire_groups(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        ids: (Bound<&StrBytes>, Bound<&StrBytes>),
+    ) {
         let mut ctx = context!(self, now, out);
-        for group in self.groups.values() {
-            let nothing_left = offsets::expire::expire(&mut ctx, group, &self.offsets);
+        for (id, group) in self.groups.range::<StrBytes, _>(ids) {
+            let keeps_overdue = self.overdue.contains(id);
+            let nothing_left =
+                offsets::expire::expire(&mut ctx, group, &self.offsets, keeps_overdue);
             if nothing_left && group.is_idle() {
                 ctx.out.records.extend(group.tombstones());
-                let habit = self.habits.get(group.id());
-                ctx.out.records.extend(habit.map(|_| GroupRecord::habit(group.id(), None)));
+                let habit = self.habits.get(id);
+                ctx.out.records.extend(habit.map(|_| GroupRecord::habit(id, None)));
             }
         }
     }

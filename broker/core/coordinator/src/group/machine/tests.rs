@@ -11,6 +11,7 @@ mod lost_records;
 mod memory;
 mod migrations;
 mod new_partitions;
+mod overdue;
 mod property;
 mod replica;
 mod revocations;

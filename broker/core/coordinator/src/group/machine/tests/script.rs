@@ -78,7 +78,7 @@ fn play(script: &str) -> String {
 
 pub(super) struct World {
     config: GroupConfig,
-    machine: GroupMachine,
+    pub(super) machine: GroupMachine,
     replica: Replica,
     image: Arc<MetadataImage>,
     now_ms: i64,

@@ -133,6 +133,7 @@ fn fetched(topic: &str, partition: &OffsetFetchResponsePartitions) -> String {
 fn show_response(reply: &GroupResponse) -> String {
     match reply {
         GroupResponse::HabitSet => "habit set".to_owned(),
+        GroupResponse::OffsetsChecked => "offsets checked".to_owned(),
         GroupResponse::Join(response) if response.error_code != 0 => {
             format!("join {} member={}", error(response.error_code), response.member_id)
         }
