@@ -49,8 +49,8 @@ pub(crate) mod transactions;
 
 use storage_types::CleanerConfig;
 
-use crate::log::Log;
-use crate::log_state::stored_offsets::StoredOffsets;
+use crate::log::{Log, LogRules};
+use crate::log_segments::verify::BatchRules as _;
 
 pub use status::CleanerStatus;
 
@@ -64,9 +64,7 @@ pub fn usable_cleaner_threads(config: &CleanerConfig) -> usize {
 
 /// Returns whether the log is compacted, or whether it or another replica may have been in the past.
 pub fn may_be_compacted(log: &Log) -> bool {
-    log.first_dirty_offset().is_some()
-        || log.start_offsets().stored() != StoredOffsets::NONE
-        || log.config().cleanup_policy.compact
+    LogRules(log).allows_gaps()
 }
 
 /// Returns one thread's share of the buffers.

@@ -13,8 +13,8 @@
 //! | `maintenance.rs` | applying a change |
 //!
 //! The last five fields are locks, which a thread takes in the order of their declaration. None is reentrant. Some other
-//! fields contain a lock too, and a thread that holds one of those takes no further lock. A read of records takes one of
-//! the five only if it fails during a move.
+//! fields contain a lock too, and a thread that holds one of those takes no further lock. A read of recent records takes
+//! one of the five only if it fails during a move. Any other read briefly takes the writer lock, for the leader epochs.
 //!
 //! Invariants:
 //!
@@ -55,7 +55,9 @@ use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
+use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log_segments::transactions::CommittedRead;
+use crate::log_segments::verify::BatchRules;
 use crate::log_segments::{LogSegments, LogSlices, ReadError};
 use crate::log_state::checkpoint::CheckpointState;
 use crate::log_state::durability::DirState;
@@ -64,6 +66,7 @@ use crate::log_state::lifecycle::{Lifecycle, Stage, Unwritable};
 use crate::log_state::published::PublishedOffsets;
 use crate::log_state::start::LogStart;
 use crate::log_state::start_offsets::{RemoteRange, StartOffsets};
+use crate::log_state::stored_offsets::StoredOffsets;
 use crate::log_state::views::{AtomicView, ReplicationView};
 use crate::log_state::waiters::CommitWaiters;
 use crate::log_state::{CountedProducers, LogState};
@@ -393,8 +396,7 @@ impl Log {
             {
                 continue;
             }
-            let found =
-                operation(LogSegments::new(self.files(), &list, end, self.view().is_replicated));
+            let found = operation(LogSegments::new(self.files(), &list, end, &LogRules(self)));
             if found.is_ok() {
                 return found;
             }
@@ -420,7 +422,8 @@ impl Log {
     /// Reads up to `max_bytes`, from the batch that contains `offset` up to `upper_bound`. If the first batch exceeds
     /// `max_bytes`, it is returned only with `min_one_batch`. A read of many small segments can end earlier.
     ///
-    /// The result is empty if `offset` is at or after `upper_bound`.
+    /// The result is empty if `offset` is at or after `upper_bound`. Batches that this process has not written recently
+    /// are verified, and the result ends before an invalid one.
     ///
     /// # Errors
     /// `OffsetOutOfRange` if `offset` is outside the log; `Remote` if it is below the local log start offset;
@@ -552,6 +555,24 @@ impl Log {
 fn segments_in(segments: &[Arc<Segment>], bases: Range<Offset>) -> &[Arc<Segment>] {
     let before = |offset| segments.partition_point(|segment| segment.base_offset() < offset);
     segments.get(before(bases.start)..before(bases.end)).unwrap_or_default()
+}
+
+/// The view of a log that the verification of its batches needs.
+#[derive(Debug)]
+pub(crate) struct LogRules<'a>(pub(crate) &'a Log);
+
+impl BatchRules for LogRules<'_> {
+    fn epochs_and_end(&self) -> (LeaderEpochCache, Offset) {
+        // An append publishes its bytes before its offsets, and holds the lock until it has published both.
+        let state = self.0.state.lock();
+        (state.epochs.clone(), state.next_offset)
+    }
+
+    fn allows_gaps(&self) -> bool {
+        self.0.first_dirty_offset().is_some()
+            || self.0.start.get().stored() != StoredOffsets::NONE
+            || self.0.config().cleanup_policy.compact
+    }
 }
 
 impl fmt::Debug for Log {

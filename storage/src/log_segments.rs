@@ -1,8 +1,7 @@
 //! A read-only view of a log's segments at one moment, like Kafka's `LogSegments`, and the reads by offset.
 //!
-//! A read takes no lock and copies no records. It parses only headers, to find the first batch. It therefore detects a
-//! corrupt header, while only a consumer that verifies the batch CRC detects corrupt records. A read of a replicated
-//! log ends before a part that is known to be damaged.
+//! A read of [recent](crate::segment::recent) records takes no lock, and parses only headers to find its first batch. Any
+//! other read [verifies](verify) its batches. Both return file regions, and end before a part that is known to be damaged.
 //!
 //! A read is synchronous. Each step that may wait for the disk is a long call (see [`crate::fs::watch`]), so that an
 //! async runtime first moves its other tasks to another thread.
@@ -11,13 +10,16 @@
 //! |---|---|
 //! | opening a file, loading indexes, ListOffsets | always |
 //! | reading an index, a header, or records that are copied | if a read with `RWF_NOWAIT` misses the page cache |
+//! | verifying records | if they are not cached, or many |
 //! | `sendfile` | if the end of its range is not cached (`FileRegion::prefetch`) |
 //!
 //! A worker can still wait if only an earlier part of that range is missing, or on a file system without `RWF_NOWAIT`.
 
 pub(crate) mod transactions;
+pub(crate) mod verify;
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,8 +30,8 @@ use thiserror::Error;
 use crate::fs::{FileRegion, Fs, read_exact_at};
 use crate::log_state::log_end::LogEnd;
 use crate::partition_dir::PartitionDir;
-use crate::segment::health::Damage;
 use crate::segment::{Segment, SegmentError};
+use verify::BatchRules;
 
 /// One read spans at most this fraction of the open file budget, or [`REGIONS_MIN`] segments if that is more. Each region
 /// keeps its file open until the reader drops it.
@@ -38,7 +40,7 @@ const REGIONS_DIVISOR: usize = 64;
 const REGIONS_MIN: usize = 4;
 
 /// The result of a read: consecutive regions within the size limit, which only the first batch may exceed. As in Kafka,
-/// the last batch may be partial.
+/// the last batch of recent records may be partial.
 #[derive(Clone, Debug, Default)]
 pub struct LogSlices {
     pub regions: SmallVec<FileRegion, 1>,
@@ -96,6 +98,8 @@ impl LogSlices {
 /// The readable byte range of one segment.
 struct ReadableRange {
     position: u64,
+    /// The base offset of the first batch.
+    base_offset: Offset,
     /// The size of the first batch.
     first_batch: u64,
     /// The number of readable bytes from `position`.
@@ -108,6 +112,8 @@ pub(crate) struct ReadEnd {
     pub(crate) position: u64,
     /// The base offset of the next segment.
     pub(crate) next_base: Option<Offset>,
+    /// The offset after the last batch, if that was verified.
+    pub(crate) verified_end: Option<Offset>,
 }
 
 /// The segments of a log and its end. [`Log::with_segments`](crate::Log::with_segments) provides them.
@@ -116,7 +122,8 @@ pub(crate) struct LogSegments<'a> {
     dir: PartitionDir<'a>,
     list: &'a [Arc<Segment>],
     end: LogEnd,
-    is_replicated: bool,
+    rules: &'a dyn BatchRules,
+    verifies_recent: bool,
 }
 
 impl<'a> LogSegments<'a> {
@@ -125,9 +132,14 @@ impl<'a> LogSegments<'a> {
         dir: PartitionDir<'a>,
         list: &'a [Arc<Segment>],
         end: LogEnd,
-        is_replicated: bool,
+        rules: &'a dyn BatchRules,
     ) -> Self {
-        Self { dir, list, end, is_replicated }
+        Self { dir, list, end, rules, verifies_recent: false }
+    }
+
+    /// Sets whether reads verify recent records too.
+    pub(crate) fn verifying_recent(self, verifies_recent: bool) -> Self {
+        Self { verifies_recent, ..self }
     }
 
     pub(crate) fn fs(&self) -> &'a dyn Fs {
@@ -188,13 +200,6 @@ impl<'a> LogSegments<'a> {
         ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset }
     }
 
-    /// Returns the damage that reads must not pass. Nothing would repair a sole replica, so it serves what it can read.
-    #[inline]
-    pub(crate) fn blocking_damage(&self, segment: &Segment) -> Option<Damage> {
-        let damage = if segment.is_damaged() { segment.damage() } else { None };
-        damage.filter(|damage| damage.has_bad_block || self.is_replicated)
-    }
-
     /// Does the work of [`Log::read`](crate::Log::read). Also returns the end position of a non-empty read.
     #[inline]
     pub(crate) fn read(
@@ -223,8 +228,8 @@ impl<'a> LogSegments<'a> {
             slices.next_offset = (offset >= bound).then_some(offset);
             return Ok((slices, None));
         }
-        let mut read_end = None;
-        let mut is_damaged = false;
+        let mut read_end: Option<ReadEnd> = None;
+        let mut is_cut = false;
 
         // Retention may have deleted the segment since the check of the start offset.
         let start = self.index_of(offset).ok_or_else(|| self.unreadable(offset))?;
@@ -232,60 +237,78 @@ impl<'a> LogSegments<'a> {
         let regions_max =
             (self.dir.context().open_files.budget() / REGIONS_DIVISOR).max(REGIONS_MIN);
         for (segment, next_base) in self.iter_from(start) {
-            if segment.base_offset() >= bound {
+            if segment.base_offset() >= bound || is_cut {
                 break;
             }
-            let damage = self.blocking_damage(segment);
-            let damage = damage.filter(|it| it.offsets.start < bound && offset < it.offsets.end);
-            is_damaged = damage.is_some();
-            let limit = match &damage {
-                Some(damage) => damage.positions.start,
-                None => self.limit(segment, next_base, bound)?,
-            };
-            let found = if slices.is_empty() {
-                self.find(segment, offset, limit)?
-            } else {
-                Some(ReadableRange { position: 0, first_batch: 0, available: limit })
-            };
-            let found = match (found.filter(|found| found.available > 0), &damage) {
-                (Some(found), _) => found,
-                // Compaction may have emptied a segment.
-                (None, None) => continue,
-                (None, Some(damage)) if slices.is_empty() => {
-                    return Err(damage.to_error(segment).into());
-                }
-                (None, Some(_)) => break,
-            };
-            if slices.is_empty() && found.first_batch > remaining {
-                if !min_one_batch {
-                    remaining = 0;
-                    break;
-                }
-                remaining = found.first_batch;
+            let is_first = slices.is_empty();
+            let found;
+            (found, is_cut) = self.readable(segment, next_base, offset..bound, is_first)?;
+            // Compaction may have emptied a segment.
+            let Some(found) = found else { continue };
+            if is_first && found.first_batch > remaining {
+                remaining = if min_one_batch { found.first_batch } else { 0 };
             }
-            let len = found.available.min(remaining);
-            if len == 0 {
+            if remaining == 0 {
                 break;
             }
-            assert!(found.position + len <= limit, "the read exceeds its upper bound");
-            let file = segment.file(self.fs())?;
-            slices.regions.push(FileRegion { file, position: found.position, len: len as usize });
-            read_end = Some(ReadEnd {
-                segment: Arc::clone(segment),
-                position: found.position + len,
-                next_base,
-            });
-            remaining -= len;
-            if slices.regions.len() >= regions_max {
+            let start = found.position;
+            let selected_end = start + found.available.min(remaining);
+            remaining -= selected_end - start;
+            let wanted = read_end.as_ref().map_or(Some(offset), |end| end.verified_end);
+            let wanted = wanted.unwrap_or(found.base_offset);
+            let is_trusted = found.base_offset <= wanted && segment.is_trusted_from(start);
+            let verify = || self.verify_read(segment, start..selected_end, wanted, is_first);
+            let verified = (self.verifies_recent || !is_trusted).then(verify).transpose()?;
+            let position = verified.map_or(selected_end, |(position, _)| position);
+            is_cut |= position < selected_end;
+            if position > start {
+                let file = segment.file(self.fs())?;
+                let len = (position - start) as usize;
+                slices.regions.push(FileRegion { file, position: start, len });
+                let segment = Arc::clone(segment);
+                let verified_end = verified.map(|(_, offset)| offset);
+                read_end = Some(ReadEnd { segment, position, next_base, verified_end });
+            }
+            if remaining == 0 || slices.regions.len() >= regions_max {
                 remaining = 0;
-            }
-            if remaining == 0 || damage.is_some() {
                 break;
             }
         }
         slices.is_full = remaining == 0;
-        slices.next_offset = (!slices.is_full && !is_damaged).then_some(bound);
+        slices.next_offset = (!slices.is_full && !is_cut).then_some(bound);
         Ok((slices, read_end))
+    }
+
+    /// Returns the bytes that `segment` has for a read of `offsets`, if any, and whether a known damage follows them.
+    /// `is_first` is true until the read has found a batch.
+    #[inline]
+    fn readable(
+        &self,
+        segment: &Segment,
+        next_base: Option<Offset>,
+        Range { start: offset, end: bound }: Range<Offset>,
+        is_first: bool,
+    ) -> Result<(Option<ReadableRange>, bool), SegmentError> {
+        let damage =
+            segment.damage().filter(|it| it.offsets.start < bound && offset < it.offsets.end);
+        let limit = match &damage {
+            Some(damage) => damage.positions.start,
+            None => self.limit(segment, next_base, bound)?,
+        };
+        if !is_first {
+            let base_offset = segment.base_offset();
+            let all = ReadableRange { position: 0, base_offset, first_batch: 0, available: limit };
+            return Ok(((limit > 0).then_some(all), damage.is_some()));
+        }
+        let found = self.find(segment, offset, limit)?;
+        match (&found, &damage) {
+            (Some(found), _) => {
+                assert!(found.position + found.available <= limit, "the read exceeds its bound");
+            }
+            (None, Some(damage)) => return Err(damage.to_error(segment)),
+            (None, None) => self.verify_absent(segment, limit, offset)?,
+        }
+        Ok((found, damage.is_some()))
     }
 
     /// Does the work of [`Log::read_whole_batches`](crate::Log::read_whole_batches).
@@ -321,7 +344,7 @@ impl<'a> LogSegments<'a> {
         if !is_active && next_base.is_some_and(|next| next <= bound) {
             return Ok(segment.size());
         }
-        if let Some(damage) = self.blocking_damage(segment).filter(|it| it.offsets.start == bound) {
+        if let Some(damage) = segment.damage().filter(|it| it.offsets.start == bound) {
             return Ok(damage.positions.start);
         }
         let size = if is_active { end.position } else { segment.size() };
@@ -346,6 +369,7 @@ impl<'a> LogSegments<'a> {
             let available = limit.saturating_sub(position);
             return Ok((available > 0).then_some(ReadableRange {
                 position,
+                base_offset: end.last_batch_offset,
                 first_batch,
                 available,
             }));
@@ -354,6 +378,7 @@ impl<'a> LogSegments<'a> {
         let found = found.map_err(|error| self.log_if_corrupt(error))?;
         Ok(found.map(|batch| ReadableRange {
             position: batch.position,
+            base_offset: Offset(batch.header.base_offset),
             first_batch: batch.header.size() as u64,
             available: limit - batch.position,
         }))

@@ -5,12 +5,12 @@
 //!
 //! Invariants:
 //!
-//! - A replicated log does not serve, compact or upload a part that is known to be damaged.
+//! - No log serves or uploads a part that is known to be damaged, and a replicated log does not compact it.
 //! - A segment stays damaged until an inspection finds all of it intact, and has rebuilt its indexes.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `check.rs` | verifying batches, for inspections, the scrubber and reads |
+//! | `check.rs` | verifying batches, for inspections, the scrubber and other replicas |
 //! | `patch.rs` | overwriting damaged bytes with the batches of another replica |
 
 mod check;
@@ -26,7 +26,7 @@ use protocol_codec::Offset;
 
 use crate::clock_reading::ClockReading;
 use crate::delay::Delay;
-use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
+use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::SealedChecksums;
 use crate::files::{damaged, names};
 use crate::log::{Log, LogJob, Maintenance};
@@ -112,6 +112,16 @@ fn inspect_segment(
             tracing::warn!(%segment, reason, "Treating a log with a gap as compacted");
             log.mark_compacted();
         }
+        Some(Damage { kind: DamageKind::Epoch, positions, .. })
+            if !log.view().is_replicated
+                && log_matches != Some(true)
+                && let Some(epoch) = patch::unflipped_epoch(log, segment, positions.start)? =>
+        {
+            in_repair_job(log, segment, move |_, maintenance, segment| {
+                patch::restore_epoch(maintenance, segment, positions.start, epoch)
+            })?;
+            repaired.segments += 1;
+        }
         // Without a checksum, only another replica could show that the batch is wrong.
         Some(Damage { kind: DamageKind::Epoch, .. })
             if log_matches.unwrap_or(!log.view().is_replicated) =>
@@ -164,7 +174,7 @@ fn report_repair(log: &Log, segment: &Segment, was_damaged: bool, repaired: &mut
 fn in_repair_job(
     log: &Arc<Log>,
     segment: &Arc<Segment>,
-    job: fn(&Log, &Maintenance<'_>, &Arc<Segment>) -> Result<(), ChangeError>,
+    job: impl FnOnce(&Log, &Maintenance<'_>, &Arc<Segment>) -> Result<(), ChangeError> + Send + 'static,
 ) -> Result<(), ChangeError> {
     let segment = Arc::clone(segment);
     let result = log.run_job(move |log| {
@@ -257,6 +267,9 @@ pub(crate) fn compare_with_checksums(
         let recorded = segment.recorded_checksum(checksums, LOG_SUFFIX);
         let Some((recorded, next_base)) = recorded.zip(next_base) else { continue };
         segment.expect_aborted(segment.recorded_checksum(checksums, TXN_INDEX_SUFFIX));
+        if let Some(times) = segment.recorded_checksum(checksums, TIME_INDEX_SUFFIX) {
+            segment.expect_time_index(times.bytes);
+        }
         let lacks_file = SEGMENT_SUFFIXES.into_iter().any(|suffix| {
             let name = format!("{:020}{suffix}", segment.base_offset());
             checksums.get(&name).is_some() && names.binary_search(&name).is_err()

@@ -22,6 +22,7 @@ pub(crate) mod lazy_files;
 pub(crate) mod open_files;
 pub(crate) mod overlap;
 pub(crate) mod reader;
+pub(crate) mod recent;
 pub(crate) mod recover;
 mod running_checksum;
 pub(crate) mod scan;
@@ -51,6 +52,7 @@ use health::Health;
 use indexes::Indexes;
 use lazy_files::{SegmentDir, SegmentFiles};
 use open_files::{Handle, OpenFile};
+use recent::RecentWrites;
 use running_checksum::RunningChecksum;
 
 /// "No timestamp", as in record batches.
@@ -107,11 +109,14 @@ pub(crate) struct Segment {
     /// Bytes of whole batches in the `.log` file.
     size: AtomicU64,
     checksum: RunningChecksum,
+    recent: RecentWrites,
     /// Number of truncations and repairs.
     truncations: AtomicU32,
     /// The earliest time at which this process checked whether to roll the segment, or `i64::MAX`.
     created_ms: AtomicI64,
     indexes: RwLock<LazyBox<Indexes>>,
+    /// See [`Segment::expect_time_index`].
+    time_index_bytes: OnceLock<u64>,
     /// Never lock this while holding the `indexes` of any segment. A rebuild holds it, and reads the indexes of this
     /// segment and of earlier ones.
     aborted: RwLock<TxnIndexState>,
@@ -140,9 +145,11 @@ impl Segment {
             has_file: AtomicBool::new(false),
             size: AtomicU64::new(0),
             checksum: RunningChecksum::default(),
+            recent: RecentWrites::default(),
             truncations: AtomicU32::new(0),
             created_ms: AtomicI64::new(i64::MAX),
             indexes: RwLock::new(indexes),
+            time_index_bytes: OnceLock::new(),
             aborted: RwLock::new(TxnIndexState::NONE),
             health: Health::default(),
         }
@@ -275,6 +282,7 @@ impl Segment {
             let rolled_back = file.set_len(position).is_ok();
             return Err(WriteError { error, rolled_back });
         }
+        self.note_write(position);
         let mut indexes = self.indexes.write();
         for batch in batches {
             indexes.add_batch(self.base_offset, batch, position, index_interval_bytes);

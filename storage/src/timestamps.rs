@@ -1,13 +1,13 @@
 //! Offset lookup by timestamp, exact to the record even in compressed batches.
 
+use std::sync::Arc;
+
 use protocol_codec::records::header::NO_TIMESTAMP;
-use protocol_codec::records::{Batch, TimestampAndOffset};
+use protocol_codec::records::{Batch, BatchView, ReadError, TimestampAndOffset};
 use protocol_codec::{LeaderEpoch, Offset};
 
-use crate::fs::Fs;
 use crate::log::Log;
 use crate::log_segments::LogSegments;
-use crate::segment::scan::BatchAt;
 use crate::segment::{Segment, SegmentError};
 
 /// The result of a timestamp lookup.
@@ -39,14 +39,12 @@ fn offset_in(
 ) -> Result<Option<TimestampLookup>, SegmentError> {
     for (segment, next_base) in segments.iter_from(0) {
         let is_before_start = next_base.is_some_and(|next| next <= start_offset);
-        if is_before_start || segment.max_timestamp(segments.fs())?.timestamp < timestamp {
+        if is_before_start || max_timestamp(segments, segment)? < timestamp {
             continue;
         }
-        let limit = segments.limit(segment, next_base, segments.end().offset)?;
-        if limit == 0 {
-            continue;
-        }
-        if let Some(found) = search(segments.fs(), segment, timestamp, start_offset, limit)? {
+        let pick = |batch: &BatchView<'_>| batch.first_since(timestamp, start_offset.0);
+        if let Some(found) = search(segments, (segment, next_base), timestamp, start_offset, &pick)?
+        {
             return Ok(Some(found));
         }
     }
@@ -62,60 +60,56 @@ pub fn max_timestamp_offset(log: &Log) -> Result<Option<TimestampLookup>, Segmen
 }
 
 fn max_timestamp_in(segments: LogSegments<'_>) -> Result<Option<TimestampLookup>, SegmentError> {
-    let mut best: Option<(&Segment, i64, u64)> = None;
+    let mut best = None;
+    let mut largest = NO_TIMESTAMP;
     for (segment, next_base) in segments.iter_from(0) {
-        let max = segment.max_timestamp(segments.fs())?.timestamp;
-        if max > best.map_or(NO_TIMESTAMP, |(_, max, _)| max) {
-            let limit = segments.limit(segment, next_base, segments.end().offset)?;
-            best = Some((segment, max, limit));
+        let max = max_timestamp(segments, segment)?;
+        if max > largest {
+            largest = max;
+            best = Some((segment, next_base));
         }
     }
-    let Some((segment, max, limit)) = best else { return Ok(None) };
-    let position = segment.position_for_timestamp(segments.fs(), max - 1, Offset::ZERO)?;
-    let mut scan = segment.scan(segments.fs(), position.min(limit), limit)?;
-    while let Some(at) = scan.next()? {
-        if at.header.max_timestamp == max {
-            let batch = segment.read_batch(segments.fs(), &at)?;
-            let found = batch.view().max_timestamp_record();
-            let found = found.map_err(|error| segment.corrupt(at.position, error))?;
-            return Ok(found.map(|found| with_epoch(found, &batch)));
-        }
-    }
-    Ok(None)
+    let Some(best) = best else { return Ok(None) };
+    search(segments, best, largest, Offset::ZERO, &|batch| batch.max_timestamp_record())
 }
 
+fn max_timestamp(segments: LogSegments<'_>, segment: &Segment) -> Result<i64, SegmentError> {
+    segment.ensure_complete()?;
+    Ok(segment.max_timestamp(segments.fs())?.timestamp)
+}
+
+/// Returns the first record that `pick` selects in the batches from `start_offset` on that reach `timestamp`.
 fn search(
-    fs: &dyn Fs,
-    segment: &Segment,
+    segments: LogSegments<'_>,
+    (segment, next_base): (&Arc<Segment>, Option<Offset>),
     timestamp: i64,
     start_offset: Offset,
-    limit: u64,
+    pick: &dyn Fn(&BatchView<'_>) -> Result<Option<TimestampAndOffset>, ReadError>,
 ) -> Result<Option<TimestampLookup>, SegmentError> {
-    let position = segment.position_for_timestamp(fs, timestamp, start_offset)?;
-    let mut scan = segment.scan(fs, position.min(limit), limit)?;
-    while let Some(at) = scan.next()? {
-        if at.header.max_timestamp < timestamp || at.header.last_offset() < start_offset.0 {
-            continue;
-        }
-        let found = first_since(fs, segment, &at, timestamp, start_offset)?;
-        if found.is_some() {
-            return Ok(found);
+    let fs = segments.fs();
+    let limit = segments.limit(segment, next_base, segments.end().offset)?;
+    if limit == 0 {
+        return Ok(None);
+    }
+    let start = segment.position_for_timestamp(fs, timestamp, start_offset)?.min(limit);
+    let mut scan = segment.scan(fs, start, limit)?;
+    let mut found = None;
+    let mut end = start;
+    while found.is_none()
+        && let Some(at) = scan.next()?
+    {
+        end = at.end();
+        if at.header.max_timestamp >= timestamp && at.header.last_offset() >= start_offset.0 {
+            let batch = segment.read_batch(fs, &at)?;
+            let picked =
+                pick(&batch.view()).map_err(|error| segment.corrupt(at.position, error))?;
+            found = picked.map(|picked| with_epoch(picked, &batch));
         }
     }
-    Ok(None)
-}
-
-fn first_since(
-    fs: &dyn Fs,
-    segment: &Segment,
-    at: &BatchAt,
-    timestamp: i64,
-    start_offset: Offset,
-) -> Result<Option<TimestampLookup>, SegmentError> {
-    let batch = segment.read_batch(fs, at)?;
-    let found = batch.view().first_since(timestamp, start_offset.0);
-    let found = found.map_err(|error| segment.corrupt(at.position, error))?;
-    Ok(found.map(|found| with_epoch(found, &batch)))
+    // A damaged header may have hidden an earlier record.
+    let first = start_offset.max(segment.base_offset());
+    segments.ensure_valid(segment, start..end, first, Offset::ZERO)?;
+    Ok(found)
 }
 
 fn with_epoch(found: TimestampAndOffset, batch: &Batch) -> TimestampLookup {

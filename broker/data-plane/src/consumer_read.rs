@@ -10,7 +10,7 @@ use broker_tier::Tier;
 use broker_tier::read::{RemoteFetch, RemoteRead, RemoteReadError};
 use node_common::principal::Principal;
 use protocol_codec::{ErrorCode, Offset};
-use storage::{Log, ReadError, SegmentError};
+use storage::{Log, ReadError, SegmentError, repair};
 
 /// The position and the limits of a read.
 #[derive(Clone, Copy, Debug)]
@@ -41,8 +41,8 @@ pub(crate) enum Source {
 pub(crate) enum ConsumerReadError {
     #[error(transparent)]
     Local(#[from] ReadError),
-    /// A segment of the only replica is corrupt, which has already been logged. Nothing repairs it, so the
-    /// application must see the error.
+    /// An inspection has found and logged damage in the only replica. Nothing repairs it, so the application must see the
+    /// error. Until then the client retries, because the inspection may only have to rebuild an index.
     #[error(transparent)]
     Corrupt(SegmentError),
     /// The error has already been logged.
@@ -83,7 +83,8 @@ impl ConsumerRead {
                 match PartitionData::read(log, offset, max_bytes, read_committed, min_one_batch) {
                     Err(ReadError::Remote { local_log_start_offset, .. }) => local_log_start_offset,
                     Err(ReadError::Segment(error @ SegmentError::Corrupt { .. }))
-                        if !partition.has_followers() =>
+                        if !partition.has_followers()
+                            && !repair::damaged_offsets(log).is_empty() =>
                     {
                         return Err(ConsumerReadError::Corrupt(error));
                     }

@@ -10,7 +10,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
@@ -38,6 +38,7 @@ pub struct LogDir {
     io: Arc<IoWatch>,
     /// Bytes appended since startup.
     appended: AtomicU64,
+    ticks: AtomicU32,
     /// The number of partition directories that were created since startup.
     created_dirs: AtomicU64,
     /// The value of `created_dirs` that the last fsync of this directory has covered, or `None` before the first one.
@@ -246,6 +247,16 @@ impl LogDir {
 
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_tick(&self) {
+        self.ticks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of the log manager's ticks so far. Appends and reads use it as a coarse clock.
+    #[inline]
+    pub(crate) fn ticks(&self) -> u32 {
+        self.ticks.load(Ordering::Relaxed)
     }
 
     /// Marks the disk as full, or as having space again.

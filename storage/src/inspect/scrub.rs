@@ -7,7 +7,7 @@
 //! - Every `barnabas.scrub.interval.ms` and on request, all sealed files are read at `barnabas.scrub.bytes.per.second`
 //!   and compared with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the
 //!   process ended) is verified with its batch CRCs and gets an entry if it is intact.
-//! - A pass also verifies the batches of the active segment and the leader epochs of a replicated log.
+//! - A pass also verifies the batches of the active segment and the leader epochs.
 //! - Corruption is logged with file and position, counted (`LogManager::corrupt_files`) and queued for a repair.
 //!
 //! Between passes the thread checks for newly sealed segments once per second.
@@ -154,7 +154,7 @@ impl ScrubWorker {
                 catch_panic(description, || self.scrub(&log, &segment, next_base));
                 self.checksum_pending();
             }
-            if log.view().is_replicated && !self.stop.is_set() && !log.dir().is_offline() {
+            if !self.stop.is_set() && !log.dir().is_offline() {
                 catch_panic(format_args!("scrubbing {partition}"), || self.scrub_unsealed(&log));
             }
         }

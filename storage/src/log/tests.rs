@@ -5,6 +5,7 @@ mod checkpoints;
 mod cold_reads;
 mod compaction;
 mod copying_leader;
+mod damaged_reads;
 mod durability;
 mod faults;
 mod following;

@@ -77,6 +77,7 @@ impl LogManager {
         let producers = schedule.producers.is_due(now.monotonic_ms);
         let space = schedule.space.is_due(now.monotonic_ms);
         drop(schedule);
+        self.dirs.iter().for_each(|dir| dir.log_dir().count_tick());
         let is_full = self.dirs.iter().any(|dir| dir.log_dir().is_full());
         let needs_space = || self.dirs.iter().any(|dir| dir.log_dir().needs_space());
         let changed = self.take_changed_logs();

@@ -39,6 +39,8 @@ impl LogSegments<'_> {
         // Like Kafka, use a cheap upper bound, which may list a few transactions too many.
         let upper = end.segment.offset_bound(self.fs(), end.position)?;
         let upper = upper.or(end.next_base).unwrap_or(self.end.offset);
+        // A damaged index entry must not hide a transaction.
+        let upper = upper.max(end.verified_end.unwrap_or(upper));
         let aborted = self.aborted_transactions(offset, upper)?;
         Ok(CommittedRead { slices, aborted, last_stable_offset: bound })
     }
@@ -53,11 +55,7 @@ impl LogSegments<'_> {
         for (number, segment) in self.list.iter().enumerate().skip(self.index_of(from).unwrap_or(0))
         {
             // The lost bytes may have held a marker.
-            if let Some(damage) = self.blocking_damage(segment)
-                && damage.positions.end > segment.size()
-            {
-                return Err(damage.to_error(segment));
-            }
+            segment.ensure_complete()?;
             let collected = loop {
                 self.ensure_txn_index(number)?;
                 let collected = segment.collect_aborted(from, to);

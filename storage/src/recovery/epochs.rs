@@ -78,7 +78,12 @@ impl LogLoader<'_> {
             return false;
         };
         let previous = self.batch_before(last.start_offset).map(|batch| batch.epoch);
-        let is_disputed = is_impossible(last.epoch, expected, (previous, None));
+        // The shutdown has written the file, so it is current if its checksummed copy agrees with it.
+        let is_file_intact = !self.lacks_epochs_copy && !self.epochs_changed;
+        let is_disputed = is_file_intact
+            && (last.epoch.0 ^ expected.0).count_ones() == 1
+            && next_offset <= self.open.recovery_point
+            || is_impossible(last.epoch, expected, (previous, None));
         self.disputed_epochs.extend(is_disputed.then_some(last.start_offset));
         !is_disputed
     }

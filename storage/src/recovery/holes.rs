@@ -110,7 +110,6 @@ fn find_damage(
         offsets: offset..end_offset,
         next: (position, offset),
         kind: DamageKind::Invalid,
-        has_bad_block: false,
         reason: "the bytes are not valid batches".to_owned(),
     }))
 }

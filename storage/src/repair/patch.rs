@@ -17,12 +17,15 @@ use crate::fs::{File, read_at_most};
 use crate::leader_epoch_cache::LeaderEpochCache;
 use crate::log::{Log, LogJob, Maintenance};
 use crate::log_state::snapshot::LogSnapshot;
-use crate::segment::Segment;
 use crate::segment::health::{Damage, DamageKind};
+use crate::segment::scan::BatchAt;
+use crate::segment::{Segment, SegmentError};
 use crate::segment_change::{ChangeError, SegmentChange, SegmentRepair, StateChange};
 
-/// The positions in a batch of its base offset, its CRC, and the bytes that the CRC covers.
+/// The positions in a batch of its base offset, its leader epoch, its CRC, and the bytes that the CRC covers.
 const BASE_OFFSET: std::ops::Range<usize> = 0..8;
+
+const EPOCH_POSITION: u64 = 12;
 
 const CRC: std::ops::Range<usize> = 17..21;
 
@@ -186,6 +189,40 @@ fn remove_bad_blocks(log: &Log, segment: &Arc<Segment>) -> Result<bool, ChangeEr
         }
     }
     Ok(true)
+}
+
+/// Returns the leader epoch that the batch at `position` must have, if its own differs in one bit and the next batch does
+/// not share that difference. The leader epoch checkpoint has a checksum, so the batch is the one that has changed.
+pub(super) fn unflipped_epoch(
+    log: &Log,
+    segment: &Segment,
+    position: u64,
+) -> Result<Option<LeaderEpoch>, SegmentError> {
+    let epochs = log.snapshot().epochs;
+    let mut scan = segment.scan(log.fs(), position, segment.size())?;
+    let Some(BatchAt { header, .. }) = scan.next()? else { return Ok(None) };
+    let found = header.partition_leader_epoch;
+    let is_shared = scan.next().ok().flatten().is_some_and(|BatchAt { header: next, .. }| {
+        next.partition_leader_epoch == found
+            && epochs.epoch_for_offset(Offset(next.base_offset)) != Some(LeaderEpoch(found))
+    });
+    let expected = epochs.epoch_for_offset(Offset(header.last_offset()));
+    Ok(expected.filter(|epoch| (epoch.0 ^ found).count_ones() == 1 && !is_shared))
+}
+
+/// Overwrites the leader epoch of the batch at `position`. The segment then awaits another inspection.
+pub(super) fn restore_epoch(
+    maintenance: &Maintenance<'_>,
+    segment: &Arc<Segment>,
+    position: u64,
+    epoch: LeaderEpoch,
+) -> Result<(), ChangeError> {
+    let bytes = &epoch.0.to_be_bytes();
+    let repair = SegmentRepair::Overwrite { position: position + EPOCH_POSITION, bytes };
+    maintenance.apply(SegmentChange::Repair(segment, repair))?;
+    tracing::warn!(%segment, position, "Repaired the leader epoch of a batch");
+    segment.request_inspection();
+    Ok(())
 }
 
 /// Rebuilds the leader epochs from the batches, after a checksum or another replica has confirmed a batch of `segment` that

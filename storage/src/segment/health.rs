@@ -24,8 +24,6 @@ pub(crate) struct Damage {
     /// The position and the offset at which the repair continues.
     pub(crate) next: (u64, Offset),
     pub(crate) kind: DamageKind,
-    /// Whether the disk cannot read a part of the file.
-    pub(crate) has_bad_block: bool,
     pub(crate) reason: String,
 }
 
@@ -82,8 +80,16 @@ impl Segment {
         self.health.is_damaged.load(Ordering::Acquire)
     }
 
+    /// Returns the first known damage. It takes no lock if there is none.
+    #[inline]
     pub(crate) fn damage(&self) -> Option<Damage> {
-        self.health.damage.lock().as_deref().cloned()
+        self.is_damaged().then(|| self.health.damage.lock().as_deref().cloned())?
+    }
+
+    /// Fails if the file is known to have lost its end, so that its indexes may be incomplete too.
+    pub(crate) fn ensure_complete(&self) -> Result<(), SegmentError> {
+        let lost = self.damage().filter(|damage| damage.positions.end > self.size());
+        lost.map_or(Ok(()), |damage| Err(damage.to_error(self)))
     }
 
     /// Records the result of an inspection, which ends the suspicion.
@@ -163,7 +169,6 @@ impl Damage {
             next: (0, offsets.start),
             offsets,
             kind: DamageKind::Unlocated,
-            has_bad_block: false,
             reason: "the file is missing, or its size or checksum differs from the one in barnabas-sealed".to_owned(),
         }
     }

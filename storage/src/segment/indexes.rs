@@ -36,6 +36,10 @@ enum InvalidIndex {
     Incomplete(u64),
     #[error("the time index lacks the timestamp of the batch at position {0}")]
     MissingTimestamp(u64),
+    #[error("the last entry of the time index does not match the batch at offset {0}")]
+    WrongTimestamp(Offset),
+    #[error("the size of the time index differs from the one in barnabas-sealed")]
+    WrongSize,
 }
 
 /// The offset and time indexes, with the state for their next entries.
@@ -241,6 +245,13 @@ impl Segment {
     /// Checks the last entries against the batches after them. They mismatch if the index files are older than the
     /// segment, after a crash between a clean shutdown and the next roll.
     fn check_indexes(&self, fs: &dyn Fs, indexes: &Indexes) -> Result<(), InvalidIndex> {
+        if self
+            .time_index_bytes
+            .get()
+            .is_some_and(|it| *it != (indexes.times.len() * TimeEntry::BYTES) as u64)
+        {
+            return Err(InvalidIndex::WrongSize);
+        }
         let last = indexes.offsets.last()?;
         let start = last.map_or(0, |last| u64::from(last.position));
         if last.is_some() && start >= self.size() {
@@ -248,6 +259,7 @@ impl Segment {
         }
         let mut scan = self.scan(fs, start, self.size())?;
         let mut is_first = true;
+        let mut largest = NO_TIMESTAMP;
         while let Some(batch) = scan.next()? {
             let relative = relative(self.base_offset, Offset(batch.header.last_offset()));
             if let Some(last) = last.filter(|_| is_first)
@@ -261,9 +273,38 @@ impl Segment {
             if batch.header.max_timestamp > indexes.max_timestamp.timestamp {
                 return Err(InvalidIndex::MissingTimestamp(batch.position));
             }
+            largest = largest.max(batch.header.max_timestamp);
             is_first = false;
         }
-        Ok(())
+        if largest == indexes.max_timestamp.timestamp {
+            Ok(())
+        } else {
+            self.check_max_timestamp(fs, indexes)
+        }
+    }
+
+    /// Checks the last entry of the time index against its own batch. If its timestamp were too low, lookups would skip the
+    /// segment, and retention would delete it early.
+    fn check_max_timestamp(&self, fs: &dyn Fs, indexes: &Indexes) -> Result<(), InvalidIndex> {
+        let TimestampOffset { timestamp, offset } = indexes.max_timestamp;
+        let relative = offset - self.base_offset;
+        let before = indexes.offsets.last_where(|it| i64::from(it.relative_offset) < relative)?;
+        let mut scan = self.scan(fs, before.map_or(0, |it| it.position.into()), self.size())?;
+        while let Some(batch) = scan.next()? {
+            if Offset(batch.header.last_offset()) >= offset {
+                // A rebuild would copy the timestamp of a batch with a wrong CRC.
+                if batch.header.max_timestamp == timestamp || self.read_batch(fs, &batch).is_err() {
+                    return Ok(());
+                }
+                break;
+            }
+        }
+        Err(InvalidIndex::WrongTimestamp(offset))
+    }
+
+    /// Sets the size that the time index must have when it is loaded. Nothing else reveals that it has lost whole entries.
+    pub(crate) fn expect_time_index(&self, bytes: u64) {
+        self.time_index_bytes.get_or_init(|| bytes);
     }
 
     /// Replaces the indexes, before the segment is shared or with the writer lock held.

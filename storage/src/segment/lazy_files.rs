@@ -77,6 +77,12 @@ impl SegmentFiles {
         }
     }
 
+    /// See [`LogDir::ticks`].
+    #[inline]
+    pub(super) fn ticks(&self) -> u32 {
+        self.dir.log_dir.ticks()
+    }
+
     pub(super) fn path(&self, suffix: &str) -> PathBuf {
         names::path(&self.dir.path, self.base_offset, suffix)
     }

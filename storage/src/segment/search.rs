@@ -67,12 +67,27 @@ impl Segment {
         timestamp: i64,
         offset_min: Offset,
     ) -> Result<u64, SegmentError> {
-        let found = {
-            let indexes = self.indexes(fs)?;
-            let found = indexes.times.last_where(|entry| entry.timestamp <= timestamp);
-            found.map_err(|error| self.io_error(error))?
+        let failed = |error| self.io_error(error);
+        let indexes = self.indexes(fs)?;
+        let Boundary { count, before: last, .. } =
+            indexes.times.search(|entry| entry.timestamp < timestamp).map_err(failed)?;
+        let previous = count.checked_sub(2).map(|at| indexes.times.get(at));
+        let previous = previous.transpose().map_err(failed)?.flatten();
+        drop(indexes);
+        // The index has no checksum. If either of two ascending entries is intact, the first one is a safe start.
+        let relative_offset = match previous.zip(last) {
+            Some((previous, last))
+                if previous.timestamp < last.timestamp
+                    && previous.relative_offset <= last.relative_offset =>
+            {
+                previous.relative_offset
+            }
+            Some(_) => {
+                self.suspect();
+                0
+            }
+            None => 0,
         };
-        let relative_offset = found.map_or(0, |entry| entry.relative_offset);
         let offset = self.base_offset + i64::from(relative_offset);
         self.position_before(fs, offset.max(offset_min))
     }

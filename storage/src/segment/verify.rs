@@ -10,6 +10,7 @@ pub(crate) mod indexes;
 use std::io;
 use std::ops::Range;
 
+use protocol_codec::records::header::NO_PARTITION_LEADER_EPOCH;
 use protocol_codec::records::{BatchHeader, BatchView, Compression, ReadError};
 use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
@@ -238,6 +239,10 @@ impl Verifier<'_> {
     fn check_epoch(&mut self, batch: &BatchAt) {
         let Expected { epoch_at, new_epochs_from, .. } = *self.expected;
         let found = LeaderEpoch(batch.header.partition_leader_epoch);
+        // The cache has no entry for a batch without an epoch, and no flipped bit produces this value.
+        if found.0 == NO_PARTITION_LEADER_EPOCH {
+            return;
+        }
         let first = Offset(batch.header.base_offset);
         if first >= new_epochs_from && Some(found) > self.new_epoch.or(epoch_at(Offset::MAX)) {
             self.new_epoch = Some(found);

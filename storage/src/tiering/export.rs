@@ -195,7 +195,7 @@ pub fn export_after(
         let candidates = segments.iter_from(first).take(EXPORT_SEGMENTS_MAX);
         for (count, (segment, next_base)) in (1..).zip(candidates) {
             let Some(next_base) = next_base.filter(|next| *next <= until) else { break };
-            if let Some(damage) = segments.blocking_damage(segment) {
+            if let Some(damage) = segment.damage() {
                 return Err(damage.to_error(segment).into());
             }
             let position = size_before(segments.fs(), segment, from)?;
@@ -204,6 +204,9 @@ pub fn export_after(
                 break;
             }
             if len > 0 {
+                // The upload verifies the CRCs, but knows neither the leader epochs nor which gaps are allowed.
+                let first = from.max(segment.base_offset());
+                segments.ensure_valid(segment, position..position + len, first, Offset::MAX)?;
                 let file = segment.file(segments.fs())?;
                 regions.push(FileRegion { file, position, len: len as usize });
             }

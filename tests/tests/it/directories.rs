@@ -354,7 +354,11 @@ fn consumers_of_a_corrupt_segment_get_corrupt_message() {
     segment.write_all_at(&[0; 4], 8).unwrap();
 
     let corrupt = ErrorCode::CorruptMessage.code();
-    assert_eq!(read(&mut client, 0), (corrupt, false));
+    wait_until("an inspection has confirmed the damage", || {
+        let (error, has_records) = read(&mut client, 0);
+        assert!(!has_records && [corrupt, ErrorCode::KafkaStorageError.code()].contains(&error));
+        (error == corrupt).then_some(())
+    });
     start_from_earliest(&mut client, TOPIC);
     let mut member = ShareMember::join(&mut client, share_client, TOPIC, 0);
     member.start_waiting();

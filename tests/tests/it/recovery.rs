@@ -1,5 +1,7 @@
 //! Corrupt files in a real broker: when it takes a partition offline, when it truncates, and manual repair.
 
+mod damaged_reads;
+
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;

@@ -127,7 +127,7 @@ fn request(
 }
 
 /// Formats a Fetch response, with the records as length and checksum. Aborted transactions are sorted, because their
-/// order is irrelevant.
+/// order is irrelevant. Clients discard a partial last batch, which Kafka sends and a verified read omits.
 fn fetched(
     client: &mut Client,
     topic_id: Uuid,
@@ -145,6 +145,8 @@ fn fetched(
         aborted.sort_by_key(|txn| txn.first_offset);
     }
     let Some(Records::Memory(bytes)) = &partition.records else { panic!("{partition:?}") };
+    let whole = split_batches(bytes.clone()).map_while(Result::ok);
+    let bytes = &bytes[..whole.map(|batch| batch.header().size()).sum::<usize>()];
     format!(
         "Fetch version {version} at {offset}, isolation {isolation_level}, {max_bytes} bytes: \
          error {} high watermark {} stable {} start {} aborted {aborted:?} records {} {:08x}\n",

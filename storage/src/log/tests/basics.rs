@@ -404,7 +404,8 @@ fn truncation_updates_batches_producers_and_epochs() {
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch(2)), log.end_offset_for_epoch(LeaderEpoch(1)));
     assert_eq!(log.active_producers().unwrap()[0].last_sequence(), 9);
-    assert_eq!(append(&log, &idempotent(1, 10, 2)).base_offset, Offset(10));
+    let next = log.append_as_leader(&idempotent(1, 10, 2), LeaderEpoch(3), RequiredAcks::Leader, 0);
+    assert_eq!(next.unwrap().base_offset, Offset(10));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8, 10]);
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);
     let log = disk.restart(log);

@@ -81,7 +81,13 @@ fn truncates_torn_write() {
         let (log, recovery) = disk.try_open().unwrap();
         assert_eq!(recovery.bytes_truncated, torn.len() as u64);
         assert_eq!((log.log_end_offset(), log.size()), (Offset(10), 5 * size));
-        assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(10));
+        let next = log.lead_alone(5).append_as_leader(
+            &batch(1, 0),
+            LeaderEpoch(5),
+            RequiredAcks::Leader,
+            0,
+        );
+        assert_eq!(next.unwrap().base_offset, Offset(10));
         assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);
     }
     // Tear the last batch at every length.
@@ -530,12 +536,20 @@ fn a_scanned_batch_overrules_the_epoch_checkpoint_if_it_fits_between_its_neighbo
 #[test]
 fn the_last_batch_overrules_the_epoch_checkpoint_unless_its_epoch_is_impossible() {
     let high_bit = 1 << 24;
-    let possible = [2, 5, 4 + high_bit / 2, 5 + high_bit].map(|epoch| (epoch, epoch));
-    for (in_batch, loaded) in [(1, 4), (4 + high_bit, 4)].into_iter().chain(possible) {
+    let possible = [2, 7, 5 + high_bit].map(|epoch| (epoch, [epoch; 2]));
+    // One flipped bit is the likelier explanation only if the copy confirms the checkpoint.
+    let flipped = [5, 4 + high_bit / 2].map(|epoch| (epoch, [4, epoch]));
+    let cases = [(1, [4; 2]), (4 + high_bit, [4; 2])].into_iter().chain(possible).chain(flipped);
+    for (in_batch, loaded, has_copy) in
+        cases.flat_map(|(it, [with, without])| [(it, with, true), (it, without, false)])
+    {
         let mut disk = TestDisk::with(|config| config.segment_bytes = batch(1, 0).size() as i32);
         write_epochs(&disk, &[2, 4]);
         disk.recovery_point = Offset(2);
         disk.clean = true;
+        if !has_copy {
+            disk.mem.remove_file(Path::new("/logs/topic-0/barnabas-leader-epochs")).unwrap();
+        }
         overwrite(&disk, "/logs/topic-0/00000000000000000001.log", 12, &i32::to_be_bytes(in_batch));
         assert_eq!(loaded_epochs(&disk), [2, loaded], "{in_batch}");
     }
