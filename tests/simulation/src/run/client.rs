@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::damage;
 use super::plan::{BROKER_PORT, CONTROLLER_PORT};
 use super::random::millis;
+use super::report::fail;
 use super::world::World;
 use crate::kernel::{self, MachineId};
 
@@ -67,8 +68,8 @@ impl Client {
         let requests = requests.iter().map(encode).collect();
         let mut responses = Vec::new();
         _ = timeout(self.timeout, self.exchange(broker, requests, &mut responses)).await;
-        if let Some(corrupt) = responses.iter().position(|it| damage::has_corrupt_batch(it)) {
-            responses.truncate(corrupt);
+        if responses.iter().any(|it| damage::has_corrupt_batch(it)) {
+            fail(format!("broker {broker} has returned damaged bytes in response to {:?}", R::KEY));
         }
         let decode =
             |frame| broker_client::decode::<R>(version, frame).expect("the response is valid");

@@ -1,7 +1,8 @@
 //! Damages one file of a stopped node: a flipped bit, a bad block, a truncation, a deletion or an old version. It also
 //! deletes the first segments of a log, and the producer snapshots of the tiered topic.
 //!
-//! The choice omits the damage that docs/operate/durability.md lists as undetected or as needing an operator.
+//! No client may receive a damaged batch. The choice omits the damage that docs/internals/storage.md lists as undetected,
+//! and the damage that needs an operator.
 
 use std::cell::RefCell;
 use std::io;
@@ -27,13 +28,15 @@ const CRC_POSITION: usize = 17;
 const BLOCK_BYTES: usize = 4096;
 
 thread_local! {
-    /// For each batch with corrupt records, its bytes from the CRC up to the first changed one. No valid batch has them.
+    /// For each corrupt batch, its bytes from the CRC to the first changed one, or from its start. No valid batch has them.
     static CORRUPT: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Flip,
+    /// A flipped bit in the header of a batch.
+    HeaderFlip,
     /// All reads of one block fail. A broker replaces such a block of a segment with zeros before it repairs it.
     BadBlock,
     Truncation,
@@ -57,7 +60,7 @@ const DIRECTORY_FILES: [&str; 7] = [
     "barnabas-clock",
 ];
 
-/// Returns whether `bytes` contain a batch with corrupt records. A client would notice its CRC and fetch again.
+/// Returns whether `bytes` contain a corrupt batch.
 pub(super) fn has_corrupt_batch(bytes: &[u8]) -> bool {
     CORRUPT.with_borrow(|corrupt| {
         corrupt.iter().any(|batch| bytes.windows(batch.len()).any(|window| window == batch))
@@ -120,7 +123,8 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
     let any_fault = if one_in(2) { corruption } else { pick(&LOSSES) };
     let no_old_version = pick(&[corruption, Fault::Truncation, Fault::Deletion]);
     let (path, fault) = match fastrand::u8(..17) {
-        0..=3 if can_recopy => (sealed?, any_fault),
+        0 if can_recopy => (sealed?, Fault::HeaderFlip),
+        1..=3 if can_recopy => (sealed?, any_fault),
         4 if can_recopy => (active, corruption),
         14 | 15 if can_recopy => (prefix_end?, Fault::PrefixDeletion),
         0..=5 | 14 | 15 => (active, pick(&LOSSES)),
@@ -188,6 +192,7 @@ fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()
         // An old version with other batches would be a restore of a part of the log.
         Fault::OldVersion if is_segment(path) && !bytes.starts_with(old) => bytes.clear(),
         Fault::OldVersion => bytes = old.to_vec(),
+        Fault::HeaderFlip => flip_header(&mut bytes),
         Fault::Flip if is_segment(path) => flip_record(&mut bytes),
         Fault::Flip => {
             // The header of the journal is at its start.
@@ -247,6 +252,15 @@ fn flip_record(bytes: &mut [u8]) {
     let position = fastrand::usize(batch.start + BATCH_OVERHEAD..batch.end);
     bytes[position] ^= 1 << fastrand::u8(..8);
     CORRUPT.with_borrow_mut(|it| it.push(bytes[batch.start + CRC_POSITION..=position].to_vec()));
+}
+
+/// Spares the low bytes of the base offset and the leader epoch. In a compacted log, or for a batch that its producer has
+/// sent to the next leader too, their flips can yield a valid header.
+fn flip_header(bytes: &mut [u8]) {
+    let Some(batch) = sample(batch_ranges(bytes), 1).pop() else { return };
+    let position = batch.start + fastrand::usize(pick(&[0..6, 8..13, 16..BATCH_OVERHEAD]));
+    bytes[position] ^= 1 << fastrand::u8(..8);
+    CORRUPT.with_borrow_mut(|it| it.push(bytes[batch.start..][..BATCH_OVERHEAD].to_vec()));
 }
 
 /// Returns no bytes for a file that is missing or has a bad block.
