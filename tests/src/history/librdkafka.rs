@@ -45,7 +45,6 @@ pub(super) fn open(settings: &Settings) -> Box<dyn Instance> {
         .set("enable.auto.commit", "false")
         .set("auto.offset.reset", "earliest")
         .set("isolation.level", "read_committed")
-        .set("check.crcs", "true")
         .set("max.poll.interval.ms", "30000");
     if settings.protocol == "classic" {
         consumer.set("session.timeout.ms", "6000").set("heartbeat.interval.ms", "500");

@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use seeded_rng::SeededRng;
 use tests::cluster::wait_until;
 
-/// The positions in a batch of its length field, of the first byte that this field counts, and of its CRC.
+/// The positions in a batch of its length field, and of the first byte that this field counts.
 const LENGTH: usize = 8;
 const AFTER_LENGTH: usize = 12;
-const CRC: usize = 17;
 
 pub(super) struct Damage {
     path: PathBuf,
@@ -20,8 +19,7 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// Flips a bit that the CRC of its batch covers. A consumer cannot detect a flip in the fields before the CRC, and may
-    /// receive it before the broker has found it (`docs/operate/durability.md`).
+    /// Flips a bit of a batch, except in its base offset, which could move unnoticed within a gap of a compacted log.
     pub(super) fn flip_bit(data: &Path, numbers: &mut SeededRng) -> Self {
         let (path, mut bytes) = choose_segment(data, numbers);
         let mut covered = Vec::new();
@@ -29,7 +27,7 @@ impl Damage {
         while let Some(length) = bytes.get(start + LENGTH..start + AFTER_LENGTH) {
             let end =
                 start + AFTER_LENGTH + u32::from_be_bytes(length.try_into().unwrap()) as usize;
-            covered.extend(start + CRC..end);
+            covered.extend(start + LENGTH..end);
             start = end;
         }
         let position = covered[numbers.index(covered.len())];
