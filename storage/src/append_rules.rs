@@ -86,8 +86,8 @@ pub struct AppendInfo {
     /// -1 unless the topic uses `LogAppendTime`.
     pub log_append_time_ms: i64,
     pub log_start_offset: Offset,
-    /// The batch is a duplicate, and the offsets are the original's. With `acks=all`, the response still waits for the
-    /// original to be committed.
+    /// The batch has the sequences of an earlier one, whose offsets and max timestamp these are. The records are not
+    /// compared. With `acks=all`, the response still waits for the original to be committed.
     pub duplicate: bool,
 }
 
@@ -192,10 +192,11 @@ impl LogState {
         let check = |entry| ProducerStateManager::check_known(entry, producer, origin.kind);
         let checked = match entry.map_or(Ok(AppendDecision::Append), check) {
             Ok(AppendDecision::Duplicate(original)) => return Ok(Some(original)),
-            // Report a stale epoch before verification, because the producer can recover from it.
-            Err(error @ ProducerStateError::InvalidProducerEpoch { .. }) => {
-                return Err(error.into());
-            }
+            // Report these before verification, because the producer can recover from them.
+            Err(
+                error @ (ProducerStateError::InvalidProducerEpoch { .. }
+                | ProducerStateError::SequenceReused { .. }),
+            ) => return Err(error.into()),
             // A sequence error matters only after the transaction has been verified.
             checked => checked,
         };

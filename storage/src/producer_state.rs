@@ -149,7 +149,7 @@ pub enum AppendOrigin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendDecision {
     Append,
-    /// The batch is already in the log. Respond with its original offsets and write nothing.
+    /// The log has a batch with these sequences. Write nothing, and respond with its offsets if it has the same records.
     Duplicate(BatchMetadata),
 }
 
@@ -166,6 +166,12 @@ pub enum ProducerStateError {
         "Invalid sequence number for new epoch of producer {producer_id}: {epoch} (request epoch), {sequence} (seq. number), {current_epoch} (current producer epoch)"
     )]
     NewEpochNotAtZero { producer_id: ProducerId, epoch: i16, sequence: i32, current_epoch: i16 },
+    /// Kafka's UNKNOWN_PRODUCER_ID (59), after which clients continue with a new epoch. OUT_OF_ORDER_SEQUENCE_NUMBER
+    /// would be fatal in librdkafka.
+    #[error(
+        "Producer {producer_id} has already used sequence {sequence} for other records. Abort the transaction, if there is one, and continue with a new producer epoch."
+    )]
+    SequenceReused { producer_id: ProducerId, sequence: i32 },
     /// Kafka's INVALID_PRODUCER_EPOCH (47).
     #[error(
         "Epoch of producer {producer_id} is {epoch}, which is smaller than the last seen epoch {current_epoch}"
@@ -238,14 +244,15 @@ impl ProducerStateManager {
         }
     }
 
-    /// Checks whether `batch` may be appended, with the rules of Kafka 4.4.
+    /// Checks whether `batch` may be appended.
     ///
-    /// A batch among the last [`BATCHES_RETAINED`] is a duplicate. An unknown producer (expired, or its data deleted)
-    /// may start with any sequence (KIP-360).
+    /// A batch among the last [`BATCHES_RETAINED`] is a duplicate. Unlike in Kafka, a transactional one is a duplicate
+    /// only until its transaction ends. An unknown producer (expired, or its data deleted) may start with any sequence
+    /// (KIP-360).
     ///
     /// # Errors
-    /// Fails for an older epoch, a new epoch that does not start at sequence 0, a sequence gap, or a non-transactional
-    /// batch in an open transaction.
+    /// Fails for an older epoch, a new epoch that does not start at sequence 0, a reused sequence, a sequence gap, or a
+    /// non-transactional batch in an open transaction.
     pub fn check(
         &self,
         batch: &ProducerBatch,
@@ -509,6 +516,14 @@ fn check_sequence(
     let last_sequence = entry.last_sequence();
     if batch.base_sequence == increment_sequence(last_sequence, 1) {
         return Ok(());
+    }
+    // An abort makes librdkafka and KafkaJS reuse the sequences of the batches that had no response.
+    if batch.is_transactional && entry.has_sequence(batch.base_sequence) {
+        let sequence = batch.base_sequence;
+        return Err(ProducerStateError::SequenceReused {
+            producer_id: batch.producer_id,
+            sequence,
+        });
     }
     Err(ProducerStateError::OutOfOrderSequence {
         producer_id: batch.producer_id,

@@ -24,12 +24,19 @@ pub struct HeldRequest {
     _release: Sender<()>,
 }
 
+/// What happens to the next recorded request. Each fault closes the client's connection.
+#[derive(Debug)]
+enum Fault {
+    LoseRequest,
+    LoseResponse,
+}
+
 #[derive(Debug)]
 struct State {
     upstream: Mutex<String>,
     api: ApiKey,
     recorded: Mutex<Vec<Vec<u8>>>,
-    withhold_next: AtomicBool,
+    next_fault: Mutex<Option<Fault>>,
     holder: Mutex<Option<Sender<HeldRequest>>>,
     /// The requests whose response was lost, without their correlation IDs. `None` if no responses are lost.
     lost: Mutex<Option<HashSet<Vec<u8>>>>,
@@ -42,10 +49,10 @@ impl Proxy {
     pub fn start(upstream: String, api: ApiKey) -> Self {
         let address = format!("127.0.0.1:{}", crate::ports::free_port());
         let listener = TcpListener::bind(&address).expect("the port is free");
-        let (recorded, withhold_next, holder, lost, is_stopped) = Default::default();
+        let (recorded, next_fault, holder, lost, is_stopped) = Default::default();
         let upstream = Mutex::new(upstream);
         let state =
-            Arc::new(State { upstream, api, recorded, withhold_next, holder, lost, is_stopped });
+            Arc::new(State { upstream, api, recorded, next_fault, holder, lost, is_stopped });
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             let is_running = |_: &_| !shared.is_stopped.load(Ordering::SeqCst);
@@ -75,7 +82,16 @@ impl Proxy {
 
     /// Makes the proxy record the next request without forwarding it, and close its connection.
     pub fn withhold_next(&self) {
-        self.state.withhold_next.store(true, Ordering::SeqCst);
+        self.inject(Fault::LoseRequest);
+    }
+
+    /// Makes the proxy forward the next request, and close its connection instead of forwarding the response.
+    pub fn lose_next_response(&self) {
+        self.inject(Fault::LoseResponse);
+    }
+
+    fn inject(&self, fault: Fault) {
+        *self.state.next_fault.lock().expect("no thread has panicked") = Some(fault);
     }
 
     /// Makes the proxy close the connection instead of forwarding the first response to each distinct request of any API.
@@ -140,8 +156,11 @@ impl State {
             client.read_exact(&mut frame)?;
             if frame.starts_with(&(self.api as i16).to_be_bytes()) {
                 self.recorded.lock().expect("no thread has panicked").push(frame.clone());
-                if self.withhold_next.swap(false, Ordering::SeqCst) {
-                    return Ok(());
+                let fault = self.next_fault.lock().expect("no thread has panicked").take();
+                match fault {
+                    Some(Fault::LoseRequest) => return Ok(()),
+                    Some(Fault::LoseResponse) => is_muted.store(true, Ordering::SeqCst),
+                    None => {}
                 }
                 self.wait_for_release();
             }

@@ -102,6 +102,42 @@ pub(super) fn walk<E: From<ReadError>>(
     })
 }
 
+/// Returns whether the next `count` records of both streams are equal after their timestamps. It stops at the first
+/// difference, so the shorter stream bounds the work.
+pub(super) fn have_same_content(
+    mut ours: Decompressor<'_>,
+    mut theirs: Decompressor<'_>,
+    count: i32,
+) -> Result<bool, ReadError> {
+    for _ in 0..count {
+        let mut left = skip_timestamp(&mut ours)?;
+        if left != skip_timestamp(&mut theirs)? {
+            return Ok(false);
+        }
+        while left > 0 {
+            let our_bytes = ours.window()?;
+            let their_bytes = theirs.window()?;
+            let step = left.min(our_bytes.len()).min(their_bytes.len());
+            if step == 0 || our_bytes.get(..step) != their_bytes.get(..step) {
+                return Ok(false);
+            }
+            ours.consume(step);
+            theirs.consume(step);
+            left -= step;
+        }
+    }
+    Ok(true)
+}
+
+/// Reads a record up to its offset delta, and returns the number of its remaining bytes.
+fn skip_timestamp(input: &mut Decompressor<'_>) -> Result<usize, ReadError> {
+    let mut body = RecordBody { input, left: MAX_VARINT_LEN };
+    body.left = usize::try_from(body.varint()?).unwrap_or(0);
+    body.byte()?;
+    body.varlong()?;
+    Ok(body.left)
+}
+
 /// Checks one record like `RecordView::read`, but returns only the fields that validation needs.
 ///
 /// Returns `None` if the record is malformed or incomplete. The position of `input` is then unspecified.

@@ -8,10 +8,11 @@
 use bytes::Bytes;
 
 use super::batch::{Batch, BatchView};
-use super::compression::compress;
+use super::compression::{Decompressor, compress};
 use super::header::{
     BATCH_OVERHEAD, BatchError, BatchHeader, Compression, LOG_OVERHEAD, NO_TIMESTAMP, TimestampType,
 };
+use super::stream::{ReadError, have_same_content};
 
 /// A record batch that has passed validation.
 #[derive(Clone, Debug)]
@@ -123,6 +124,23 @@ impl ValidatedBatch {
         self.decompressed_bytes
     }
 
+    /// Returns whether both batches have the same keys, values and headers. Their timestamps and compression may differ.
+    ///
+    /// # Errors
+    /// A batch is malformed, or decompresses to more than `limit` bytes.
+    pub fn has_same_content(&self, other: &Self, limit: usize) -> Result<bool, ReadError> {
+        let count = self.header.records_count;
+        Ok(count == other.header.records_count
+            && (self.payload == other.payload
+                || have_same_content(self.records(limit)?, other.records(limit)?, count)?))
+    }
+
+    fn records(&self, limit: usize) -> Result<Decompressor<'_>, ReadError> {
+        // Validation has rejected an unknown compression.
+        let kind = self.header.attributes.compression().unwrap_or(Compression::None);
+        Ok(Decompressor::new(kind, &self.payload, limit)?)
+    }
+
     /// Copies the batch into one buffer with this base offset and leader epoch. Mainly for tests.
     #[must_use]
     pub fn to_bytes(&self, base_offset: i64, leader_epoch: i32) -> Bytes {
@@ -157,6 +175,25 @@ mod tests {
         view.verify_checksum().unwrap();
         assert_eq!((view.header().base_offset, view.header().last_offset()), (1000, 1001));
         assert_eq!(view.header().partition_leader_epoch, 7);
+    }
+
+    #[test]
+    fn content_is_compared_without_timestamps_and_compression() {
+        let build = |kind, step_ms: i64, last: u8| {
+            let mut builder = BatchBuilder::new().compression(kind, None);
+            // The value spans several windows of a decompressor.
+            builder.append(5, Some(b"k"), Some(&vec![7; 1 << 20]), &[]).unwrap();
+            builder.append(5 + step_ms, None, Some(&[last]), &[]).unwrap();
+            ValidatedBatch::internal(&builder.build().unwrap()).unwrap()
+        };
+        let original = build(Compression::Gzip, 0, 1);
+        for kind in [Compression::None, Compression::Gzip, Compression::Lz4, Compression::Zstd] {
+            let compare = |last| original.has_same_content(&build(kind, 900, last), usize::MAX);
+            assert_eq!([compare(1), compare(2)], [Ok(true), Ok(false)], "{kind:?}");
+        }
+        let shorter = ValidatedBatch::internal(&batch()).unwrap();
+        assert_eq!(original.has_same_content(&shorter, usize::MAX), Ok(false));
+        assert!(original.has_same_content(&build(Compression::Zstd, 0, 1), 100).is_err());
     }
 
     #[test]

@@ -202,7 +202,8 @@ impl ProducerStateEntry {
         self.batches().last().map_or(0, |batch| batch.offset_delta)
     }
 
-    /// Returns the retained batch with the same epoch and sequences as `batch`.
+    /// Returns the retained batch with the same epoch and sequences as `batch`. For a transactional batch, it must belong
+    /// to the open transaction, because no client retries a batch after it has ended the transaction.
     #[must_use]
     pub fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
         if batch.producer_epoch != self.producer_epoch {
@@ -213,7 +214,17 @@ impl ProducerStateEntry {
         let same = |retained: &&BatchMetadata| {
             retained.first_sequence() == first && retained.last_sequence == last
         };
-        self.batches().iter().find(same).copied()
+        let is_open = |retained: &BatchMetadata| {
+            self.current_txn_first_offset.is_some_and(|first| first <= retained.last_offset)
+        };
+        let found = self.batches().iter().find(same).copied();
+        found.filter(|retained| !batch.is_transactional || is_open(retained))
+    }
+
+    /// Returns whether a retained batch has a record with this sequence.
+    pub(super) fn has_sequence(&self, sequence: i32) -> bool {
+        let mut batches = self.batches().iter();
+        batches.any(|batch| decrement_sequence(batch.last_sequence, sequence) <= batch.offset_delta)
     }
 
     pub(super) fn add_batch(&mut self, batch: &ProducerBatch, base_offset: Offset) {

@@ -6,10 +6,12 @@
 //! receive the same requests.
 
 mod delayed_markers;
+mod faulty_network;
 mod guarantees;
 mod kafka_log;
 mod operators;
 mod orderings;
+mod reused_sequences;
 mod unreachable;
 mod verification;
 

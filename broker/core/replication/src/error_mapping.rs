@@ -42,6 +42,7 @@ impl ToErrorCode for ProducerStateError {
         match self {
             ProducerStateError::OutOfOrderSequence { .. }
             | ProducerStateError::NewEpochNotAtZero { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            ProducerStateError::SequenceReused { .. } => ErrorCode::UnknownProducerId,
             ProducerStateError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             ProducerStateError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
             ProducerStateError::StaleMarker { .. } => ErrorCode::DuplicateSequenceNumber,

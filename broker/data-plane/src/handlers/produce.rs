@@ -10,6 +10,7 @@ mod check;
 mod leaders;
 mod queue;
 mod rejection;
+mod retry;
 mod transactions;
 mod window;
 
@@ -189,13 +190,6 @@ fn has_transactional(request: &Request) -> bool {
         }
         _ => false,
     })
-}
-
-/// Returns whether `batch` is the retry of a batch that `log` has.
-#[cold]
-fn is_duplicate(log: &Log, batch: &ValidatedBatch) -> bool {
-    let batch = ProducerBatch::from(batch.header());
-    log.producer(batch.producer_id).is_some_and(|state| state.find_duplicate(&batch).is_some())
 }
 
 /// Returns a response with the same error for every partition.
@@ -469,7 +463,7 @@ impl<'a> ProduceContext<'a> {
                     return Ok(None);
                 }
                 // The rules can change before a retry, whose producer must still learn that the batch was appended.
-                Err(rejection) if !is_duplicate(log, &batch) => {
+                Err(rejection) if !retry::has_original(log, &batch) => {
                     if rejection.code == Rejection::STALE {
                         self.record_retriable(partition, log, records);
                     }
@@ -541,15 +535,9 @@ impl<'a> ProduceContext<'a> {
             }
         };
         if !appended.duplicate {
-            let metrics = self.broker.metrics();
-            let records = u64::try_from(batch.header().records_count).unwrap_or(0);
-            let bytes = batch.size() as u64;
-            metrics.topics.produced(partition.counters(), records, bytes);
-            partition.traffic().produced(records, bytes);
-            if !self.validator.is_own_write {
-                let writes = Writes { records, bytes, last_ms: now_ms };
-                metrics.clients.produced(self.context, partition.topic_id(), writes);
-            }
+            self.count_appended(partition, batch);
+        } else if !self.validator.is_own_write {
+            retry::check(self.broker, log, batch, &appended)?;
         }
         let end = appended.last_offset + 1;
         if self.acks == RequiredAcks::All && partition.has_followers() {
@@ -559,5 +547,17 @@ impl<'a> ProduceContext<'a> {
             self.wait.get_or_insert_default().add(log, end, leader_epoch, number);
         }
         Ok(WriteOutcome::Appended(appended))
+    }
+
+    fn count_appended(&self, partition: &Partition, batch: &ValidatedBatch) {
+        let metrics = self.broker.metrics();
+        let records = u64::try_from(batch.header().records_count).unwrap_or(0);
+        let bytes = batch.size() as u64;
+        metrics.topics.produced(partition.counters(), records, bytes);
+        partition.traffic().produced(records, bytes);
+        if !self.validator.is_own_write {
+            let writes = Writes { records, bytes, last_ms: self.validator.now_ms };
+            metrics.clients.produced(self.context, partition.topic_id(), writes);
+        }
     }
 }

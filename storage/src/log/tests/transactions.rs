@@ -133,10 +133,8 @@ fn transaction_starts_only_with_valid_verification() {
     assert!(attempt(&first, Verification::Missing).unwrap().duplicate);
 
     commit(&log, 1);
-    assert!(
-        attempt(&first, Verification::Missing).unwrap().duplicate,
-        "a retry after a lost response"
-    );
+    let reused = attempt(&first, Verification::Missing).unwrap_err();
+    assert!(matches!(reused, AppendError::Producer(ProducerStateError::SequenceReused { .. })));
     let late = data(1, 3, 1);
     let verified = guard(&late);
     // The transaction ends between the verification and the append.
