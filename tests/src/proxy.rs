@@ -5,11 +5,13 @@ use std::collections::HashSet;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
 use protocol_codec::ApiKey;
+
+use crate::process::TEST_TIMEOUT;
 
 /// Forwards connections to one broker until it is dropped.
 #[derive(Debug)]
@@ -24,11 +26,29 @@ pub struct HeldRequest {
     _release: Sender<()>,
 }
 
+/// A request that is still on its way to the broker, although the client has lost the connection.
+#[derive(Debug)]
+pub struct LateRequest(Sender<Sender<()>>);
+
+impl LateRequest {
+    /// Forwards the request on its original connection, and waits for the response.
+    ///
+    /// # Panics
+    /// If there is no such request or no response.
+    pub fn deliver(self) {
+        let (sender, answered) = mpsc::channel();
+        self.0.send(sender).expect("the proxy is running");
+        assert_eq!(answered.recv_timeout(TEST_TIMEOUT), Err(RecvTimeoutError::Disconnected));
+    }
+}
+
 /// What happens to the next recorded request. Each fault closes the client's connection.
 #[derive(Debug)]
 enum Fault {
     LoseRequest,
     LoseResponse,
+    /// The request is forwarded when a sender arrives, which is dropped after the response.
+    Delay(Receiver<Sender<()>>),
 }
 
 #[derive(Debug)]
@@ -90,6 +110,14 @@ impl Proxy {
         self.inject(Fault::LoseResponse);
     }
 
+    /// Makes the proxy keep the next request, and close only the client's side of its connection.
+    #[must_use]
+    pub fn delay_next(&self) -> LateRequest {
+        let (sender, receiver) = mpsc::channel();
+        self.inject(Fault::Delay(receiver));
+        LateRequest(sender)
+    }
+
     fn inject(&self, fault: Fault) {
         *self.state.next_fault.lock().expect("no thread has panicked") = Some(fault);
     }
@@ -129,7 +157,7 @@ impl State {
         client.set_nodelay(true)?;
         let is_muted = AtomicBool::new(false);
         thread::scope(|scope| {
-            scope.spawn(|| {
+            let responses = scope.spawn(|| {
                 let mut buffer = vec![0; 64 << 10];
                 while let Ok(length @ 1..) = (&broker).read(&mut buffer)
                     && !is_muted.load(Ordering::SeqCst)
@@ -138,17 +166,21 @@ impl State {
                 let _ = client.shutdown(Shutdown::Both);
             });
             let result = self.forward_requests(client, &broker, &is_muted);
+            if let Ok(Some(_)) = result {
+                let _ = responses.join();
+            }
             let _ = broker.shutdown(Shutdown::Both);
-            result
+            result.map(drop)
         })
     }
 
+    /// Returns the sender of [`Fault::Delay`] if a late request awaits its response.
     fn forward_requests(
         &self,
         mut client: &TcpStream,
         mut broker: &TcpStream,
         is_muted: &AtomicBool,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<Sender<()>>> {
         loop {
             let mut length = [0; 4];
             client.read_exact(&mut length)?;
@@ -158,7 +190,13 @@ impl State {
                 self.recorded.lock().expect("no thread has panicked").push(frame.clone());
                 let fault = self.next_fault.lock().expect("no thread has panicked").take();
                 match fault {
-                    Some(Fault::LoseRequest) => return Ok(()),
+                    Some(Fault::LoseRequest) => return Ok(None),
+                    Some(Fault::Delay(release)) => {
+                        client.shutdown(Shutdown::Both)?;
+                        let Ok(answered) = release.recv() else { return Ok(None) };
+                        broker.write_all(&[&length[..], &frame].concat())?;
+                        return Ok(Some(answered));
+                    }
                     Some(Fault::LoseResponse) => is_muted.store(true, Ordering::SeqCst),
                     None => {}
                 }

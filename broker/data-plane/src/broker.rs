@@ -177,6 +177,7 @@ impl Broker {
             groups: parts.groups.clone(),
             metrics: parts.metrics.clone(),
             held_back: BlockedReaders::default(),
+            connections: Default::default(),
         });
         let controller_authorizer = ControllerAuthorizer::new(&parts.config.load());
         let auto_topics = parts.auto_topics.clone();

@@ -11,6 +11,7 @@ mod guarantees;
 mod kafka_log;
 mod operators;
 mod orderings;
+mod replaced_connections;
 mod reused_sequences;
 mod unreachable;
 mod verification;

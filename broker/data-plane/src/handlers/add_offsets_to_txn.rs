@@ -10,11 +10,8 @@ use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::add_offsets_to_txn::{Request, Response};
 
-use super::init_producer_id::error_for_version;
+use super::add_partitions_to_txn::add_for_client;
 use crate::broker::Broker;
-
-/// First version whose clients know PRODUCER_FENCED.
-const VERSION_FENCED: i16 = 2;
 
 /// Handles AddOffsetsToTxn.
 pub(crate) async fn handle(
@@ -36,7 +33,7 @@ pub(crate) async fn handle(
         let producer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
         let partitions = Partitions::from([(OFFSETS_TOPIC.into(), BTreeSet::from([partition]))]);
         let add = AddPartitions { transactional_id, producer, partitions };
-        error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await)
+        add_for_client(broker, context, add).await
     };
     Response { error_code: error.into(), ..Default::default() }
 }

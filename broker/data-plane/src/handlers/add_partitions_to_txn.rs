@@ -21,9 +21,10 @@ use super::init_producer_id::error_for_version;
 use super::read_only::read_only;
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
+use crate::transaction::connections::TxnRequest;
 use crate::transaction::verification::{self, VerificationMode};
 
-/// First version whose clients know PRODUCER_FENCED.
+/// The first version of both this API and AddOffsetsToTxn whose clients know PRODUCER_FENCED.
 const VERSION_FENCED: i16 = 2;
 
 /// The first version for requests from brokers.
@@ -68,11 +69,24 @@ async fn handle_client(broker: &Broker, context: &RequestContext, request: Reque
         let epoch = request.v3_and_below_producer_epoch;
         let producer = ProducerIdAndEpoch { id, epoch };
         let partitions = by_topic(&topics);
-        let add = AddPartitions { transactional_id, producer, partitions };
-        error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await)
+        add_for_client(broker, context, AddPartitions { transactional_id, producer, partitions })
+            .await
     };
     let results_by_topic_v3_and_below = results(topics, &rejected, error);
     Response { results_by_topic_v3_and_below, ..Default::default() }
+}
+
+/// Adds the authorized partitions of an AddPartitionsToTxn or AddOffsetsToTxn request.
+pub(super) async fn add_for_client(
+    broker: &Broker,
+    context: &RequestContext,
+    add: AddPartitions,
+) -> ErrorCode {
+    let connections = &broker.transaction_context().connections;
+    match connections.admit(context, &add.transactional_id, add.producer, TxnRequest::Coordinator) {
+        Ok(()) => error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await),
+        Err(error) => error,
+    }
 }
 
 async fn handle_broker(broker: &Broker, request: Request) -> Response {

@@ -11,6 +11,7 @@ use storage::TransactionVersion;
 
 use super::init_producer_id::error_for_version;
 use crate::broker::Broker;
+use crate::transaction::connections::TxnRequest;
 
 /// The first version whose clients understand `PRODUCER_FENCED`.
 const VERSION_FENCED: i16 = 2;
@@ -61,6 +62,10 @@ async fn end_transaction(
     context: &RequestContext,
     mut end: EndTxn,
 ) -> Result<ProducerIdAndEpoch, ErrorCode> {
+    if !end.version.has_epoch_per_transaction() {
+        let connections = &broker.transaction_context().connections;
+        connections.admit(context, &end.transactional_id, end.producer, TxnRequest::Coordinator)?;
+    }
     let transactions = broker.transactions().on_behalf_of(context.connection.principal());
     loop {
         match transactions.end(end.clone()).await? {

@@ -125,6 +125,8 @@ struct ProduceContext<'a> {
     has_resigned: bool,
     /// How the first batch of a transaction is verified.
     first_in_transaction: Verification,
+    /// `None` unless a batch is transactional.
+    transactional_id: Option<StrBytes>,
     unverified: Vec<UnverifiedBatch>,
     queued: Vec<QueuedBatch>,
     record_errors_left: usize,
@@ -153,17 +155,18 @@ pub(crate) async fn handle(
         let response = error_response(&request, ErrorCode::TransactionalIdAuthorizationFailed);
         return ProduceReply { response, acks, gave_way: None };
     }
-    if let Some(id) = transactional_id.as_ref().filter(|_| is_transactional) {
-        broker.held_back().readers().producers.on_write(id, context);
-    }
     let mut produce = ProduceContext::new(broker, context, required_acks);
+    if let Some(id) = transactional_id.filter(|_| is_transactional) {
+        broker.held_back().readers().producers.on_write(&id, context);
+        produce.transactional_id = Some(id);
+    }
     let mut response = with_group_commit(|| produce.append_all(request));
     if !produce.queued.is_empty() || !produce.unverified.is_empty() {
         let _first = context.connection.hold();
         // Boxed, so that the future of an ordinary request stays small.
         let remaining = Box::pin(async {
             produce.append_queued(timeout, &mut response).await?;
-            produce.verify(transactional_id.unwrap_or_default(), timeout, &mut response).await
+            produce.verify(timeout, &mut response).await
         });
         if let Err(reason) = remaining.await {
             return ProduceReply { response: Response::default(), acks, gave_way: Some(reason) };
@@ -233,6 +236,7 @@ impl<'a> ProduceContext<'a> {
             count: 0,
             has_resigned: false,
             first_in_transaction: VERSIONS.initial_verification(version, &config),
+            transactional_id: None,
             unverified: Vec::new(),
             queued: Vec::new(),
             record_errors_left: RECORD_ERRORS_MAX,
@@ -497,6 +501,7 @@ impl<'a> ProduceContext<'a> {
         verification: Verification,
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {
+        self.check_connection(partition, log, batch)?;
         let config = log.config();
         let acks = acks::for_log(self.acks, config.durability);
         let now_ms = self.validator.now_ms;

@@ -15,7 +15,6 @@ use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use node_common::internal_topics::OFFSETS_TOPIC;
-use node_common::principal::Principal;
 use protocol_codec::messages::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -29,6 +28,7 @@ use storage::{Log, ProducerCharge, Verification, transactions};
 use super::offset_commit::{Committer, commit};
 use super::producer_state;
 use crate::broker::Broker;
+use crate::transaction::connections::TxnRequest;
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
 
 /// The first version that identifies topics by id.
@@ -39,7 +39,7 @@ const VERSIONS: TransactionalApi = TransactionalApi { adds_from: 5, abortable_fr
 /// A producer that commits offsets in a transaction.
 #[derive(Debug)]
 pub(super) struct TxnCommitter {
-    principal: Principal,
+    context: RequestContext,
     transactional_id: StrBytes,
     producer: ProducerIdAndEpoch,
     version: i16,
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
 ) -> Response {
     let version = context.api_version;
     let committer = TxnCommitter {
-        principal: context.connection.principal().clone(),
+        context: context.clone(),
         transactional_id: request.transactional_id,
         producer: ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch },
         version,
@@ -119,6 +119,10 @@ impl TxnCommitter {
         };
         let mut verification = VERSIONS.initial_verification(self.version, &broker.config());
         for _ in 0..VERIFICATIONS_MAX {
+            // The producer can also replace the connection during a verification.
+            if let Err(error) = self.check_connection(broker) {
+                return error_response(&request, error);
+            }
             let commit = TxnCommit {
                 producer_id: self.producer.id,
                 producer_epoch: self.producer.epoch,
@@ -145,6 +149,19 @@ impl TxnCommitter {
             verification = Verification::Done(guard);
         }
         error_response(&request, ErrorCode::CoordinatorLoadInProgress)
+    }
+
+    fn check_connection(&self, broker: &Broker) -> Result<(), ErrorCode> {
+        if self.version >= VERSIONS.adds_from {
+            return Ok(());
+        }
+        let connections = &broker.transaction_context().connections;
+        connections.admit(
+            &self.context,
+            &self.transactional_id,
+            self.producer,
+            TxnRequest::OffsetCommit,
+        )
     }
 
     /// Verifies that the group's `__consumer_offsets` partition belongs to the transaction.
@@ -183,7 +200,8 @@ impl TxnCommitter {
         let Some(occupancy) = transactions::occupancy_if_uncharged(log, id) else {
             return Ok(None);
         };
-        let charge = producer_state::charge(broker, &self.principal, &partition, occupancy);
+        let principal = self.context.connection.principal();
+        let charge = producer_state::charge(broker, principal, &partition, occupancy);
         // This error makes clients retry without looking for another group coordinator.
         let charge = charge.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
         Ok(Some((Arc::clone(log), charge)))

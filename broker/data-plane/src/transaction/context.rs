@@ -9,6 +9,7 @@ use broker_replication::ReplicaManager;
 use broker_replication::node::NodeContext;
 
 use super::blocked_readers::BlockedReaders;
+use super::connections::ProducerConnections;
 
 /// The components that connect the transaction coordinator with partition leaders and group coordinators.
 #[derive(Debug)]
@@ -19,4 +20,5 @@ pub struct TransactionContext {
     pub groups: GroupCoordinator,
     pub metrics: Arc<Metrics>,
     pub held_back: BlockedReaders,
+    pub connections: ProducerConnections,
 }

@@ -12,7 +12,7 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::process::TEST_TIMEOUT;
-use tests::proxy::Proxy;
+use tests::proxy::{LateRequest, Proxy};
 use tests::topics::create_topic;
 
 use super::{TOPIC, consumed};
@@ -98,4 +98,28 @@ fn the_retry_after_a_lost_response_is_acknowledged_and_stored_once() {
     setup.commit(&["retried"]).unwrap();
     assert_eq!(setup.proxy.recorded().len(), 3);
     assert_eq!(setup.committed_offsets(), [0, 2]);
+}
+
+#[test]
+fn the_original_of_a_retried_end_txn_does_not_end_the_next_transaction() {
+    let setup = Setup::start(ApiKey::EndTxn);
+    let late_commit = setup.proxy.delay_next();
+    setup.commit(&["second"]).unwrap();
+
+    let begin_around = |late: LateRequest| {
+        setup.producer.begin_transaction().unwrap();
+        setup.send("debit");
+        setup.producer.flush(TEST_TIMEOUT).unwrap();
+        late.deliver();
+        setup.send("credit");
+        setup.producer.flush(TEST_TIMEOUT).unwrap();
+    };
+    begin_around(late_commit);
+    assert_eq!(setup.committed_offsets(), [0, 2]);
+    let late_abort = setup.proxy.delay_next();
+    setup.producer.abort_transaction(TEST_TIMEOUT).unwrap();
+
+    begin_around(late_abort);
+    setup.producer.commit_transaction(TEST_TIMEOUT).unwrap();
+    assert_eq!(setup.committed_offsets(), [0, 2, 7, 8]);
 }

@@ -15,11 +15,12 @@ use bytes::Bytes;
 use protocol_codec::messages::produce::Response;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, StrBytes};
-use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
+use storage::{AppendInfo, Log, Verification, VerificationGuard, with_group_commit};
 
 use super::queue::{GaveWay, Placement};
 use super::rejection::BatchRejection;
 use super::{ProduceContext, WriteOutcome};
+use crate::transaction::connections::TxnRequest;
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
 
 /// The Produce versions that introduced the KIP-890 behaviors.
@@ -67,10 +68,36 @@ impl UnverifiedBatch {
 }
 
 impl ProduceContext<'_> {
+    /// Rejects a batch that may belong to an earlier transaction. Call this just before the append, because the producer can
+    /// replace the connection while the batch waits.
+    #[inline]
+    pub(super) fn check_connection(
+        &self,
+        partition: &Partition,
+        log: &Log,
+        batch: &ValidatedBatch,
+    ) -> Result<(), BatchRejection> {
+        let id = self.transactional_id.as_ref().filter(|_| self.version < VERSIONS.adds_from);
+        let Some(id) = id else { return Ok(()) };
+        let header = batch.header();
+        let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
+        let request = TxnRequest::Batch {
+            topic_id: partition.topic_id(),
+            partition: partition.topic_partition().partition,
+            sequence: header.base_sequence,
+        };
+        let connections = &self.broker.transaction_context().connections;
+        connections.admit(self.context, id, producer, request).map_err(|code| {
+            self.record_retriable(partition, log, &header.to_bytes());
+            let message =
+                "The producer has used a newer connection, so this batch may be late. Retry it.";
+            BatchRejection::from(code).with_message(message.to_owned())
+        })
+    }
+
     /// Verifies all waiting batches with the coordinator, and appends those that pass.
     pub(super) async fn verify(
         &mut self,
-        transactional_id: StrBytes,
         timeout: Duration,
         response: &mut Response,
     ) -> Result<(), GaveWay> {
@@ -82,8 +109,8 @@ impl ProduceContext<'_> {
                 let (topic, index) = partition_key(&pending.partition);
                 partitions.entry(topic).or_default().insert(index);
             }
-            let add =
-                AddPartitions { transactional_id: transactional_id.clone(), producer, partitions };
+            let transactional_id = self.transactional_id.clone().unwrap_or_default();
+            let add = AddPartitions { transactional_id, producer, partitions };
             let missing =
                 verify(self.broker.transaction_context(), VERSIONS.mode(self.version), add).await;
             let mut results = Vec::with_capacity(waiting.len());
