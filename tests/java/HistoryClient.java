@@ -32,8 +32,9 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * Executes the calls of the chaos test with Kafka's producer and consumer. tests/src/history/java.rs is the other end.
  *
  * Each connection owns one producer and one consumer. Its first line is "BOOTSTRAP TOPIC PARTITIONS GROUP PROTOCOL
- * [TRANSACTIONAL_ID]", and each further line is a call with its numeric arguments. The reply is one line per event,
- * followed by "ok" or "error MESSAGE". The program exits when its standard input closes.
+ * REQUEST_TIMEOUT_MS DELIVERY_TIMEOUT_MS [TRANSACTIONAL_ID]", and each further line is a call with its numeric
+ * arguments. The reply is one line per event, followed by "ok" or "error MESSAGE". The program exits when its standard
+ * input closes.
  */
 public final class HistoryClient implements ConsumerRebalanceListener, AutoCloseable {
     private static final Duration POLL_TIMEOUT = Duration.ofMillis(10);
@@ -70,10 +71,10 @@ public final class HistoryClient implements ConsumerRebalanceListener, AutoClose
         config.put("batch.size", "100");
         config.put("linger.ms", "0");
         config.put("max.block.ms", "10000");
-        config.put("request.timeout.ms", "10000");
-        config.put("delivery.timeout.ms", "10000");
-        if (settings.length > 5) {
-            config.put("transactional.id", settings[5]);
+        config.put("request.timeout.ms", settings[5]);
+        config.put("delivery.timeout.ms", settings[6]);
+        if (settings.length > 7) {
+            config.put("transactional.id", settings[7]);
             config.put("transaction.timeout.ms", "10000");
         }
         return config;
@@ -186,7 +187,7 @@ public final class HistoryClient implements ConsumerRebalanceListener, AutoClose
 
     public static void main(String[] arguments) throws IOException {
         // On a busy machine, the first calls would otherwise time out while the JVM loads the classes of the clients.
-        var unconnected = "127.0.0.1:1 topic 0 group classic id".split(" ");
+        var unconnected = "127.0.0.1:1 topic 0 group classic 1000 1000 id".split(" ");
         new HistoryClient(unconnected, new PrintWriter(Writer.nullWriter())).close();
 
         var listener = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use seeded_rng::SeededRng;
 
 use super::java::Jvm;
-use super::session::{Session, Settings};
+use super::session::{Session, Settings, Timeouts};
 use super::worker::Worker;
 use super::{FaultEvent, History, KEYS, Offsets, Operation, Outcome, Value, edn, librdkafka};
 use crate::client::Client;
+use crate::cluster::Cluster;
 use crate::environment::target;
 use crate::process::TEST_TIMEOUT;
 use crate::topics::create_topic;
@@ -79,11 +80,19 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Creates a topic for each workload, and starts its clients. `bootstrap` lists all brokers, and the first must be
-    /// running. The histories are written to `RUN/WORKLOAD/history.edn` in the directory that `BARNABAS_HISTORIES` names,
-    /// by default `target/histories`.
+    /// Creates a topic for each workload, and starts its clients. The first broker must be running. The histories are
+    /// written to `RUN/WORKLOAD/history.edn` in the directory that `BARNABAS_HISTORIES` names, by default
+    /// `target/histories`.
     #[must_use]
-    pub fn start(run: &str, bootstrap: &str, workloads: &[Workload], numbers: &SeededRng) -> Self {
+    pub fn start(
+        run: &str,
+        cluster: &Cluster,
+        workloads: &[Workload],
+        numbers: &SeededRng,
+    ) -> Self {
+        let bootstrap = &cluster.bootstrap();
+        let timeouts =
+            if cluster.is_kafka() { Timeouts::AFTER_CALL } else { Timeouts::WITHIN_CALL };
         let chosen = std::env::var_os("BARNABAS_HISTORIES").map(PathBuf::from);
         let directory = chosen.unwrap_or_else(|| target().join("histories")).join(run);
         let needs_jvm = workloads.iter().any(|workload| workload.library == Library::Java);
@@ -100,6 +109,7 @@ impl Clients {
             let recorder = Arc::new(Recorder {
                 workload,
                 bootstrap: bootstrap.to_owned(),
+                timeouts,
                 jvm: jvm.clone().filter(|_| workload.library == Library::Java),
                 origin,
                 next_value: AtomicU64::new(0),
@@ -196,6 +206,7 @@ impl Drop for Clients {
 pub(super) struct Recorder {
     pub(super) workload: Workload,
     bootstrap: String,
+    timeouts: Timeouts,
     /// It is `None` for librdkafka.
     jvm: Option<Arc<Jvm>>,
     origin: Instant,
@@ -213,6 +224,7 @@ impl Recorder {
             topic: self.workload.to_string(),
             group: format!("{}-{group}", self.workload),
             protocol: if is_classic { "classic" } else { "consumer" },
+            timeouts: self.timeouts,
             transactional_id: producer.map(|index| format!("{}-{index}", self.workload)),
         };
         Session::start(match &self.jvm {

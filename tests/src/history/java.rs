@@ -34,10 +34,11 @@ impl Jvm {
             panic!("{error}. The JVM's output:\n{}", self.process.output())
         });
         stream.set_nodelay(true).expect("a TCP socket");
-        let Settings { bootstrap, topic, group, protocol, transactional_id } = settings;
+        let Settings { bootstrap, topic, group, protocol, timeouts, transactional_id } = settings;
+        let timeouts = format!("{} {}", timeouts.request_ms, timeouts.delivery_ms);
         let partitions = KEYS.len();
         let id = transactional_id.as_deref().unwrap_or_default();
-        let line = format!("{bootstrap} {topic} {partitions} {group} {protocol} {id}\n");
+        let line = format!("{bootstrap} {topic} {partitions} {group} {protocol} {timeouts} {id}\n");
         (&stream).write_all(line.as_bytes()).expect("the JVM reads");
         Box::new(Connection(BufReader::new(stream)))
     }

@@ -36,6 +36,9 @@ pub(super) fn open(settings: &Settings) -> Box<dyn Instance> {
     let mut consumer = producer.clone();
     // Small batches keep several requests of one partition in flight.
     producer.set("enable.idempotence", "true").set("linger.ms", "0").set("batch.num.messages", "3");
+    producer
+        .set("socket.timeout.ms", settings.timeouts.request_ms.to_string())
+        .set("delivery.timeout.ms", settings.timeouts.delivery_ms.to_string());
     if let Some(id) = &settings.transactional_id {
         producer.set("transactional.id", id).set("transaction.timeout.ms", "10000");
     }

@@ -8,9 +8,24 @@ use std::time::Duration;
 
 use super::{Key, Offsets, Rebalance, Record, Value};
 
-/// Time after which the outcome of a call is unknown. It is shorter than the request timeouts of the libraries, so an
-/// instance is replaced before it would repeat an unanswered request.
+/// Time after which the outcome of a call is unknown.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// A producer's timeouts for one request and for a record with its retries.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    pub(super) request_ms: u32,
+    pub(super) delivery_ms: u32,
+}
+
+impl Timeouts {
+    /// Within one call, a producer repeats an unanswered request and gives up on a record. It then continues with its next
+    /// transaction, while the original requests can still arrive.
+    pub(super) const WITHIN_CALL: Self = Self { request_ms: 2_000, delivery_ms: 5_000 };
+
+    /// A new instance first fences the unanswered requests, which Kafka would apply to a later transaction (KAFKA-17754).
+    pub(super) const AFTER_CALL: Self = Self { request_ms: 9_000, delivery_ms: 10_000 };
+}
 
 /// The configuration of an instance.
 #[derive(Clone, Debug)]
@@ -20,6 +35,7 @@ pub(super) struct Settings {
     pub(super) group: String,
     /// The value of `group.protocol`.
     pub(super) protocol: &'static str,
+    pub(super) timeouts: Timeouts,
     pub(super) transactional_id: Option<String>,
 }
 

@@ -166,7 +166,7 @@ fn run(number: usize, setup: Setup, workloads: &[Workload], seed: u64, numbers: 
     let store = (system == System::Barnabas).then(start_store);
     let proxy = store.as_ref().map(|(_, proxy)| proxy);
     let mut cluster = start_cluster(setup, network, &disks, proxy);
-    let mut clients = Clients::start(&name, &cluster.bootstrap(), workloads, &numbers.fork(1));
+    let mut clients = Clients::start(&name, &cluster, workloads, &numbers.fork(1));
     let default_clients = DefaultClients::start(&cluster.bootstrap(), STALLS, STALLS_PARTITIONS);
     clients.wait_for_progress();
     cluster.wait_until_healthy();

@@ -158,7 +158,7 @@ fn clients_resume_when_the_only_disk_of_the_active_controller_hangs() {
         cluster.move_to(id, &disk.path());
     }
     cluster.start_all();
-    let clients = Clients::start("hung-disk", &cluster.bootstrap(), &workloads, &SeededRng::new(0));
+    let clients = Clients::start("hung-disk", &cluster, &workloads, &SeededRng::new(0));
     clients.wait_for_progress();
     cluster.wait_until_healthy();
 
