@@ -2,6 +2,7 @@
 //!
 //! The ledger checks their atomicity: EndTxn, each record that is read and each fetched offset must agree on the outcome.
 
+mod late;
 mod producer;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use protocol_codec::messages::{describe_transactions, list_transactions, offset_
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
+use self::late::ReplacedConnection;
 pub(in crate::run) use self::producer::TransactionalProducer;
 use self::producer::{Destination, Session};
 use super::records::Draft;
@@ -28,6 +30,8 @@ struct Application {
     producer: TransactionalProducer,
     /// An earlier instance that has left its transaction open, and wakes up during a later one.
     zombie: Option<Session>,
+    /// A connection of the previous transaction.
+    replaced: Option<ReplacedConnection>,
     /// The partition of the last batch. Most races are between consecutive transactions in one partition.
     last_partition: Option<PartitionId>,
     /// The transactions with an acknowledged offset, and the group coordinators that have acknowledged them.
@@ -42,6 +46,7 @@ pub(super) fn start(world: &'static World) {
             world,
             producer,
             zombie: None,
+            replaced: None,
             last_partition: None,
             offsets: BTreeMap::new(),
         };
@@ -103,6 +108,9 @@ impl Application {
         if self.fill().await.is_err() {
             return self.producer.end(false).await;
         }
+        if let Some(replaced) = self.replaced.take() {
+            replaced.deliver(self.world, &self.producer).await;
+        }
         if let Some(zombie) = self.zombie.take() {
             self.wake(zombie).await;
         }
@@ -129,6 +137,11 @@ impl Application {
             3 | 4 => self.abort_before_last_batch().await,
             5 | 6 => self.abort_during_last_batch().await,
             7 | 8 => self.producer.end(false).await,
+            9 if !self.producer.is_version_2 => self.abort_after_lost_response().await,
+            10..=12 if !self.producer.is_version_2 => {
+                self.replaced = ReplacedConnection::open(&mut self.producer).await;
+                self.producer.end(!one_in(3)).await
+            }
             _ => self.producer.end(true).await,
         }
     }
@@ -164,6 +177,19 @@ impl Application {
         let coordinator = self.producer.send_offset().await?;
         self.offsets.insert(self.producer.session.transaction, coordinator);
         Ok(())
+    }
+
+    /// Acts like librdkafka, which reuses the sequence of an aborted batch that had no response.
+    async fn abort_after_lost_response(&mut self) -> Result<(), String> {
+        let sequences = self.producer.session.sequences.clone();
+        if let Ok(partition) = self.any_partition()
+            && self.produce(partition).await.is_ok()
+        {
+            self.producer.session.sequences = sequences;
+            self.producer.session.reuses_sequence = true;
+            count("reused sequences");
+        }
+        self.producer.end(false).await
     }
 
     /// Acts as if the network had delayed a batch until after the abort (KAFKA-14402).

@@ -34,17 +34,29 @@ pub(super) enum Destination {
 #[derive(Clone)]
 pub(super) struct Session {
     pub(super) producer: ProducerEpoch,
-    /// The next transaction needs a new epoch. Version 1 cannot fence its late requests in any other way (KAFKA-17754).
+    /// The next transaction needs a new epoch.
     pub(super) needs_init: bool,
     pub(super) transaction: TransactionId,
     pub(super) added: BTreeSet<PartitionId>,
-    sequences: BTreeMap<PartitionId, i32>,
+    pub(super) sequences: BTreeMap<PartitionId, i32>,
+    /// Whether `sequences` was set back after an abort.
+    pub(super) reuses_sequence: bool,
+    /// The partition of the last acknowledged batch, and the broker that has acknowledged it.
+    pub(super) last_write: Option<(PartitionId, MachineId)>,
 }
 
 impl Session {
     fn new(producer: ProducerEpoch) -> Self {
-        let (transaction, added, sequences) = Default::default();
-        Self { producer, needs_init: producer.id < 0, transaction, added, sequences }
+        let (transaction, added, sequences, reuses_sequence, last_write) = Default::default();
+        Self {
+            producer,
+            needs_init: producer.id < 0,
+            transaction,
+            added,
+            sequences,
+            reuses_sequence,
+            last_write,
+        }
     }
 }
 
@@ -130,14 +142,20 @@ impl TransactionalProducer {
         let write = self.prepare(partition, drafts).await?;
         let to = Destination::Leader(partition);
         let version = self.produce_version();
-        self.call(to, version, &write.request, |broker, it| write.complete(world, broker, it))
-            .await?;
+        let code = |broker, it: &_| write.complete(world, broker, it);
+        let (broker, _) = self.call(to, version, &write.request, code).await?;
+        self.session.last_write = Some((partition, broker));
         Ok(write.records)
     }
 
     /// Returns the broker that was the transaction coordinator in the last request.
     pub(super) fn coordinator(&self) -> Option<MachineId> {
         self.coordinators.get(&TRANSACTION).copied()
+    }
+
+    /// Closes all connections.
+    pub(super) fn reconnect(&mut self) {
+        self.client = Client::new(self.client.timeout.as_millis() as u64);
     }
 
     pub(super) fn produce_version(&self) -> i16 {
@@ -233,14 +251,18 @@ impl TransactionalProducer {
 
     /// Sends EndTxn without permitting its outcome in the ledger.
     pub(super) async fn send_end(&mut self, committed: bool) -> Result<end_txn::Response, String> {
-        let request = end_txn::Request {
+        let request = self.end_request(committed);
+        let version = if self.is_version_2 { 5 } else { 4 };
+        self.call_coordinator(version, &request, |it| it.error_code).await
+    }
+
+    pub(super) fn end_request(&self, committed: bool) -> end_txn::Request {
+        end_txn::Request {
             transactional_id: self.id.as_str().into(),
             producer_id: self.session.producer.id,
             producer_epoch: self.session.producer.epoch,
             committed,
-        };
-        let version = if self.is_version_2 { 5 } else { 4 };
-        self.call_coordinator(version, &request, |it| it.error_code).await
+        }
     }
 
     pub(super) async fn call_coordinator<R: Request>(
@@ -265,14 +287,23 @@ impl TransactionalProducer {
         let name = format!("{:?} v{version} of {}", R::KEY, self.id);
         let mut failures = 0;
         let mut error = ErrorCode::None;
+        let mut unanswered = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
-            let response = self.attempt(to, version, request).await;
-            let broker = response.as_ref().map(|it| it.0);
+            let broker = self.find(to).await;
+            let mut response = None;
+            if let Some(broker) = broker {
+                response =
+                    self.client.call(broker, version, request).await.ok().map(|it| (broker, it));
+                unanswered.extend(response.is_none().then_some(broker));
+            }
             error = response
                 .as_ref()
                 .map_or(ErrorCode::NetworkException, |it| error_code(code(it.0, &it.1)));
             tracing::debug!(broker, epoch = producer.epoch, transaction, "{name}: {error}");
             if let Some(response) = response.filter(|_| error == ErrorCode::None) {
+                // Without version 2, a broker recognizes a late request only if it has seen the retry.
+                unanswered.remove(&response.0);
+                self.session.needs_init |= !unanswered.is_empty() && !self.is_version_2;
                 return Ok(response);
             }
             if error != ErrorCode::ConcurrentTransactions {
@@ -292,25 +323,17 @@ impl TransactionalProducer {
         Err(reason)
     }
 
-    async fn attempt<R: Request>(
-        &mut self,
-        to: Destination,
-        version: i16,
-        request: &R,
-    ) -> Option<(MachineId, R::Response)> {
-        let broker = match to {
-            Destination::Leader(partition) => self.world.leader(partition)?,
-            Destination::Coordinator(kind) => match self.coordinators.get(&kind).copied() {
-                Some(broker) => broker,
-                None => {
+    async fn find(&mut self, to: Destination) -> Option<MachineId> {
+        match to {
+            Destination::Leader(partition) => self.world.leader(partition),
+            Destination::Coordinator(kind) => {
+                if !self.coordinators.contains_key(&kind) {
                     let found = self.client.find_coordinator(self.world, kind, &self.id).await;
-                    *self.coordinators.entry(kind).or_insert(found.ok()?)
+                    self.coordinators.insert(kind, found.ok()?);
                 }
-            },
-        };
-        let response = self.client.call(broker, version, request).await.ok();
-        self.session.needs_init |= response.is_none() && !self.is_version_2;
-        Some((broker, response?))
+                self.coordinators.get(&kind).copied()
+            }
+        }
     }
 
     fn is_expected(&self, to: Destination, error: ErrorCode) -> bool {
@@ -322,6 +345,7 @@ impl TransactionalProducer {
             }
             // A former coordinator may not know the ID, and a broker's clock may be wrong.
             (InvalidProducerIdMapping | TransactionalIdNotFound | InvalidTimestamp, _) => true,
+            (UnknownProducerId, Destination::Leader(_)) if self.session.reuses_sequence => true,
             (OutOfOrderSequenceNumber | UnknownProducerId, Destination::Leader(id)) => {
                 id.topic.is_compacted() || id.topic.may_forget_producers(&self.world.plan)
             }
