@@ -18,9 +18,6 @@ pub enum Acknowledge {
     Reject = 3,
 }
 
-/// The broker config that tests turn off if they need the exact records of a fetch.
-pub const ADAPTIVE_ACQUISITION: &str = "barnabas.group.share.adaptive.acquisition.enable";
-
 /// The default of Java's `max.poll.records`.
 const RECORDS_MAX: i32 = 500;
 

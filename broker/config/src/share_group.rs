@@ -19,6 +19,15 @@ pub enum OffsetReset {
     ByDuration(i64),
 }
 
+/// When adaptive acquisition limits the members of a group (`barnabas.share.adaptive.acquisition.enable`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pacing {
+    Never,
+    /// Only after a member has let a lock expire.
+    AfterExpiry,
+    Always,
+}
+
 /// The effective delivery configs of one share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupConfig {
@@ -70,6 +79,13 @@ impl BrokerConfig {
             .filter(|name| has_dead_letters && !name.is_empty());
         let is_lock_configured = own.is_some_and(|own| own.contains_key(LOCK_DURATION))
             || BROKER_LOCK_DURATIONS.iter().any(|name| self.layers().get(name).is_some());
+        let is_key_ordered = flag("barnabas.share.key.order.enable");
+        let pacing = match value("barnabas.share.adaptive.acquisition.enable") {
+            Some(Value::Boolean(false)) => Pacing::Never,
+            // In key order, even one expired lock lets a record be processed after its successor.
+            None if !is_key_ordered => Pacing::AfterExpiry,
+            _ => Pacing::Always,
+        };
         ShareGroupConfig {
             offset_reset: offset_reset(&text("share.auto.offset.reset")),
             is_read_committed: text("share.isolation.level") == "read_committed",
@@ -78,13 +94,13 @@ impl BrokerConfig {
                     .unwrap_or(i16::MAX),
                 lock_ms: number(LOCK_DURATION),
                 may_extend_locks: !is_lock_configured,
-                is_adaptive: flag("barnabas.share.adaptive.acquisition.enable"),
+                pacing,
                 in_flight_max: number("share.partition.max.record.locks"),
                 renews: flag("share.renew.acknowledge.enable"),
                 backoff_ms: number("barnabas.share.retry.backoff.ms"),
                 backoff_max_ms: number("barnabas.share.retry.backoff.max.ms"),
                 has_dead_letters: dead_letter_topic.is_some(),
-                is_key_ordered: flag("barnabas.share.key.order.enable"),
+                is_key_ordered,
             },
             dead_letter_topic,
             copies_dead_letters: flag("errors.deadletterqueue.copy.record.enable"),
@@ -109,8 +125,7 @@ pub struct SharePartitionConfig {
     pub lock_ms: i64,
     /// Whether adaptive acquisition may exceed `lock_ms`, because neither it nor its upper bound is configured.
     pub may_extend_locks: bool,
-    /// `barnabas.share.adaptive.acquisition.enable`
-    pub is_adaptive: bool,
+    pub pacing: Pacing,
     /// `share.partition.max.record.locks`: the limit on delivered but incomplete records.
     pub in_flight_max: i64,
     /// `share.renew.acknowledge.enable`
@@ -205,6 +220,20 @@ mod tests {
         assert!(!extends(&[], &[(LOCK_DURATION, "30000")]));
         assert!(!extends(&["group.share.record.lock.duration.ms=30000"], &[]));
         assert!(!extends(&["group.share.max.record.lock.duration.ms=60000"], &[]));
+    }
+
+    #[test]
+    fn only_key_order_is_paced_from_the_start_by_default() {
+        let pacing = |broker_configs: &[&str], own: &[(&str, &str)]| {
+            broker(broker_configs).share_group(&image("g", own), "g").partition.pacing
+        };
+        let ordered = ("barnabas.share.key.order.enable", "true");
+        let adaptive = ("barnabas.share.adaptive.acquisition.enable", "true");
+        let off = "barnabas.group.share.adaptive.acquisition.enable=false";
+        assert_eq!(pacing(&[], &[]), Pacing::AfterExpiry);
+        assert_eq!(pacing(&[], &[ordered]), Pacing::Always);
+        assert_eq!(pacing(&[off], &[ordered]), Pacing::Never);
+        assert_eq!(pacing(&[off], &[adaptive]), Pacing::Always);
     }
 
     #[test]

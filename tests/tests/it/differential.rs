@@ -11,7 +11,6 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::kafka::Kafka;
 use tests::secured::AUTHORIZER;
-use tests::share_member::ADAPTIVE_ACQUISITION;
 
 pub(crate) use transcript::{assert_matches_kafka, assert_same};
 
@@ -30,8 +29,7 @@ fn start_shared_kafka(configs: &[(&str, &str)]) -> Kafka {
 ///
 /// The transcript is stored, so it must not contain ports, times or random IDs.
 pub(crate) fn compare_with_kafka(scenario: impl Fn(&str) -> String) {
-    // Adaptive acquisition makes the number of records in a ShareFetch response depend on timing.
-    let node = Node::new().with(ADAPTIVE_ACQUISITION, "false");
+    let node = Node::new();
     let broker = node.start();
     let ours = scenario(&broker.bootstrap());
     broker.stop();

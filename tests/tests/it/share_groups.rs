@@ -13,11 +13,30 @@ use tests::environment::{kafka_libs, kafka_tools, old_kafka, rounds};
 use tests::java::java;
 use tests::process::Process;
 use tests::schedule::{PartitionClient, Record};
-use tests::share_member::{
-    ADAPTIVE_ACQUISITION, Acknowledge, ShareMember, acquired, start_from_earliest,
-};
+use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::tool::{kcat, output_of, run_each};
 use tests::topics::{create_topic, create_topic_on};
+
+const ADAPTIVE_ACQUISITION: &str = "barnabas.share.adaptive.acquisition.enable";
+const KEY_ORDER: (&str, &str) = ("barnabas.share.key.order.enable", "true");
+
+/// Creates a topic with this many records in batches of 100, and a group of the same name with these configs.
+fn create_backlog(bootstrap: &str, topic: &str, records: usize, configs: &[(&str, &str)]) {
+    let client = &mut Client::connect(bootstrap);
+    create_topic(client, topic, 1, &[]);
+    for config in configs {
+        configs::set(client, (GROUP, topic), &[*config]);
+    }
+    start_from_earliest(client, topic);
+    let mut producer = PartitionClient::new(bootstrap, topic);
+    for batch in (0..records).map(Record::new).collect::<Vec<_>>().chunks(100) {
+        producer.write(batch);
+    }
+}
+
+fn join(bootstrap: &str, topic: &str, number: u8) -> ShareMember {
+    ShareMember::join(&mut Client::connect(bootstrap), Client::connect(bootstrap), topic, number)
+}
 
 /// Kills each node in turn, which takes down a partition leader and a share coordinator, usually of different
 /// partitions. Meanwhile, some members hang or disconnect while they hold records.
@@ -49,13 +68,15 @@ fn every_record_is_accepted_once_or_sent_to_the_dlq() {
 /// The hot key leaves enough ranges for the packed encoding of the state.
 #[test]
 fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
-    let node = Node::new().with(ADAPTIVE_ACQUISITION, "false");
+    let node = Node::new();
     let broker = node.start();
     let bootstrap = &node.bootstrap();
     let client = &mut Client::connect(bootstrap);
     create_topic(client, "jobs", 1, &[]);
     start_from_earliest(client, "jobs");
     let _ = run_cli(bootstrap, "config set --group jobs barnabas.share.key.order.enable=true").ok();
+    // Otherwise the records of a fetch would depend on timing.
+    configs::set(client, (GROUP, "jobs"), &[(ADAPTIVE_ACQUISITION, "false")]);
     let record = |index| Record::new(index).key(if index % 2 == 0 { 0 } else { index });
     PartitionClient::new(bootstrap, "jobs").write(&(0..10_200).map(record).collect::<Vec<_>>());
     let offsets = |response: share_fetch::Response| -> Vec<i64> {
@@ -85,25 +106,37 @@ fn other_keys_overtake_a_hot_key_that_stays_in_order_after_a_crash() {
 }
 
 #[test]
-fn a_member_starts_with_one_record_unless_adaptive_acquisition_is_off() {
+fn a_member_starts_with_one_record_only_in_key_order_or_on_request() {
     let node = Node::new();
     let _broker = node.start();
     let bootstrap = &node.bootstrap();
-    let client = &mut Client::connect(bootstrap);
-    let mut join = |topic, is_adaptive| {
-        create_topic(client, topic, 1, &[]);
-        let adaptive = ("barnabas.share.adaptive.acquisition.enable", is_adaptive);
-        configs::set(client, (GROUP, topic), &[adaptive]);
-        start_from_earliest(client, topic);
-        let records: Vec<_> = (0..10_000).map(Record::new).collect();
-        PartitionClient::new(bootstrap, topic).write(&records);
-        ShareMember::join(client, Client::connect(bootstrap), topic, 0)
+    let join = |topic, configs: &[(&str, &str)]| {
+        create_backlog(bootstrap, topic, 10_000, configs);
+        join(bootstrap, topic, 0)
     };
-    assert!(acquired(&join("fixed", "false").get(Acknowledge::Accept)) >= 500);
-    let mut member = join("adaptive", "true");
-    assert_eq!(acquired(&member.get(Acknowledge::Accept)), 1);
-    // The backlog ends, and the test fails, unless this fast member gets full fetches again.
-    while acquired(&member.get(Acknowledge::Accept)) < 500 {}
+    let response = join("ordinary", &[]).get(Acknowledge::Accept);
+    assert_eq!((acquired(&response), response.acquisition_lock_timeout_ms), (500, 30_000));
+    let mut unpaced = join("unpaced", &[KEY_ORDER, (ADAPTIVE_ACQUISITION, "false")]);
+    assert_eq!(acquired(&unpaced.get(Acknowledge::Accept)), 500);
+    for (topic, config) in [("ordered", KEY_ORDER), ("paced", (ADAPTIVE_ACQUISITION, "true"))] {
+        let mut member = join(topic, &[config]);
+        assert_eq!(acquired(&member.get(Acknowledge::Accept)), 1);
+        // The backlog ends, and the test fails, unless this fast member gets full fetches again.
+        while acquired(&member.get(Acknowledge::Accept)) < 500 {}
+    }
+}
+
+#[test]
+fn an_expired_lock_starts_adaptive_acquisition() {
+    let node = Node::new().with("group.share.min.record.lock.duration.ms", "1000");
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
+    create_backlog(bootstrap, "jobs", 500, &[("share.record.lock.duration.ms", "2000")]);
+    let mut slow = join(bootstrap, "jobs", 0);
+    assert_eq!(acquired(&slow.get(Acknowledge::Accept)), 500);
+    let mut waiting = join(bootstrap, "jobs", 1);
+    assert_eq!(acquired(&waiting.get(Acknowledge::Accept)), 1);
+    assert_eq!(acquired(&slow.last_fetch()), 1);
 }
 
 /// An even share of this backlog takes a consumer 8 s, which exceeds the lock duration.
@@ -116,6 +149,9 @@ fn slow_java_consumers_repeat_no_record() {
         let mut program = java(&kafka_tools(), "KeyOrder.java");
         program.args([&node.bootstrap(), is_ordered, "share.record.lock.duration.ms=6000"]);
         program.arg(format!("barnabas.share.key.order.enable={is_ordered}"));
+        if is_ordered == "false" {
+            program.arg(format!("{ADAPTIVE_ACQUISITION}=true"));
+        }
         program.args(["consumers=4", "records=160", "backlog=1", "work=200"]);
         let output = output_of(&mut program, "").ok();
         assert!(output.contains("finished: 160\nrepeats: 0\n"), "{output}");

@@ -46,7 +46,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.durability").default("fsync").one_of(DURABILITIES).cluster_wide().implemented(
         "The default of the topic config barnabas.durability, also for the internal topics. A broker that \
          starts with kafka has no journal, so each partition that needs an fsync gets its own."),
-    boolean("barnabas.group.share.adaptive.acquisition.enable").default("true").implemented(
+    boolean("barnabas.group.share.adaptive.acquisition.enable").implemented(
         "The default of the group config barnabas.share.adaptive.acquisition.enable."),
     list("barnabas.http.listeners").default("http://127.0.0.1:9644").implemented(
         "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \

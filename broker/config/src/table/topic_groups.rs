@@ -5,10 +5,11 @@ use super::row::{ConfigKey, Validator, boolean, int, list, long, string};
 
 #[rustfmt::skip]
 pub(super) const GROUP_KEYS: &[ConfigKey] = &[
-    boolean("barnabas.share.adaptive.acquisition.enable").default("true")
+    boolean("barnabas.share.adaptive.acquisition.enable")
         .falls_back_to(&["barnabas.group.share.adaptive.acquisition.enable"]).implemented(
         "Whether each member of the share group acquires only as many records as it can process \
-         before their locks expire. With false, it acquires as many as it requests, as in Kafka."),
+         before their locks expire. With false, it acquires as many as it requests, as in Kafka. By \
+         default, the limit applies in key order, and otherwise only after a lock has expired."),
     boolean("barnabas.share.key.order.enable").default("false").implemented(
         "Whether the share group receives the records of each key in order and one at a time. A \
          record is delivered only when all earlier records with its key in its partition are \

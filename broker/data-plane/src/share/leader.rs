@@ -7,6 +7,7 @@
 mod key_order;
 mod read;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -245,6 +246,12 @@ impl ShareLeader {
         if released == Ok(true) {
             self.waiters.wake_all();
         }
+    }
+
+    /// See [`SharePartition::late_members`].
+    pub fn late_members(&self, now_ms: i64) -> BTreeSet<Arc<str>> {
+        let LeaderStage::Serving(serving) = &*self.stage.lock() else { return BTreeSet::new() };
+        serving.partition.late_members(now_ms)
     }
 
     /// Expires acquisition locks and retry backoffs.

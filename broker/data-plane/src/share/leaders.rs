@@ -301,6 +301,12 @@ impl ShareManager {
             let now_ms = shares.clock.monotonic_ms();
             while let Some(leader) = shares.due(now_ms) {
                 leader.disarm();
+                // The sessions learn of it first, because the waiting members acquire the records at once.
+                let late = leader.late_members(now_ms);
+                if !late.is_empty() {
+                    let config = leader.group.load().partition;
+                    shares.sessions.locks_expire(&leader.key, &late, now_ms, &config);
+                }
                 leader.on_time(now_ms);
                 shares.follow_up(&leader);
                 shares.retire(&leader);

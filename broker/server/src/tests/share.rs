@@ -26,12 +26,6 @@ use broker_data_plane::share::persister;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
-/// Starts a node whose fetches acquire exactly the requested records.
-async fn start_node(configs: &[&str]) -> TestNode {
-    let fixed = "barnabas.group.share.adaptive.acquisition.enable=false";
-    TestNode::start(&[configs, &[fixed]].concat()).await
-}
-
 fn connect(node: &TestNode) -> Client {
     let address = Address::new("127.0.0.1", node.address().port());
     Client::connect(address, ClientConfig::default())
@@ -183,7 +177,7 @@ fn batches(records: Option<&Records>) -> (usize, i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_delivered_exclusively_until_accepted() {
-    let node = start_node(&[
+    let node = TestNode::start(&[
         "share.coordinator.state.topic.num.partitions=1",
         "share.coordinator.state.topic.segment.bytes=7777777",
         "share.coordinator.state.topic.min.isr=1",
@@ -284,7 +278,7 @@ async fn abort(client: &Client, producer_id: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn archived_record_is_written_to_dlq() {
-    let node = start_node(&[
+    let node = TestNode::start(&[
         "share.coordinator.state.topic.num.partitions=1",
         "transaction.partition.verification.enable=false",
         "errors.deadletterqueue.auto.create.topics.enable=true",

@@ -3,7 +3,7 @@
 //!
 //! Run `cargo run --profile dist -p bench --bin slow_consumers -- [NAME=VALUE...]` after `cargo build --profile dist -p
 //! broker` and `tests/java/fetch-jars`. It takes 7 minutes. The arguments are options of `tests/java/KeyOrder.java`, such as
-//! `barnabas.share.key.order.enable=false` or `barnabas.share.adaptive.acquisition.enable=false`.
+//! `barnabas.share.key.order.enable=false` or `barnabas.share.adaptive.acquisition.enable=true`.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 

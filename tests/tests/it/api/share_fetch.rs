@@ -14,9 +14,7 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::configs::{self, GROUP};
 use tests::coordinator::{eventually, retry_transient};
-use tests::share_member::{
-    ADAPTIVE_ACQUISITION, Acknowledge, ShareMember, acquired, start_from_earliest,
-};
+use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic;
 use tests::transactions::{Producer, produce_request};
 
@@ -230,6 +228,8 @@ fn the_extended_locks_of_a_forgotten_partition_expire_first() {
     let broker = Node::new().start();
     let mut client = Client::connect(&broker.bootstrap());
     let topic_id = create_topic(&mut client, topic, 3, &[]).topic_id;
+    let paced = ("barnabas.share.adaptive.acquisition.enable", "true");
+    configs::set(&mut client, (GROUP, topic), &[paced]);
     start_from_earliest(&mut client, topic);
     let _ = ShareMember::join(&mut client, Client::connect(&broker.bootstrap()), topic, 0);
     let record = [(1_700_000_000_000, vec![0])];
@@ -287,7 +287,7 @@ fn a_new_isolation_level_applies_to_later_aborted_records() {
 #[test]
 fn min_bytes_delays_a_fetch_only_until_max_records_are_available() {
     let topic = "share-backlog";
-    let broker = Node::new().with(ADAPTIVE_ACQUISITION, "false").start();
+    let broker = Node::new().start();
     let mut client = Client::connect(&broker.bootstrap());
     let topic_id = create_topic(&mut client, topic, 1, &[]).topic_id;
     start_from_earliest(&mut client, topic);

@@ -245,7 +245,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "broker/core/coordinator/src/share/partition/tests.rs",
      "retry_backoff_doubles"),
     ("barnabas.group.share.adaptive.acquisition.enable barnabas.share.adaptive.acquisition.enable",
-     "tests/tests/it/share_groups.rs", "a_member_starts_with_one_record_unless_adaptive_acquisition_is_off"),
+     "tests/tests/it/share_groups.rs", "a_member_starts_with_one_record_only_in_key_order_or_on_request"),
     ("barnabas.share.key.order.enable",
      "broker/server/src/tests/share/key_order.rs", "key_order_is_enabled_and_disabled_with_records_in_flight"),
     ("share.partition.max.record.locks",

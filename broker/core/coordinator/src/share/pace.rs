@@ -1,13 +1,17 @@
 //! Adaptive acquisition (`barnabas.share.adaptive.acquisition.enable`): limits a member to the records that it can
 //! process well before their locks expire.
 //!
+//! By default, a group without key order is served as in Kafka until one of its locks expires. That limits the holder,
+//! and the members that have not shown that they can process a full fetch in time. A member's limit ends once it has
+//! been fast enough for [`LOCK_FACTOR_MAX`] lock durations.
+//!
 //! Each share session measures one acquisition at a time, from the fetch to its last acknowledgement. The first one has
 //! a single record. Its duration includes the fixed cost of a poll, such as the round trip or a bulk write, and so
 //! determines how long an acquisition must be to hide that cost. Shorter ones are safer if the records become slower.
 //!
 //! Invariant: a member may always acquire one record, and no lock is shorter than the group's lock duration.
 
-use broker_config::share_group::SharePartitionConfig;
+use broker_config::share_group::{Pacing, SharePartitionConfig};
 
 use super::key::TopicIdPartition;
 use super::partition::acknowledge::{Ack, AckType};
@@ -43,6 +47,12 @@ const MEASURED_PARTITIONS_MAX: usize = 8;
 /// The measured speed of one member.
 #[derive(Debug, Default)]
 pub struct Pace {
+    /// Whether the member is limited under [`Pacing::AfterExpiry`].
+    is_on: bool,
+    /// Whether one of the member's own locks has expired since its last fetch.
+    is_late: bool,
+    /// The time until which the group is known to have a slow member.
+    slow_until_ms: Option<i64>,
     /// The shortest duration since the last acquisition of a single record. `None` before the first measurement.
     single_ms: Option<i64>,
     /// The time from which the next acquisition has a single record again.
@@ -75,6 +85,24 @@ struct Measurement {
 }
 
 impl Pace {
+    /// Returns the pace of a new member, which is likely to be as slow as the `others` of its group.
+    pub fn joining<'a>(others: impl Iterator<Item = &'a Self>) -> Self {
+        Self {
+            slow_until_ms: others.filter_map(|pace| pace.slow_until_ms).max(),
+            ..Self::default()
+        }
+    }
+
+    /// Records that a lock of this member (`is_own`) or of another member of its group has expired.
+    pub fn lock_expired(&mut self, now_ms: i64, config: &SharePartitionConfig, is_own: bool) {
+        self.is_late |= is_own;
+        self.note_slow(now_ms, config);
+    }
+
+    fn note_slow(&mut self, now_ms: i64, config: &SharePartitionConfig) {
+        self.slow_until_ms = Some(now_ms + config.lock_ms * LOCK_FACTOR_MAX);
+    }
+
     /// Returns the allowance of a fetch for `requested` records, in a cluster of this many `brokers`.
     ///
     /// A client fetches from all its leaders at once, and each grants at least one record without knowing of the others.
@@ -86,26 +114,59 @@ impl Pace {
         requested: i64,
         brokers: usize,
     ) -> Allowance {
-        if !config.is_adaptive {
-            return Allowance::UNLIMITED;
-        }
         if let Some(expired) = self.measuring.take_if(|it| it.until_ms <= now_ms) {
             self.finish(&expired, expired.until_ms);
+        }
+        let brokers = i64::try_from(brokers).unwrap_or(i64::MAX).min(LOCK_FACTOR_MAX);
+        let is_paced = match config.pacing {
+            Pacing::Never => false,
+            Pacing::AfterExpiry => self.switch(now_ms, config, requested, brokers),
+            Pacing::Always => true,
+        };
+        if !is_paced {
+            return Allowance::UNLIMITED;
         }
         let records = self.records(now_ms, config);
         if !config.may_extend_locks || self.renews {
             return Allowance { records, extra_lock_ms: 0 };
         }
-        let brokers = i64::try_from(brokers).unwrap_or(i64::MAX).min(LOCK_FACTOR_MAX);
-        let needed_ms = match self.single_ms {
-            Some(_) if records >= requested => {
-                (self.record_ms * (requested * LOCK_MARGIN * brokers) as f64) as i64
-            }
+        let needed_ms = match self.duration_ms(requested * LOCK_MARGIN * brokers) {
+            Some(needed_ms) if records >= requested => needed_ms,
             // A few records are a poor sample of the durations.
             _ => i64::MAX,
         };
         let lock_ms = needed_ms.clamp(config.lock_ms, config.lock_ms * LOCK_FACTOR_MAX);
         Allowance { records, extra_lock_ms: lock_ms - config.lock_ms }
+    }
+
+    /// Returns the time that the member needs for this many records, or `None` before a measurement.
+    fn duration_ms(&self, records: i64) -> Option<i64> {
+        self.single_ms.map(|_| (self.record_ms * records as f64) as i64)
+    }
+
+    /// Turns the limit on or off under [`Pacing::AfterExpiry`], and returns whether it is on.
+    fn switch(
+        &mut self,
+        now_ms: i64,
+        config: &SharePartitionConfig,
+        requested: i64,
+        brokers: i64,
+    ) -> bool {
+        let is_late = std::mem::take(&mut self.is_late);
+        let fits = |records| self.duration_ms(records).map(|ms| ms <= config.lock_ms);
+        let keeps_up = !is_late && (self.renews || fits(requested) == Some(true));
+        // The limit ends only with a margin, so that it does not alternate with expired locks.
+        if is_late || self.is_on && fits(requested * LOCK_MARGIN * brokers) == Some(false) {
+            self.note_slow(now_ms, config);
+        }
+        let slow_until_ms = self.slow_until_ms;
+        if slow_until_ms.is_none_or(|until_ms| until_ms <= now_ms) {
+            self.is_on = false;
+        } else if !self.is_on && !keeps_up {
+            // The measurements so far lack a single record, and an expired one understates the duration.
+            *self = Self { is_on: true, slow_until_ms, ..Self::default() };
+        }
+        self.is_on
     }
 
     fn records(&self, now_ms: i64, config: &SharePartitionConfig) -> i64 {

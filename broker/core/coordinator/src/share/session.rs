@@ -5,15 +5,17 @@
 //!
 //! A session belongs to the principal that opened it. Other principals cannot use, replace or close it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
+use broker_config::share_group::SharePartitionConfig;
 use node_common::fair_cache::{CacheLimits, CacheUsage, FairCache};
 use node_common::principal::Principal;
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::key::TopicIdPartition;
+use super::key::{ShareKey, TopicIdPartition};
 use super::pace::Pace;
 use crate::runtime::owned::owned_str;
 
@@ -159,6 +161,7 @@ impl ShareSessions {
                 return Err(ErrorCode::ShareSessionNotFound);
             }
             INITIAL_EPOCH => {
+                let pace = Pace::joining(of_group(&sessions, &member.group).map(|it| &it.2.pace));
                 sessions.remove(owner, member);
                 fresh.insert(Session {
                     epoch: 1,
@@ -167,7 +170,7 @@ impl ShareSessions {
                     rotation: 0,
                     may_be_revoked: false,
                     has_forgotten: false,
-                    pace: Pace::default(),
+                    pace,
                 })
             }
             epoch => advance(sessions.get_mut(owner, member, now_ms), epoch)?,
@@ -234,9 +237,35 @@ impl ShareSessions {
         self.sessions.lock().get_mut(owner, member, now_ms).map(|session| act(&mut session.pace))
     }
 
+    /// Tells the members of a group that the locks of `holders` in one of its partitions expire now.
+    pub fn locks_expire(
+        &self,
+        key: &ShareKey,
+        holders: &BTreeSet<Arc<str>>,
+        now_ms: i64,
+        config: &SharePartitionConfig,
+    ) {
+        let mut sessions = self.sessions.lock();
+        // The Java client discards the acknowledgements for a partition that it has lost in a rebalance.
+        let is_late = |member: &SessionMember, session: &Session| {
+            holders.contains(&*member.id)
+                && session.partitions.contains(&(key.topic_id, key.partition))
+        };
+        let members: Vec<_> = of_group(&sessions, &key.group)
+            .map(|(member, owner, it)| (member.clone(), owner.clone(), is_late(member, it)))
+            .collect();
+        if !members.iter().any(|(.., is_late)| *is_late) {
+            return;
+        }
+        for (member, owner, is_late) in members {
+            let Some(session) = sessions.get_mut(&owner, &member, now_ms) else { continue };
+            session.pace.lock_expired(now_ms, config, is_late);
+        }
+    }
+
     /// Returns whether any member of the group has a session on this broker.
     pub fn has_group(&self, group: &StrBytes) -> bool {
-        self.sessions.lock().iter().any(|(member, _, _)| member.group == *group)
+        of_group(&self.sessions.lock(), group).next().is_some()
     }
 
     /// Ends a session, if there is one and it belongs to `owner`.
@@ -282,6 +311,13 @@ impl Session {
         all.rotate_left(rotation);
         SessionPartitions { all, new, may_be_revoked: self.may_be_revoked, drain_ms }
     }
+}
+
+fn of_group<'a>(
+    sessions: &'a FairCache<SessionMember, Session>,
+    group: &'a str,
+) -> impl Iterator<Item = (&'a SessionMember, &'a Principal, &'a Session)> {
+    sessions.iter().filter(move |(member, ..)| *member.group == *group)
 }
 
 fn advance(session: Option<&mut Session>, epoch: i32) -> Result<&mut Session, ErrorCode> {

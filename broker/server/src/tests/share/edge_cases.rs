@@ -8,7 +8,7 @@ const REJECT: i8 = 3;
 
 /// Starts a node with a topic and a group that has these configs.
 pub(super) async fn start(configs: &[(&str, &str)]) -> (TestNode, Client, Uuid) {
-    let node = start_node(&["share.coordinator.state.topic.num.partitions=1"]).await;
+    let node = TestNode::start(&["share.coordinator.state.topic.num.partitions=1"]).await;
     let client = connect(&node);
     configure(&client, GROUP, configs).await;
     let topic_id = topic(&node, &client).await;
@@ -98,7 +98,7 @@ async fn recreated_group_restarts_despite_open_session() {
 async fn delivery_state_stops_growing_at_the_share_of_its_principal() {
     let configs =
         ["share.coordinator.state.topic.num.partitions=1", "barnabas.session.cache.max.bytes=8000"];
-    let node = start_node(&configs).await;
+    let node = TestNode::start(&configs).await;
     let client = connect(&node);
     let topic_id = topic(&node, &client).await;
     produce(&client, 0..100).await;

@@ -7,6 +7,9 @@ use super::*;
 
 const ORDERED: (&str, &str) = ("barnabas.share.key.order.enable", "true");
 
+/// The tests of the order need the exact records of a fetch, which adaptive acquisition makes depend on timing.
+const UNPACED: (&str, &str) = ("barnabas.share.adaptive.acquisition.enable", "false");
+
 /// Appends one batch with a record per character, which is its key.
 async fn append_keys(client: &Client, mut batch: BatchBuilder, keys: &str) {
     for key in keys.as_bytes().chunks(1) {
@@ -34,7 +37,7 @@ fn has_metric(node: &TestNode, name: &str, value: u32) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_waits_for_its_key_and_gets_only_the_needed_records() {
-    let (node, client, topic_id) = start(&[ORDERED]).await;
+    let (node, client, topic_id) = start(&[ORDERED, UNPACED]).await;
     append_keys(&client, BatchBuilder::new(), "aab").await;
     append_keys(&client, BatchBuilder::new(), "b").await;
     append_keys(&client, BatchBuilder::new().compression(Compression::Lz4, None), "cc").await;
@@ -71,7 +74,7 @@ async fn key_order_is_enabled_and_disabled_with_records_in_flight() {
     append_keys(&client, BatchBuilder::new(), "aaaa").await;
     let mut a = Member::new(&node, "a", topic_id);
     assert_eq!(a.get(2, &[]).await, [(0, 1, 1)]);
-    configure(&client, GROUP, &[ORDERED]).await;
+    configure(&client, GROUP, &[ORDERED, UNPACED]).await;
     while !has_metric(&node, "barnabas_share_key_order_window_full", 0) {
         tokio::task::yield_now().await;
     }
@@ -87,13 +90,14 @@ async fn key_order_is_enabled_and_disabled_with_records_in_flight() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aborted_records_and_markers_block_no_key() {
-    let node = start_node(&[
+    let node = TestNode::start(&[
         "share.coordinator.state.topic.num.partitions=1",
         "transaction.partition.verification.enable=false",
     ])
     .await;
     let client = connect(&node);
-    configure(&client, GROUP, &[ORDERED, ("share.isolation.level", "read_committed")]).await;
+    configure(&client, GROUP, &[ORDERED, UNPACED, ("share.isolation.level", "read_committed")])
+        .await;
     let mut member = Member::new(&node, "a", topic(&node, &client).await);
     append_keys(&client, BatchBuilder::new().producer(77, 0, 0).transactional(true), "aa").await;
     append_keys(&client, BatchBuilder::new(), "a").await;
@@ -105,7 +109,7 @@ async fn aborted_records_and_markers_block_no_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_with_unknown_keys_is_ordered_with_all_records() {
-    let (node, client, topic_id) = start(&[ORDERED]).await;
+    let (node, client, topic_id) = start(&[ORDERED, UNPACED]).await;
     append_keys(&client, BatchBuilder::new(), "a").await;
     let mut huge = BatchBuilder::new().compression(Compression::Zstd, Some(1));
     huge.append(1_700_000_000_000, Some(b"b"), Some(&vec![0; 65 << 20]), &[]).unwrap();
@@ -122,7 +126,7 @@ async fn a_batch_with_unknown_keys_is_ordered_with_all_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_exceeds_the_window_is_read_in_parts() {
-    let (node, client, topic_id) = start(&[ORDERED]).await;
+    let (node, client, topic_id) = start(&[ORDERED, UNPACED]).await;
     append_keys(&client, BatchBuilder::new(), &("a".repeat(16_384) + "b")).await;
     let mut member = Member::new(&node, "a", topic_id);
     assert_eq!(member.get(9, &[]).await, [(0, 0, 1)]);

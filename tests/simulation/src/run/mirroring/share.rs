@@ -19,7 +19,9 @@ use crate::run::world::{World, eventually};
 
 pub(super) const SHARE_GROUP: &str = "workers";
 
-const ADAPTIVE_ACQUISITION: &str = "barnabas.share.adaptive.acquisition.enable";
+/// The faults of a run are too few to exhaust this limit, so the group may archive no record.
+const DELIVERY_LIMIT: (&str, &str) = ("share.delivery.count.limit", "10");
+
 const GROUP_RESOURCE: i8 = 32;
 const VERSION: i16 = 2;
 const ACCEPT: i8 = 1;
@@ -51,10 +53,7 @@ fn partition() -> TopicPartition {
 
 /// Creates the group at offset 0 of the source, and waits until the destination has it with its configs.
 pub(super) async fn create(source: &'static World, destination: &World) {
-    // The faults of a run are too few to exhaust this limit, so the group may archive no record.
-    let limit = ("share.delivery.count.limit", "10");
-    // Each member fetches only once, and would get a single record.
-    let configs = [limit, (ADAPTIVE_ACQUISITION, "false")];
+    let configs = [DELIVERY_LIMIT];
     let mut operator = Operator::new(source);
     eventually(async || operator.alter_configs(GROUP_RESOURCE, SHARE_GROUP, &configs).await).await;
     let group = description();
@@ -71,14 +70,15 @@ pub(super) async fn create(source: &'static World, destination: &World) {
 
 async fn check_configured(world: &World) -> Result<(), String> {
     let cluster = connect(world).await?;
-    let keys = [ADAPTIVE_ACQUISITION];
+    let (key, limit) = DELIVERY_LIMIT;
+    let keys = [key];
     let described =
         configs::describe(&cluster, ConfigTarget::Group, &[SHARE_GROUP], Some(&keys)).await;
     let described =
         described.map_err(|error| format!("cannot describe the share group's configs: {error}"))?;
     let mut configs = described.into_values().flatten().flatten();
-    let is_copied = configs.any(|it| it.value.as_deref() == Some("false"));
-    is_copied.then_some(()).ok_or_else(|| format!("the share group lacks {ADAPTIVE_ACQUISITION}"))
+    let is_copied = configs.any(|it| it.value.as_deref() == Some(limit));
+    is_copied.then_some(()).ok_or_else(|| format!("the share group lacks {key}"))
 }
 
 async fn check_reached(world: &World, offset: i64) -> Result<(), String> {

@@ -7,6 +7,8 @@ use super::*;
 use crate::share::partition::tests::CONFIG;
 
 const DEFAULTS: SharePartitionConfig = SharePartitionConfig { lock_ms: 30_000, ..CONFIG };
+const ORDINARY: SharePartitionConfig =
+    SharePartitionConfig { pacing: Pacing::AfterExpiry, ..DEFAULTS };
 const PARTITION: TopicIdPartition = (Uuid::ONE, 0);
 
 /// Java's `max.poll.records`.
@@ -59,7 +61,10 @@ impl Member {
             for (leader, (records, until_ms)) in responses {
                 self.now_ms += work(records);
                 self.acknowledge(leader, AckType::Accept);
-                self.expired += if self.now_ms >= until_ms { records } else { 0 };
+                if self.now_ms >= until_ms {
+                    self.expired += records;
+                    self.leaders[leader].lock_expired(until_ms, &self.config, true);
+                }
                 last += records;
             }
             self.processed += last;
@@ -78,7 +83,7 @@ fn slow_members_finish_their_records_before_the_locks_expire() {
             assert!(member.processed * work_ms > member.now_ms * 95 / 100, "{work_ms} ms");
         }
     }
-    let mut unlimited = Member::new(SharePartitionConfig { is_adaptive: false, ..DEFAULTS }, 1);
+    let mut unlimited = Member::new(SharePartitionConfig { pacing: Pacing::Never, ..DEFAULTS }, 1);
     unlimited.run(1, |records| records * 200);
     assert_eq!(unlimited.expired, REQUESTED);
 }
@@ -233,4 +238,61 @@ fn a_mix_of_fast_and_slow_records_expires_no_lock() {
 fn a_member_with_a_cost_per_poll_gets_full_fetches_with_a_configured_lock() {
     let mut member = Member::new(SharePartitionConfig { may_extend_locks: false, ..DEFAULTS }, 1);
     assert_eq!(member.run(12, |_| 11_000), REQUESTED);
+}
+
+#[test]
+fn an_ordinary_member_is_served_as_in_kafka_while_no_lock_expires() {
+    let mut member = Member::new(ORDINARY, 1);
+    for poll_ms in [0, 29_000, 0, 5_000] {
+        let allowance = member.leaders[0].allowance(member.now_ms, &ORDINARY, REQUESTED, 3);
+        assert_eq!(allowance, Allowance::UNLIMITED);
+        member.run(30, |_| poll_ms);
+    }
+    assert_eq!(member.processed, 120 * REQUESTED);
+}
+
+#[test]
+fn a_slow_ordinary_member_loses_only_its_first_fetch() {
+    for leaders in [1, 3] {
+        for work_ms in [100, 200, 2_000, 10_000] {
+            let mut member = Member::new(ORDINARY, leaders);
+            member.run(1, |records| records * work_ms);
+            let Member { now_ms, processed, expired, .. } = member;
+            assert_eq!(expired, processed);
+            member.run(500, |records| records * work_ms);
+            assert_eq!(member.expired, expired, "{leaders} leaders, {work_ms} ms");
+            let busy_ms = (member.processed - processed) * work_ms;
+            assert!(busy_ms > (member.now_ms - now_ms) * 95 / 100, "{work_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn an_expired_lock_limits_the_other_members_unless_they_keep_up() {
+    let records_after = |rounds, poll_ms| {
+        let mut member = Member::new(ORDINARY, 1);
+        member.run(rounds, |_| poll_ms);
+        member.leaders[0].lock_expired(member.now_ms, &ORDINARY, false);
+        member.fetch()[0].0
+    };
+    assert_eq!(records_after(0, 0), 1);
+    assert_eq!([0, 20_000].map(|poll_ms| records_after(1, poll_ms)), [REQUESTED; 2]);
+
+    let mut slow = Pace::default();
+    slow.lock_expired(0, &ORDINARY, true);
+    let joining = |now_ms| {
+        Pace::joining([&slow].into_iter()).allowance(now_ms, &ORDINARY, REQUESTED, 1).records
+    };
+    assert_eq!([149_999, 150_000].map(joining), [1, i64::MAX]);
+}
+
+#[test]
+fn the_limit_ends_after_a_single_pause() {
+    let mut member = Member::new(ORDINARY, 1);
+    member.run(1, |_| 40_000);
+    assert_eq!(member.run(1, |_| 0), 1);
+    assert_eq!(member.run(12, |_| 0), REQUESTED);
+    member.now_ms += ORDINARY.lock_ms * LOCK_FACTOR_MAX;
+    let allowance = member.leaders[0].allowance(member.now_ms, &ORDINARY, REQUESTED, 1);
+    assert_eq!(allowance, Allowance::UNLIMITED);
 }

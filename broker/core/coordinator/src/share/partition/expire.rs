@@ -1,9 +1,21 @@
 //! Releases records whose acquisition lock expired or whose member's session ended, and tracks retry backoffs.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use super::{ArchiveReason, DeliveryState, InFlightState, SharePartition};
 use crate::share::offset_ranges::OffsetRange;
 
 impl SharePartition {
+    /// Returns the members whose locks [`SharePartition::on_time`] would expire.
+    pub fn late_members(&self, now_ms: i64) -> BTreeSet<Arc<str>> {
+        let late = self.records.iter().filter_map(|range| match &range.value.state {
+            DeliveryState::Acquired(lock) if lock.until_ms <= now_ms => Some(&lock.member),
+            _ => None,
+        });
+        late.cloned().collect()
+    }
+
     /// Expires locks and backoffs. Returns whether records may have become available.
     pub fn on_time(&mut self, now_ms: i64) -> bool {
         if self.deadline_ms > now_ms {

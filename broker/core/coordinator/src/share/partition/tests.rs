@@ -4,7 +4,7 @@ mod histories;
 mod key_order;
 mod throttling;
 
-use broker_config::share_group::SharePartitionConfig;
+use broker_config::share_group::{Pacing, SharePartitionConfig};
 
 use super::acknowledge::{Ack, AckError, AckType};
 use super::acquire::{AcquireRequest, Acquired, Allowance, LogBatch};
@@ -16,7 +16,7 @@ pub(in crate::share) const CONFIG: SharePartitionConfig = SharePartitionConfig {
     deliveries_max: 5,
     lock_ms: 1_000,
     may_extend_locks: true,
-    is_adaptive: true,
+    pacing: Pacing::Always,
     in_flight_max: 20,
     renews: true,
     backoff_ms: 0,
