@@ -139,6 +139,59 @@ fn an_expired_lock_starts_adaptive_acquisition() {
     assert_eq!(acquired(&slow.last_fetch()), 1);
 }
 
+/// Returns the highest delivery count in a response, or 0 if it has no records.
+fn deliveries(response: &share_fetch::Response) -> i16 {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let ranges = partitions.flat_map(|partition| &partition.acquired_records);
+    ranges.map(|range| range.delivery_count).max().unwrap_or(0)
+}
+
+/// One member releases whatever it gets for three polls, and then others disconnect with their first records.
+#[test]
+fn failing_members_drop_no_record_while_another_member_is_busy() {
+    let node = Node::new();
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
+    for (topic, configs) in [("ordinary", &[][..]), ("ordered", &[KEY_ORDER][..])] {
+        create_backlog(bootstrap, topic, 1_500, configs);
+        let mut working = join(bootstrap, topic, 0);
+        let mut accepted = working.take(1, Acknowledge::Accept);
+        accepted.extend(working.take(1, Acknowledge::Accept));
+
+        let mut counts = Vec::new();
+        let mut broken = join(bootstrap, topic, 1);
+        counts.extend([(); 3].map(|()| deliveries(&broken.fetch(Acknowledge::Release))));
+        broken.leave(&mut Client::connect(bootstrap));
+        for number in 2..5 {
+            counts.push(deliveries(&join(bootstrap, topic, number).fetch(Acknowledge::Release)));
+        }
+        assert!(counts.iter().all(|count| *count <= 2), "{topic}: {counts:?}");
+        accepted.extend(working.take(1_500 - accepted.len(), Acknowledge::Accept));
+        accepted.sort_unstable();
+        assert!(accepted.into_iter().eq(0..1_500));
+    }
+}
+
+#[test]
+fn a_record_that_every_member_releases_reaches_its_limit() {
+    let node = Node::new();
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
+    for (topic, configs) in [("ordinary", &[][..]), ("ordered", &[KEY_ORDER][..])] {
+        create_backlog(bootstrap, topic, 1, configs);
+        let mut members = [0, 1].map(|number| join(bootstrap, topic, number));
+        let mut counts = Vec::new();
+        wait_until("the record has its last delivery", || {
+            for member in &mut members {
+                counts.push(deliveries(&member.fetch(Acknowledge::Release)));
+            }
+            counts.contains(&5).then_some(())
+        });
+        counts.retain(|count| *count > 0);
+        assert_eq!(counts, [1, 2, 3, 4, 5]);
+    }
+}
+
 /// An even share of this backlog takes a consumer 8 s, which exceeds the lock duration.
 #[test]
 #[ignore = "needs Java; run ./test full"]

@@ -32,6 +32,9 @@ const STRICT_FROM: i16 = 2;
 /// The `share_acquire_mode` that makes `max_records` a strict limit (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
 
+/// The longest wait of a member that has left records to others. Nothing wakes it if they leave or fail.
+const YIELDED_WAIT: Duration = Duration::from_millis(500);
+
 /// The result for one partition.
 #[derive(Default)]
 struct PartitionResult {
@@ -269,6 +272,9 @@ async fn fetch(
         if let Some(results) = try_acquire(lookup, request, member, partitions) {
             return Ok(results);
         }
+        if lookup.has_yielded {
+            deadline = deadline.min(Instant::now() + YIELDED_WAIT);
+        }
         let budget = &lookup.broker.net().processing;
         let timed_out =
             budget.long_poll(lookup.context, deadline, waiter.notified()).await.is_none();
@@ -357,30 +363,26 @@ fn acquire_records(
             && request.share_acquire_mode == RECORD_LIMIT,
         has_others: false,
         allowance,
+        deliveries_max: i16::MAX,
     };
+    let is_working = lookup.with_member(member, |it, now_ms| it.standing.begin_fetch(now_ms));
     for key in partitions {
         if bytes_left == 0 || acquire.records_wanted() <= 0 {
             break;
         }
         let found = lookup.leader(&member.group, *key).and_then(|leader| {
-            let now_ms = lookup.broker.clock().monotonic_ms();
-            let found = leader.fetch(
-                now_ms,
-                &PartitionFetch {
-                    acquire: &acquire,
-                    max_bytes: bytes_left,
-                    tier: lookup.broker.tier(),
-                },
-            );
-            lookup.broker.shares().follow_up(&leader);
+            if is_working != Some(true) {
+                acquire.deliveries_max = lookup.deliveries_max(member, &leader);
+            }
+            let broker = lookup.broker;
+            let fetch =
+                PartitionFetch { acquire: &acquire, max_bytes: bytes_left, tier: broker.tier() };
+            let found = leader.fetch(broker.clock().monotonic_ms(), &fetch);
+            broker.shares().follow_up(&leader);
             if let Ok(FetchedRecords { records, .. }) = &found
                 && !records.is_empty()
             {
-                lookup
-                    .broker
-                    .metrics()
-                    .topics
-                    .fetched(leader.partition.counters(), records.len() as u64);
+                broker.metrics().topics.fetched(leader.partition.counters(), records.len() as u64);
                 leader.partition.traffic().fetched(records.len() as u64);
             }
             found
@@ -402,13 +404,15 @@ fn acquire_records(
     }
     if acquire.has_others {
         lookup.extra_lock_ms = allowance.extra_lock_ms;
-        let lock_ms = lookup.lock_timeout_ms(&member.group).into();
+        let lock_ms = i64::from(lookup.lock_timeout_ms(&member.group));
         let count = allowance.records - acquire.allowance.records;
         let last_offsets = results
             .iter()
             .filter_map(|(key, result)| Some((*key, result.found.acquired.last()?.last)));
-        lookup
-            .with_pace(member, |pace, now_ms| pace.acquired(now_ms, lock_ms, count, last_offsets));
+        lookup.with_member(member, |it, now_ms| {
+            it.pace.acquired(now_ms, lock_ms, count, last_offsets);
+            it.standing.locked(now_ms + lock_ms);
+        });
     }
     results
 }
@@ -424,8 +428,8 @@ fn allowance(
     let allowance = leader.and_then(|leader| {
         let config = leader.group.load().partition;
         let brokers = lookup.image.brokers.len();
-        lookup.with_pace(member, |pace, now_ms| {
-            pace.allowance(now_ms, &config, request.max_records.into(), brokers)
+        lookup.with_member(member, |it, now_ms| {
+            it.pace.allowance(now_ms, &config, request.max_records.into(), brokers)
         })
     });
     // The fetch must still report the errors of its partitions.

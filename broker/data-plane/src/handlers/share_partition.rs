@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_coordinator::share::key::{ShareKey, TopicIdPartition};
-use broker_coordinator::share::pace::Pace;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
-use broker_coordinator::share::session::SessionMember;
+use broker_coordinator::share::session::{MemberState, SessionMember};
+use broker_coordinator::share::standing::reserved_from;
 use broker_replication::Leadership;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -101,6 +101,8 @@ pub(crate) struct ShareLookup<'a> {
     pub extra_lock_ms: i64,
     /// Whether the group delivers in key order. It is `false` until one of its partitions has been looked up.
     pub is_key_ordered: bool,
+    /// Whether the member may have left records to others.
+    pub has_yielded: bool,
 }
 
 impl<'a> ShareLookup<'a> {
@@ -117,6 +119,7 @@ impl<'a> ShareLookup<'a> {
             lock_ms: None,
             extra_lock_ms: 0,
             is_key_ordered: false,
+            has_yielded: false,
         }
     }
 
@@ -187,15 +190,32 @@ impl<'a> ShareLookup<'a> {
             .unwrap_or(i32::MAX)
     }
 
-    /// Calls `act` with the member's pace and the time. Returns `None` if its session has ended.
-    pub(super) fn with_pace<T>(
+    /// Calls `act` with the member's state and the time. Returns `None` if its session has ended.
+    pub(super) fn with_member<T>(
         &self,
         member: &SessionMember,
-        act: impl FnOnce(&mut Pace, i64) -> T,
+        act: impl FnOnce(&mut MemberState, i64) -> T,
     ) -> Option<T> {
         let now_ms = self.broker.clock().monotonic_ms();
         let owner = self.context.connection.principal();
-        self.broker.shares().sessions().with_pace(owner, member, now_ms, |pace| act(pace, now_ms))
+        self.broker.shares().sessions().with_member(owner, member, now_ms, |it| act(it, now_ms))
+    }
+
+    /// Returns the number of failed deliveries from which the member leaves the records of `leader` to other members.
+    pub(super) fn deliveries_max(&mut self, member: &SessionMember, leader: &ShareLeader) -> i16 {
+        let config = leader.group.load().partition;
+        let reserved = reserved_from(&config);
+        if !leader.has_delivered(reserved) {
+            // The lowest limit excludes no record, so the sessions need not be scanned.
+            return reserved;
+        }
+        let now_ms = self.broker.clock().monotonic_ms();
+        let owner = self.context.connection.principal();
+        let partition = (leader.key.topic_id, leader.key.partition);
+        let sessions = self.broker.shares().sessions();
+        let deliveries_max = sessions.deliveries_max(owner, member, partition, now_ms, &config);
+        self.has_yielded |= deliveries_max < i16::MAX;
+        deliveries_max
     }
 
     /// Returns the partition's current leader, for clients that contacted the wrong broker.
@@ -218,7 +238,7 @@ impl<'a> ShareLookup<'a> {
     ) -> Result<Option<AckReceiver>, AckFailure> {
         self.image.topics.by_id(&partition_key.0).ok_or(ErrorCode::UnknownTopicId)?;
         let acks = parse_acks(batches, may_renew)?;
-        self.with_pace(member, |pace, now_ms| pace.acknowledged(now_ms, partition_key, &acks));
+        self.with_member(member, |it, now_ms| it.pace.acknowledged(now_ms, partition_key, &acks));
         let leader = self.leader(&member.group, partition_key)?;
         if acks.is_empty() {
             return Ok(None);
@@ -227,10 +247,14 @@ impl<'a> ShareLookup<'a> {
         let persisted = leader.acknowledge(now_ms, &member.id, &acks);
         if persisted.is_ok() {
             self.broker.shares().metrics().acknowledged(&acks);
-            if acks.iter().any(|ack| ack.kind == AckType::Renew) {
-                let lock_ms = leader.group.load().partition.lock_ms;
-                self.with_pace(member, |pace, now_ms| pace.renewed(now_ms + lock_ms));
-            }
+            self.with_member(member, |it, now_ms| {
+                it.standing.acknowledged(now_ms, partition_key, &acks);
+                if acks.iter().any(|ack| ack.kind == AckType::Renew) {
+                    let until_ms = now_ms + leader.group.load().partition.lock_ms;
+                    it.pace.renewed(until_ms);
+                    it.standing.locked(until_ms);
+                }
+            });
         } else {
             self.broker.shares().metrics().refused();
         }

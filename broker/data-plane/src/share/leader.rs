@@ -233,6 +233,11 @@ impl ShareLeader {
         matches!(&*self.stage.lock(), LeaderStage::Serving(it) if it.partition.is_held_by(member))
     }
 
+    /// See [`SharePartition::has_delivered`].
+    pub fn has_delivered(&self, deliveries: i16) -> bool {
+        matches!(&*self.stage.lock(), LeaderStage::Serving(it) if it.partition.has_delivered(deliveries))
+    }
+
     /// See [`SharePartition::shorten_locks`].
     pub fn shorten_locks(&self, now_ms: i64, member: &str, drain_ms: i64) {
         if let LeaderStage::Serving(serving) = &mut *self.stage.lock() {

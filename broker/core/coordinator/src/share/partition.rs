@@ -140,6 +140,11 @@ impl InFlightState {
     const UNDELIVERED: InFlightState =
         InFlightState { deliveries: 0, state: DeliveryState::FREE, batch: None };
 
+    /// Returns whether a member with this [`acquire::AcquireRequest::deliveries_max`] may acquire the record.
+    fn is_offered(&self, now_ms: i64, deliveries_max: i16) -> bool {
+        self.state.is_free(now_ms) && self.deliveries < deliveries_max
+    }
+
     /// Returns this record in another state, with the same delivery count.
     fn with_state(&self, state: DeliveryState) -> InFlightState {
         let batch = self.batch.filter(|_| !state.is_final());
@@ -282,6 +287,13 @@ impl SharePartition {
     /// Returns whether `member` holds any record.
     pub fn is_held_by(&self, member: &str) -> bool {
         self.records.iter().any(|range| range.value.state.is_held_by(member))
+    }
+
+    /// Returns whether an incomplete record has had at least this many deliveries.
+    pub fn has_delivered(&self, deliveries: i16) -> bool {
+        self.records
+            .iter()
+            .any(|range| range.value.deliveries >= deliveries && !range.value.state.is_final())
     }
 
     /// Returns the number of records in `start..end` that are not completed.

@@ -17,6 +17,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use super::key::{ShareKey, TopicIdPartition};
 use super::pace::Pace;
+use super::standing::{Standing, reserved_from};
 use crate::runtime::owned::owned_str;
 
 /// The epoch of a request that opens a session.
@@ -54,7 +55,14 @@ struct Session {
     may_be_revoked: bool,
     /// Whether the member has removed partitions, which [`SessionPartitions::drain_ms`] has not reported yet.
     has_forgotten: bool,
-    pace: Pace,
+    state: MemberState,
+}
+
+/// What a session has learned about its member.
+#[derive(Debug)]
+pub struct MemberState {
+    pub pace: Pace,
+    pub standing: Standing,
 }
 
 /// All sessions of this broker.
@@ -161,7 +169,8 @@ impl ShareSessions {
                 return Err(ErrorCode::ShareSessionNotFound);
             }
             INITIAL_EPOCH => {
-                let pace = Pace::joining(of_group(&sessions, &member.group).map(|it| &it.2.pace));
+                let pace =
+                    Pace::joining(of_group(&sessions, &member.group).map(|it| &it.2.state.pace));
                 sessions.remove(owner, member);
                 fresh.insert(Session {
                     epoch: 1,
@@ -170,7 +179,7 @@ impl ShareSessions {
                     rotation: 0,
                     may_be_revoked: false,
                     has_forgotten: false,
-                    pace,
+                    state: MemberState { pace, standing: Standing::new(now_ms) },
                 })
             }
             epoch => advance(sessions.get_mut(owner, member, now_ms), epoch)?,
@@ -226,15 +235,35 @@ impl ShareSessions {
             .map_or(0, |session| session.partitions.len())
     }
 
-    /// Calls `act` with the pace of a member. Returns `None` if `owner` has no such session.
-    pub fn with_pace<T>(
+    /// Calls `act` with the state of a member. Returns `None` if `owner` has no such session.
+    pub fn with_member<T>(
         &self,
         owner: &Principal,
         member: &SessionMember,
         now_ms: i64,
-        act: impl FnOnce(&mut Pace) -> T,
+        act: impl FnOnce(&mut MemberState) -> T,
     ) -> Option<T> {
-        self.sessions.lock().get_mut(owner, member, now_ms).map(|session| act(&mut session.pace))
+        self.sessions.lock().get_mut(owner, member, now_ms).map(|session| act(&mut session.state))
+    }
+
+    /// Returns the number of failed deliveries from which a member leaves the records of a partition to the others of its
+    /// group, or `i16::MAX` if it may acquire them all. It scans all sessions.
+    pub fn deliveries_max(
+        &self,
+        owner: &Principal,
+        member: &SessionMember,
+        partition: TopicIdPartition,
+        now_ms: i64,
+        config: &SharePartitionConfig,
+    ) -> i16 {
+        let mut sessions = self.sessions.lock();
+        let own = sessions.get_mut(owner, member, now_ms).map(|session| session.state.standing);
+        let Some(own) = own else { return reserved_from(config) };
+        let limits = of_group(&sessions, &member.group).filter_map(|(.., other)| {
+            let is_shared = || other.partitions.contains(&partition);
+            own.yields_to(&other.state.standing, is_shared, now_ms, config)
+        });
+        limits.min().unwrap_or(i16::MAX)
     }
 
     /// Tells the members of a group that the locks of `holders` in one of its partitions expire now.
@@ -259,7 +288,10 @@ impl ShareSessions {
         }
         for (member, owner, is_late) in members {
             let Some(session) = sessions.get_mut(&owner, &member, now_ms) else { continue };
-            session.pace.lock_expired(now_ms, config, is_late);
+            session.state.pace.lock_expired(now_ms, config, is_late);
+            if is_late {
+                session.state.standing.lock_expired(now_ms);
+            }
         }
     }
 
@@ -299,7 +331,8 @@ impl Session {
             new.retain(|partition| !forgotten.contains(partition));
             self.has_forgotten = true;
         }
-        let drain_ms = self.pace.drain_ms().filter(|_| std::mem::take(&mut self.has_forgotten));
+        let drain_ms =
+            self.state.pace.drain_ms().filter(|_| std::mem::take(&mut self.has_forgotten));
         if !new.is_empty() {
             let acknowledged: HashSet<&TopicIdPartition> = request.acknowledged.iter().collect();
             self.may_be_revoked |= new.iter().any(|partition| acknowledged.contains(partition));

@@ -70,7 +70,8 @@ impl ShareLeader {
             let has_memory = self.charge.lock().check_growth(WINDOW_BYTES).is_ok();
             serving.partition.begin_fetch(now_ms, member, has_memory);
         }
-        if self.next_offset(now_ms, log)?.is_none_or(|from| from >= log.high_watermark()) {
+        let next = self.next_offset(now_ms, log, fetch.acquire.deliveries_max)?;
+        if next.is_none_or(|from| from >= log.high_watermark()) {
             return Ok(FetchedRecords::default());
         }
         let mut scans = 0;

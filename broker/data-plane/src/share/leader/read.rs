@@ -116,7 +116,7 @@ impl ShareLeader {
             if self.group.load().partition.is_key_ordered {
                 return self.fetch_in_key_order(now_ms, fetch, log);
             }
-            let Some(from) = self.next_offset(now_ms, log)? else {
+            let Some(from) = self.next_offset(now_ms, log, fetch.acquire.deliveries_max)? else {
                 return Ok(FetchedRecords::default());
             };
             let end = log.high_watermark();
@@ -168,7 +168,7 @@ impl ShareLeader {
         tier: Option<&Arc<Tier>>,
     ) -> Result<Option<(usize, i64)>, ErrorCode> {
         let (log, _) = self.partition.leader_log(None).map_err(|error| error.error_code())?;
-        let Some(from) = self.next_offset(now_ms, log)? else { return Ok(None) };
+        let Some(from) = self.next_offset(now_ms, log, i16::MAX)? else { return Ok(None) };
         if from >= log.high_watermark() {
             return Ok(Some((0, 0)));
         }
@@ -198,7 +198,12 @@ impl ShareLeader {
     }
 
     /// Returns the first acquirable offset, or `None` if there is none or the state is still loading.
-    pub(super) fn next_offset(&self, now_ms: i64, log: &Log) -> Result<Option<Offset>, ErrorCode> {
+    pub(super) fn next_offset(
+        &self,
+        now_ms: i64,
+        log: &Log,
+        deliveries_max: i16,
+    ) -> Result<Option<Offset>, ErrorCode> {
         if matches!(*self.stage.lock(), super::LeaderStage::New | super::LeaderStage::Loading) {
             return Ok(None);
         }
@@ -206,7 +211,7 @@ impl ShareLeader {
         self.serving(|serving| {
             serving.partition.is_memory_short = !self.has_room(serving, 1);
             serving.partition.log_starts_at(log_start.0);
-            Ok(serving.partition.next_offset(now_ms).map(Offset))
+            Ok(serving.partition.next_offset_for(now_ms, deliveries_max).map(Offset))
         })
     }
 }

@@ -42,6 +42,8 @@ pub struct AcquireRequest {
     /// Whether the response already has records of other partitions.
     pub has_others: bool,
     pub allowance: Allowance,
+    /// The number of failed deliveries from which a record is left to other members.
+    pub deliveries_max: i16,
 }
 
 impl AcquireRequest {
@@ -117,16 +119,21 @@ impl SharePartition {
     /// Returns the offset at which the next fetch reads the log. Returns `None` if nothing can be acquired before an
     /// acknowledgement or [`SharePartition::next_deadline`].
     pub fn next_offset(&self, now_ms: i64) -> Option<i64> {
+        self.next_offset_for(now_ms, i16::MAX)
+    }
+
+    /// Like [`SharePartition::next_offset`], for a member with this [`AcquireRequest::deliveries_max`].
+    pub fn next_offset_for(&self, now_ms: i64, deliveries_max: i16) -> Option<i64> {
         if self.writes.confirming.is_some() {
             return None;
         }
         if let Some(order) = &self.order {
-            let ready = self.acquirable(order, now_ms).next();
+            let ready = self.acquirable(order, now_ms, deliveries_max).next();
             return ready.or_else(|| Some(self.next_scan()?.0));
         }
         let mut in_flight = 0;
         for range in self.records.iter() {
-            if range.value.state.is_free(now_ms) {
+            if range.value.is_offered(now_ms, deliveries_max) {
                 return Some(range.first);
             }
             if self.is_memory_short {
@@ -256,7 +263,7 @@ impl SharePartition {
     ) {
         let last = batch.last;
         let mut free = self.ranges(first, last);
-        free.retain(|range| range.value.state.is_free(now_ms));
+        free.retain(|range| range.value.is_offered(now_ms, acquisition.request.deliveries_max));
         if first <= self.end && self.end <= last {
             // Acquire new records only up to the in-flight limit.
             let capacity = (self.config.in_flight_max - self.in_flight_count()).max(0);

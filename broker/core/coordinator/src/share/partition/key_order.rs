@@ -220,11 +220,18 @@ impl SharePartition {
     }
 
     /// Returns the offsets that a member could acquire now, in increasing order.
-    pub(super) fn acquirable(&self, order: &KeyOrder, now_ms: i64) -> impl Iterator<Item = i64> {
+    pub(super) fn acquirable(
+        &self,
+        order: &KeyOrder,
+        now_ms: i64,
+        deliveries_max: i16,
+    ) -> impl Iterator<Item = i64> {
         let is_paused = self.writes.confirming.is_some();
         let last = if self.is_memory_short { self.start } else { i64::MAX };
         let ready = order.queues.ready().range(..=last).copied();
-        let free = ready.filter(move |offset| is_free(&self.records, *offset, now_ms));
+        let free = ready.filter(move |offset| {
+            self.records.get(*offset).is_some_and(|it| it.is_offered(now_ms, deliveries_max))
+        });
         free.take(if is_paused { 0 } else { self.free_locks(order) })
     }
 
@@ -264,7 +271,7 @@ impl SharePartition {
         let share = queues.ready().len().min(self.free_locks(order)).div_ceil(members);
         let mut limit = share.min(usize::try_from(request.records_wanted()).unwrap_or(0));
         let mut selected = Vec::new();
-        for offset in self.acquirable(order, now_ms) {
+        for offset in self.acquirable(order, now_ms, request.deliveries_max) {
             if leaves_hot && order.is_hot(offset) {
                 continue;
             }

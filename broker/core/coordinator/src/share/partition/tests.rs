@@ -25,7 +25,7 @@ pub(in crate::share) const CONFIG: SharePartitionConfig = SharePartitionConfig {
     is_key_ordered: false,
 };
 
-pub(super) fn request_of(member: &str, records_max: i64) -> AcquireRequest {
+pub(in crate::share) fn request_of(member: &str, records_max: i64) -> AcquireRequest {
     AcquireRequest {
         member: member.into(),
         records_max,
@@ -33,10 +33,11 @@ pub(super) fn request_of(member: &str, records_max: i64) -> AcquireRequest {
         is_strict: true,
         has_others: false,
         allowance: Allowance::UNLIMITED,
+        deliveries_max: i16::MAX,
     }
 }
 
-pub(super) fn records(first: i64, last: i64) -> LogBatch {
+pub(in crate::share) fn records(first: i64, last: i64) -> LogBatch {
     LogBatch { first, last, has_records: true, has_gaps: false }
 }
 

@@ -1,0 +1,126 @@
+//! Keeps a broken member from using up the deliveries of a record.
+//!
+//! A failed delivery does not show whether the record or the member is at fault. Each share session therefore ranks its
+//! member by its latest outcomes, and a record that has failed repeatedly is left to members with a higher rank. Records
+//! that have never failed go to every member, so one that has recovered regains its rank.
+//!
+//! Invariant: among the active members that fetch a partition, those with the highest rank get every delivery after at
+//! most one lock duration without a failure. A poison record therefore reaches its limit.
+
+use std::cmp::Reverse;
+
+use broker_config::share_group::SharePartitionConfig;
+
+use super::key::TopicIdPartition;
+use super::partition::acknowledge::{Ack, AckType};
+
+/// How likely a member is to process a record, in increasing order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// Since it last finished a record, it has released several or has let a lock expire.
+    Failing,
+    /// Since it last finished a record, it has released only one, which may be a poison record.
+    Suspect,
+    /// It has no outcome since its session began at this time. A member that keeps crashing is always the newest.
+    New(Reverse<i64>),
+    /// It has accepted or rejected a record, and has not failed since.
+    Working,
+}
+
+/// The latest outcomes of one member.
+#[derive(Debug, Clone, Copy)]
+pub struct Standing {
+    rank: Rank,
+    /// The record that has made the member a suspect.
+    released: Option<(TopicIdPartition, i64)>,
+    /// Whether the member has finished a record since its last fetch, so that its releases are due to the records.
+    has_finished: bool,
+    /// The time of the last failure, or the start of the session.
+    failed_ms: i64,
+    fetched_ms: i64,
+    /// When the member's last locks expire.
+    locked_until_ms: i64,
+}
+
+/// Returns the number of failed deliveries from which a record may be left to other members. It is below the threshold
+/// of the throttle, so they still get such records in full batches.
+pub fn reserved_from(config: &SharePartitionConfig) -> i16 {
+    (config.deliveries_max / 2).max(1)
+}
+
+impl Standing {
+    /// Returns the standing of a member whose session begins now.
+    pub fn new(now_ms: i64) -> Self {
+        Self {
+            rank: Rank::New(Reverse(now_ms)),
+            released: None,
+            has_finished: false,
+            failed_ms: now_ms,
+            fetched_ms: now_ms,
+            locked_until_ms: now_ms,
+        }
+    }
+
+    /// Records an attempt to acquire records. Returns whether no other member can have a higher rank.
+    pub fn begin_fetch(&mut self, now_ms: i64) -> bool {
+        self.fetched_ms = now_ms;
+        self.has_finished = false;
+        self.rank == Rank::Working
+    }
+
+    /// Records that the member has acquired or renewed locks until `until_ms`.
+    pub fn locked(&mut self, until_ms: i64) {
+        self.locked_until_ms = self.locked_until_ms.max(until_ms);
+    }
+
+    /// Records the valid acknowledgements for a partition.
+    pub fn acknowledged(&mut self, now_ms: i64, partition: TopicIdPartition, acks: &[Ack]) {
+        if acks.iter().any(|ack| matches!(ack.kind, AckType::Accept | AckType::Reject)) {
+            self.rank = Rank::Working;
+            self.released = None;
+            self.has_finished = true;
+        }
+        for ack in acks.iter().filter(|ack| ack.kind == AckType::Release && !self.has_finished) {
+            let record = (partition, ack.first);
+            let is_only = *self.released.get_or_insert(record) == record && ack.first == ack.last;
+            self.rank = self.rank.min(if is_only { Rank::Suspect } else { Rank::Failing });
+            self.failed_ms = now_ms;
+        }
+    }
+
+    /// Records that one of the member's locks has expired.
+    pub fn lock_expired(&mut self, now_ms: i64) {
+        self.rank = Rank::Failing;
+        self.failed_ms = now_ms;
+    }
+
+    /// Returns the number of failed deliveries from which this member leaves the records of a partition to `other`, or
+    /// `None` if it may acquire them all. `is_shared` returns whether `other` fetches that partition too.
+    pub fn yields_to(
+        &self,
+        other: &Self,
+        is_shared: impl FnOnce() -> bool,
+        now_ms: i64,
+        config: &SharePartitionConfig,
+    ) -> Option<i16> {
+        let is_busy = now_ms < other.locked_until_ms;
+        if other.rank <= self.rank || !is_busy && now_ms >= other.fetched_ms + config.lock_ms {
+            return None;
+        }
+        let works = other.rank == Rank::Working;
+        let last = config.deliveries_max - 1;
+        if is_shared() {
+            // One failing record is no evidence that an untried member would do better.
+            return Some(if works || self.rank != Rank::Suspect {
+                reserved_from(config)
+            } else {
+                last
+            });
+        }
+        // Only a new assignment would let the other member take the record, so the wait must end without one.
+        ((works || is_busy) && now_ms < self.failed_ms + config.lock_ms).then_some(last)
+    }
+}
+
+#[cfg(test)]
+mod tests;
