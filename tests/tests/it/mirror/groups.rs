@@ -238,7 +238,7 @@ fn a_failover_rewinds_no_group_below_the_log_start_offset() {
     wait_for_commit(&pair.destination.address, "billing", ORDERS, 2);
     pair.destination.commit("billing", 7);
     pair.source.run("topic trim orders --before 5 --yes");
-    tests::cluster::wait_until("the mirror has deleted the records", || {
+    wait_until("the mirror has deleted the records", || {
         (pair.destination.run("consume orders") == lines(5..10)).then_some(())
     });
     pair.source.kill();
