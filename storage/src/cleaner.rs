@@ -27,6 +27,7 @@
 //! | `status.rs` | metrics | |
 //! | `run.rs` | the inputs, the state and the errors of compacting one log | |
 //! | `clean.rs`: `mapping.rs`, then `rewrite.rs` | compacting one log in two passes | yes |
+//! | `offsets.rs` | verifying the offsets of the batches | yes |
 //! | `stream.rs` | the same two passes over the bytes of remote segments, for tiered logs | |
 //!
 //! Scheduling, checkpoints and threads are in `log_manager/cleaning.rs`.
@@ -41,6 +42,7 @@ pub(crate) mod log_summary;
 mod mapping;
 mod obsolete;
 pub(crate) mod offset_map;
+mod offsets;
 mod rewrite;
 pub(crate) mod run;
 pub(crate) mod status;

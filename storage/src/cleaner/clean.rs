@@ -19,6 +19,7 @@ use super::offset_map::OffsetMap;
 use super::run::{CleanError, CleanedStats, CompactionRun, CompactionState};
 use super::transactions::CleanedTransactions;
 use crate::files::names::LOG_SUFFIX;
+use crate::files::sealed_checksums::SealedChecksums;
 use crate::log_state::snapshot::LogSnapshot;
 use crate::segment::index::IndexEntry;
 use crate::segment::index::offset::OffsetEntry;
@@ -58,6 +59,7 @@ impl CompactionRun<'_> {
             config: Arc::clone(&self.log.config()),
             segments: Vec::new(),
             truncations,
+            checksums: SealedChecksums::read(self.log.fs(), self.log.path()).unwrap_or_default(),
             map: OffsetMap::for_range(limits.map_bytes, limits.load_factor, &dirty),
             last_records: log_summary::last_records(self.log),
             transactions: CleanedTransactions::default(),

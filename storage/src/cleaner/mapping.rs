@@ -10,6 +10,7 @@ use protocol_codec::records::compression::DecompressError;
 use super::filter::{FilterError, bounded_records, control_kind};
 use super::obsolete::FilterState;
 use super::offset_map::OffsetMap;
+use super::offsets::OffsetCheck;
 use super::run::{
     CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX, PlainSegment,
 };
@@ -28,7 +29,7 @@ impl CompactionRun<'_> {
         let end = segments.partition_point(|s| s.base_offset() < dirty.end);
         for number in first..end {
             let Some(segment) = segments.get(number) else { break };
-            let plain = self.map_segment(work, segment, dirty.start)?;
+            let plain = self.map_segment(work, segments, segment, dirty.start)?;
             work.map.flush();
             if work.map.has_overflowed() {
                 tracing::debug!(log = %self.log.topic_partition(), %segment, "Offset map is full");
@@ -48,6 +49,7 @@ impl CompactionRun<'_> {
     fn map_segment(
         &self,
         work: &mut CompactionState,
+        segments: &[Arc<Segment>],
         segment: &Segment,
         start_offset: Offset,
     ) -> Result<Option<PlainSegment>, CleanError> {
@@ -55,9 +57,11 @@ impl CompactionRun<'_> {
             PlainSegment { records: 0, end_offset: segment.base_offset(), has_producers: false };
         let mut is_plain = segment.base_offset() >= start_offset;
         let mut scan = self.scan(segment, segment.position_before(self.log.fs(), start_offset)?)?;
+        let mut offsets = OffsetCheck::new(segments, segment);
         while !work.map.has_overflowed()
             && let Some(at) = scan.next()?
         {
+            offsets.add(&at)?;
             let header = at.header;
             let batch = scan.read(&at)?;
             let custom = work.filter.custom.as_mut();

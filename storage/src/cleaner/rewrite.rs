@@ -5,6 +5,7 @@ use std::sync::Arc;
 use protocol_codec::Offset;
 
 use super::filter::{BatchFilter, FilterRules, Retained};
+use super::offsets::OffsetCheck;
 use super::run::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use crate::cleaner::log_summary;
 use crate::delay::Delay;
@@ -149,7 +150,9 @@ impl CompactionRun<'_> {
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
         };
         let mut scan = self.scan(segment, 0)?;
+        let mut offsets = OffsetCheck::new(&work.segments, segment);
         while let Some(at) = scan.next()? {
+            offsets.add(&at)?;
             let header = at.header;
             let transactions = &mut work.transactions;
             let pending = &mut cleaned.pending;
@@ -193,6 +196,9 @@ impl CompactionRun<'_> {
                 return Err(segment.corrupt(at.position, reason).into());
             }
             self.write_if_full(cleaned)?;
+        }
+        if !cleaned.is_unchanged() {
+            offsets.finish(self.log.fs(), &work.checksums)?;
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::Violation;
 use crate::clock_reading::ClockReading;
+use crate::files::sealed_checksums::SealedChecksums;
 use crate::log::Log;
 use crate::segment::scan::SegmentScan;
 use crate::segment::{Segment, SegmentError};
@@ -113,6 +114,8 @@ pub(super) struct CompactionState {
     pub(super) segments: Vec<Arc<Segment>>,
     /// The number of truncations of the log at the start of the run.
     pub(super) truncations: u64,
+    /// The checksums of the segments at the start of the run.
+    pub(super) checksums: SealedChecksums,
     pub(super) map: OffsetMap,
     pub(super) last_records: HashMap<ProducerId, LastRecord>,
     pub(super) transactions: CleanedTransactions,

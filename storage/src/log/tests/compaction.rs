@@ -2,6 +2,7 @@
 
 mod crashing_fs;
 mod filtered;
+mod flipped_offsets;
 mod lost_checkpoints;
 mod reading;
 mod record_numbering;

@@ -292,7 +292,7 @@ fn the_indexes_reveal_the_lost_batches_of_a_segment_without_a_checksum() {
     assert_eq!(read_checked(&log, Offset::ZERO), read_checked(&source, Offset::ZERO));
 }
 
-fn record_checksums(disk: &TestDisk, bases: &[i64]) {
+pub(super) fn record_checksums(disk: &TestDisk, bases: &[i64]) {
     let mut checksums = SealedChecksums::default();
     for base in bases {
         let computed = checksum_segment(&disk.mem, TestDisk::path(), Offset(*base)).unwrap();
