@@ -121,6 +121,7 @@ pub use recovery::holes::Hole;
 pub use repair::Repaired;
 pub use segment::SegmentError;
 pub use segment::open_files::OpenFiles;
+pub use segment::read_ahead::ReadAhead;
 pub use segment_change::ChangeError;
 pub use storage_fs::detached::spawn_detached;
 pub use storage_fs::ensure_invariant;

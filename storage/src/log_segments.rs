@@ -31,7 +31,7 @@ use crate::fs::{FileRegion, Fs, read_exact_at};
 use crate::log_state::log_end::LogEnd;
 use crate::partition_dir::PartitionDir;
 use crate::segment::{Segment, SegmentError};
-use verify::BatchRules;
+use verify::{BatchRules, Selection};
 
 /// One read spans at most this fraction of the open file budget, or [`REGIONS_MIN`] segments if that is more. Each region
 /// keeps its file open until the reader drops it.
@@ -257,7 +257,14 @@ impl<'a> LogSegments<'a> {
             let wanted = read_end.as_ref().map_or(Some(offset), |end| end.verified_end);
             let wanted = wanted.unwrap_or(found.base_offset);
             let is_trusted = found.base_offset <= wanted && segment.is_trusted_from(start);
-            let verify = || self.verify_read(segment, start..selected_end, wanted, is_first);
+            let selection = || Selection {
+                positions: start..selected_end,
+                offset: wanted,
+                is_first,
+                limit: start + found.available,
+                max_bytes: max_bytes as u64,
+            };
+            let verify = || self.verify_read(segment, &selection());
             let verified = (self.verifies_recent || !is_trusted).then(verify).transpose()?;
             let position = verified.map_or(selected_end, |(position, _)| position);
             is_cut |= position < selected_end;

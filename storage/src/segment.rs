@@ -21,6 +21,7 @@ pub(crate) mod intact;
 pub(crate) mod lazy_files;
 pub(crate) mod open_files;
 pub(crate) mod overlap;
+pub(crate) mod read_ahead;
 pub(crate) mod reader;
 pub(crate) mod recent;
 pub(crate) mod recover;

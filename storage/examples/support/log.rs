@@ -6,12 +6,15 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Uuid};
 use storage::commit::SyncQueue;
 use storage::fs::RealFs;
-use storage::{CommitLimit, Log, LogConfig, LogContext, LogDir, OpenFiles, TopicPartition};
+use storage::{
+    CommitLimit, Log, LogConfig, LogContext, LogDir, OpenFiles, ReadAhead, TopicPartition,
+};
 
 /// Creates a log for a new topic `name` in `dir`.
 pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
     let context = LogContext {
         open_files: OpenFiles::default(),
+        read_ahead: ReadAhead::default(),
         fs: Arc::new(RealFs),
         dir: Arc::new(LogDir::new(dir)),
         sync_queue: SyncQueue::new(),

@@ -12,6 +12,7 @@ mod following;
 mod invariants;
 mod lost_markers;
 mod open_files;
+mod read_ahead;
 mod recovery;
 mod remote_producers;
 mod repair;
@@ -39,6 +40,7 @@ use crate::fs::{FaultyFs, Fs, MemFs, OpenMode};
 use crate::log_state::commit_state::{CommitLimit, ReplicaRole};
 use crate::recovery::{LogRecovery, OpenLogError, OpenLogParams};
 use crate::segment::open_files::OpenFiles;
+use crate::segment::read_ahead::ReadAhead;
 use crate::segment_change::{ChangeError, SegmentChange};
 
 fn apply(log: &Log, change: SegmentChange<'_>) -> Result<bool, ChangeError> {
@@ -88,6 +90,7 @@ impl TestDisk {
             fs: Arc::new(self.faulty.clone()),
             dir: Arc::new(LogDir::new("/logs")),
             open_files: self.open_files.clone(),
+            read_ahead: ReadAhead::default(),
             sync_queue: SyncQueue::new(),
             producer_count: Arc::default(),
         }

@@ -26,6 +26,7 @@ use crate::journal::{Journal, JournalError, JournalStartup, ROUND_PARTITIONS};
 use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
+use crate::segment::read_ahead::ReadAhead;
 use crate::threads::for_each;
 
 /// The reason why the log manager cannot start.
@@ -189,6 +190,7 @@ impl ManagedDir {
                 fs: Arc::clone(fs),
                 dir: dir.log_dir,
                 open_files: open_files.clone(),
+                read_ahead: ReadAhead::default(),
                 sync_queue,
                 producer_count: Arc::clone(producer_count),
             }),

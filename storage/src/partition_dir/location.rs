@@ -15,6 +15,7 @@ use crate::fs::Fs;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::open_files::OpenFiles;
+use crate::segment::read_ahead::ReadAhead;
 
 /// State shared by the logs of one log directory.
 #[derive(Debug, Clone)]
@@ -23,6 +24,7 @@ pub struct LogContext {
     pub dir: Arc<LogDir>,
     /// The file descriptor budget for segments, shared with the other directories.
     pub open_files: OpenFiles,
+    pub read_ahead: ReadAhead,
     pub sync_queue: SyncQueue,
     /// The number of producer state entries in all logs, including those of other directories.
     pub producer_count: Arc<ProducerCount>,

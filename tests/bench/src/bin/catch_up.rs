@@ -2,7 +2,7 @@
 //!
 //!     cargo build --release -p broker -p bench && target/release/catch_up [OLD/barnabas]
 //!
-//! An older build is measured in turns with the current one. The benchmark needs Linux, and 2 GB in `TMPDIR`.
+//! An older build is measured in turns with the current one, on the same files. The benchmark needs Linux, and 1 GB in `TMPDIR`.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
 
@@ -20,7 +20,7 @@ use tests::load::topic;
 use tests::tool::output_of;
 
 const TOPIC: &str = "backlog";
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 15;
 
 /// The backlog has about 1 GB, in batches of the default `batch.size`.
 const BATCHES: usize = 60_000;
@@ -31,15 +31,16 @@ fn main() {
     let baseline = std::env::args().nth(1).map(PathBuf::from);
     let binaries: Vec<PathBuf> = [barnabas_binary()].into_iter().chain(baseline).collect();
     for partitions in [1, 12] {
-        let nodes: Vec<Node> =
-            binaries.iter().map(|it| filled(Node::new().with_binary(it), partitions)).collect();
-        let _brokers: Vec<_> = nodes.iter().map(Node::start).collect();
-        let mut rates = vec![[Vec::new(), Vec::new()]; nodes.len()];
+        let mut node = filled(Node::new(), partitions);
+        let mut rates = vec![[Vec::new(), Vec::new()]; binaries.len()];
         for _ in 0..ROUNDS {
-            for (node, [cold, cached]) in nodes.iter().zip(&mut rates) {
-                evict(node);
-                cold.push(read(node, partitions));
-                cached.push(read(node, partitions));
+            for (binary, [cold, cached]) in binaries.iter().zip(&mut rates) {
+                node = node.with_binary(binary);
+                let broker = node.start();
+                evict(&node);
+                cold.push(read(&node, partitions));
+                cached.push(read(&node, partitions));
+                broker.stop();
             }
         }
         for (binary, rates) in binaries.iter().zip(rates) {

@@ -53,8 +53,8 @@ fn flip(data: &Path, (topic, position): Field) -> Vec<u8> {
     intact
 }
 
-/// Consumes until the last record, or until the broker reports corruption. Returns the offsets and values.
-fn consume_until_error(bootstrap: &str, topic: &str) -> Vec<(i64, Vec<u8>)> {
+/// Consumes `count` records, or until the broker reports corruption. Returns the offsets and values.
+fn consume_until_error(bootstrap: &str, topic: &str, count: usize) -> Vec<(i64, Vec<u8>)> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("group.id", "reader")
@@ -73,7 +73,7 @@ fn consume_until_error(bootstrap: &str, topic: &str) -> Vec<(i64, Vec<u8>)> {
                 return Some(());
             }
         }
-        (records.len() == RECORDS).then_some(())
+        (records.len() == count).then_some(())
     });
     records
 }
@@ -91,12 +91,34 @@ fn a_sole_replica_reports_damage_instead_of_serving_it() {
     let intact = fields.map(|field| flip(&node.data(), field));
     let broker = node.start();
     for ((field, written), intact) in fields.into_iter().zip(written).zip(intact) {
-        let consumed = consume_until_error(&node.bootstrap(), field.0);
+        let consumed = consume_until_error(&node.bootstrap(), field.0, RECORDS);
         // The replica knows the right epoch without a second copy.
         let is_repaired = field == LEADER_EPOCH;
         assert!(consumed == written[..if is_repaired { RECORDS } else { DAMAGED }], "{field:?}");
         assert_eq!(fs::read(segment(&node.data(), field.0)).unwrap() == intact, is_repaired);
     }
+    broker.kill();
+}
+
+/// The broker verifies the later fetches of this consumer before they arrive.
+#[test]
+fn a_consumer_that_catches_up_stops_at_the_damage() {
+    const BATCHES: usize = 40;
+    const INTACT: usize = 30;
+    let node = Node::new();
+    let broker = node.start();
+    create_topic(&mut Client::connect(&node.bootstrap()), TOPIC, 1, &[]);
+    let mut producer = PartitionClient::new(&node.bootstrap(), TOPIC);
+    let values = (0..BATCHES).map(|it| value(it).repeat(200));
+    let written: Vec<_> =
+        values.map(|it| (producer.write(&[Record::new(it.clone())]), it.into_bytes())).collect();
+    broker.stop();
+    let mut bytes = fs::read(segment(&node.data(), TOPIC)).unwrap();
+    let position = bytes.len() / BATCHES * INTACT + VALUE.1;
+    bytes[position] ^= 2;
+    fs::write(segment(&node.data(), TOPIC), bytes).unwrap();
+    let broker = node.start();
+    assert!(consume_until_error(&node.bootstrap(), TOPIC, BATCHES) == written[..INTACT]);
     broker.kill();
 }
 
