@@ -42,6 +42,9 @@ impl LateRequest {
     }
 }
 
+/// Returns what a request has in common with its retries, or `None` if its response must arrive.
+pub type Identify = fn(&[u8]) -> Option<Vec<u8>>;
+
 /// What happens to the next recorded request. Each fault closes the client's connection.
 #[derive(Debug)]
 enum Fault {
@@ -58,8 +61,8 @@ struct State {
     recorded: Mutex<Vec<Vec<u8>>>,
     next_fault: Mutex<Option<Fault>>,
     holder: Mutex<Option<Sender<HeldRequest>>>,
-    /// The requests whose response was lost, without their correlation IDs. `None` if no responses are lost.
-    lost: Mutex<Option<HashSet<Vec<u8>>>>,
+    /// The identities of the requests whose response was lost. `None` if no responses are lost.
+    lost: Mutex<Option<(Identify, HashSet<Vec<u8>>)>>,
     is_stopped: AtomicBool,
 }
 
@@ -124,7 +127,13 @@ impl Proxy {
 
     /// Makes the proxy close the connection instead of forwarding the first response to each distinct request of any API.
     pub fn lose_first_responses(&self) {
-        *self.state.lost.lock().expect("no thread has panicked") = Some(HashSet::new());
+        // Only the correlation ID differs in a retry.
+        self.lose_first_responses_by(|frame| Some([&frame[..4], &frame[8..]].concat()));
+    }
+
+    /// Like [`Self::lose_first_responses`], for the requests that `identify` selects and tells apart.
+    pub fn lose_first_responses_by(&self, identify: Identify) {
+        *self.state.lost.lock().expect("no thread has panicked") = Some((identify, HashSet::new()));
     }
 
     /// Holds each recorded request and passes it to the returned receiver, until that receiver is dropped.
@@ -209,7 +218,8 @@ impl State {
 
     fn loses_response(&self, frame: &[u8]) -> bool {
         let mut lost = self.lost.lock().expect("no thread has panicked");
-        lost.as_mut().is_some_and(|lost| lost.insert([&frame[..4], &frame[8..]].concat()))
+        lost.as_mut()
+            .is_some_and(|(identify, lost)| identify(frame).is_some_and(|it| lost.insert(it)))
     }
 
     /// Blocks while a test holds the current request.

@@ -4,6 +4,7 @@
 mod kcat;
 #[path = "../../clients/rdkafka/conversation.rs"]
 mod rdkafka;
+mod retries;
 
 use crate::differential::compare_with_kafka;
 use std::process::Command;
@@ -12,10 +13,13 @@ use tests::tool::output_of;
 
 /// Runs a client's scenario against both brokers, on a topic named after the client.
 pub(crate) fn run_client_scenario(client: &str) {
-    compare_with_kafka(|bootstrap| {
-        let mut command = Command::new(workspace().join("tests/clients/run"));
-        output_of(command.args([client, bootstrap, client]), "").ok()
-    });
+    compare_with_kafka(|bootstrap| converse(client, bootstrap));
+}
+
+/// Returns the output of a client's scenario.
+fn converse(client: &str, bootstrap: &str) -> String {
+    let mut command = Command::new(workspace().join("tests/clients/run"));
+    output_of(command.args([client, bootstrap, client]), "").ok()
 }
 
 macro_rules! clients {
