@@ -158,12 +158,14 @@ impl Operator {
             name: name.into(),
             value: Some(value.into()),
         };
+        let plan = &self.world.plan;
+        let explicit = (!plan.has_default_replicas()).then_some(plan.replication_factor as i16);
         let topic = create_topics::CreatableTopic {
             name: topic.name().into(),
             num_partitions: topic.initial_partitions(),
-            replication_factor: self.world.plan.replication_factor as i16,
+            replication_factor: explicit.unwrap_or(-1),
             assignments: Vec::new(),
-            configs: topic.configs(&self.world.plan).into_iter().map(config).collect(),
+            configs: topic.configs(plan).into_iter().map(config).collect(),
         };
         let request = create_topics::Request {
             topics: vec![topic],
@@ -305,7 +307,9 @@ impl Operator {
     /// Starts, replaces or cancels a reassignment, which may change the replication factor.
     async fn reassign(&mut self, id: PartitionId) -> Result<(), String> {
         let plan = &self.world.plan;
-        let count = pick(&[plan.replication_factor, fastrand::usize(plan.min_insync_replicas..=3)]);
+        // With two replicas, the default minimum ISR is 1, and a lost disk may lose records.
+        let fewest = if plan.has_default_replicas() { 3 } else { plan.min_insync_replicas };
+        let count = pick(&[plan.replication_factor, fastrand::usize(fewest..=3)]);
         let mut replicas = Some(sample(plan.brokers.clone(), count));
         let mut name = id.topic.name().into();
         let mut partition_index = id.index;

@@ -321,6 +321,26 @@ impl Plan {
         *self.brokers.start()..=*self.brokers.end().max(self.controllers.end())
     }
 
+    /// Returns whether no config sets the durability, the replication factor or the minimum ISR. A drain would shrink the
+    /// cluster, and with it the default.
+    pub(super) fn has_default_replicas(&self) -> bool {
+        self.has(Feature::Fsync)
+            && !self.has(Feature::Drain)
+            && (self.replication_factor, self.min_insync_replicas) == (3, 2)
+    }
+
+    fn replica_configs(&self) -> impl Iterator<Item = String> {
+        let factors =
+            ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
+                .map(|prefix| format!("{prefix}.replication.factor={}", self.replication_factor));
+        let minimums = [
+            "min.insync.replicas",
+            "transaction.state.log.min.isr",
+            "share.coordinator.state.topic.min.isr",
+        ];
+        factors.into_iter().chain(minimums.map(|key| format!("{key}={}", self.min_insync_replicas)))
+    }
+
     /// Returns the configs of a node as `key=value`, except for its directories.
     pub(super) fn node_configs(&self, id: MachineId) -> Vec<String> {
         let mut configs = self.identity(id);
@@ -330,17 +350,8 @@ impl Plan {
         if self.has(Feature::DamageFile) {
             configs.push("barnabas.scrub.interval.ms=3000".to_owned());
         }
-        for prefix in
-            ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
-        {
-            configs.push(format!("{prefix}.replication.factor={}", self.replication_factor));
-        }
-        for key in [
-            "min.insync.replicas",
-            "transaction.state.log.min.isr",
-            "share.coordinator.state.topic.min.isr",
-        ] {
-            configs.push(format!("{key}={}", self.min_insync_replicas));
+        if !self.has_default_replicas() {
+            configs.extend(self.replica_configs());
         }
         // The last broker of a cluster takes part without a listener.
         let is_last = id == *self.brokers.end() && id != *self.brokers.start();
