@@ -83,6 +83,23 @@ impl ShareMember {
         self.heartbeat.member_epoch = response.member_epoch;
     }
 
+    /// Sends a heartbeat, and returns the assigned partitions. The member does not fetch new ones by itself.
+    ///
+    /// # Panics
+    /// If the response has no assignment.
+    pub fn assigned(&mut self, coordinator: &mut Client) -> Vec<i32> {
+        let response = coordinator.call(1, &self.heartbeat);
+        self.heartbeat.member_epoch = response.member_epoch;
+        let topics = response.assignment.expect("a full heartbeat gets the assignment");
+        topics.topic_partitions.into_iter().flat_map(|topic| topic.partitions).collect()
+    }
+
+    /// Replaces the first assignment of a member that has not fetched yet.
+    pub fn select(&mut self, partition_index: i32) {
+        self.request.topics[0].partitions =
+            vec![FetchPartition { partition_index, ..Default::default() }];
+    }
+
     /// Sends the pending acknowledgements, closes the share session and leaves the group.
     ///
     /// # Panics

@@ -246,7 +246,7 @@ macro_rules! api_table {
     DescribeTopicPartitions      0..=0   admin::describe_topic_partitions        Clients   Long [PARTITIONS]
         => handler [Describe Topic];
     ShareGroupHeartbeat          1..=1   data::share_group_heartbeat             Clients   Short
-        => handler [Read Group, Describe Topic];
+        => handler [Read Group, Describe Topic, ClusterAction Cluster];
     ShareGroupDescribe           1..=1   admin::share_group_describe             Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     ShareFetch                   1..=2   data::share_fetch                       Clients   Short [SHARE_FETCH] while_connected

@@ -4,6 +4,7 @@
 //! - [`leader`]: a share partition at its leader, with the log and waiting fetches; [`leaders`]: all of them
 //! - [`dead_letters`]: DLQ writes for archived records
 //! - [`persister`]: the client of the share coordinator, which stores the state in `__share_group_state`
+//! - [`failing`]: reports partitions whose records keep failing to the group coordinator
 //! - [`deletion`]: deletes a group's state for a topic
 //! - [`end_offsets`]: high watermarks for lag
 //!
@@ -15,6 +16,7 @@ pub mod context;
 pub(crate) mod dead_letters;
 pub mod deletion;
 pub mod end_offsets;
+pub(crate) mod failing;
 pub(crate) mod leader;
 pub(crate) mod leaders;
 pub mod persister;

@@ -4,6 +4,7 @@
 use crate::commands::run_cli;
 use crate::differential::compare_with_kafka;
 use protocol_codec::Uuid;
+use protocol_codec::messages::create_topics::{self, CreatableReplicaAssignment, CreatableTopic};
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic};
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -190,6 +191,115 @@ fn a_record_that_every_member_releases_reaches_its_limit() {
         counts.retain(|count| *count > 0);
         assert_eq!(counts, [1, 2, 3, 4, 5]);
     }
+}
+
+/// Joins the owners of partitions 0 and 1. Both are prepared to fetch partition 0 from `leader`.
+fn join_two(coordinator: &mut Client, leader: &str, topic: &str) -> [ShareMember; 2] {
+    let mut members =
+        [0, 1].map(|number| ShareMember::join(coordinator, Client::connect(leader), topic, number));
+    for (member, partition) in members.iter_mut().zip([0, 1]) {
+        wait_until("each member has one partition", || {
+            (member.assigned(coordinator) == [partition]).then_some(())
+        });
+        member.select(0);
+    }
+    members
+}
+
+/// The group coordinator and the leaders of the two partitions are three different brokers.
+#[test]
+fn a_broken_member_with_a_partition_of_its_own_drops_no_record() {
+    let cluster = Cluster::start(&[]);
+    // In key order, the member starts with one record, which could be a poison record.
+    for (topic, config, failures) in [("ordinary", None, 2), ("ordered", Some(KEY_ORDER), 4)] {
+        let client = &mut Client::connect(&cluster.bootstrap_of(1));
+        config.into_iter().for_each(|config| configs::set(client, (GROUP, topic), &[config]));
+        start_from_earliest(client, topic);
+        let id = cluster.coordinator(topic, -1);
+        let assignments = [0, 1].map(|partition_index| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: (0..3).map(|rank| (id + partition_index + rank) % 3 + 1).collect(),
+        });
+        let topics = vec![CreatableTopic {
+            name: topic.into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: assignments.into(),
+            ..Default::default()
+        }];
+        let request = create_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
+        assert_eq!(client.call(7, &request).topics[0].error_code, 0);
+        let leader = cluster.leader(topic, 0, id);
+        PartitionClient::new(&cluster.bootstrap(), topic).write_many(100, Record::new);
+
+        let coordinator = &mut Client::connect(&cluster.bootstrap_of(id));
+        let [mut broken, mut healthy] = join_two(coordinator, &cluster.bootstrap_of(leader), topic);
+        let mut fail = |coordinator: &mut Client| {
+            broken.heartbeat(coordinator);
+            let count = deliveries(&broken.fetch(Acknowledge::Release));
+            assert!(count <= failures, "{topic}: the broken member got delivery {count}");
+        };
+        wait_until("the healthy member is assigned both partitions", || {
+            fail(coordinator);
+            (healthy.assigned(coordinator) == [0, 1]).then_some(())
+        });
+        // The records also wait until that member fetches.
+        (0..3).for_each(|_| fail(coordinator));
+        let mut accepted = 0;
+        wait_until("the healthy member has all records", || {
+            accepted += acquired(&healthy.fetch(Acknowledge::Accept));
+            fail(coordinator);
+            (accepted == 100).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_member_that_accepts_a_few_records_does_not_end_the_wait_for_the_others() {
+    let node = Node::new();
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
+    let client = &mut Client::connect(bootstrap);
+    create_topic(client, "jobs", 2, &[]);
+    start_from_earliest(client, "jobs");
+    let mut producer = PartitionClient::new(bootstrap, "jobs");
+    producer.write_many(100, Record::new);
+    let [mut flaky, _idle] = join_two(client, bootstrap, "jobs");
+    for count in [1, 2] {
+        assert_eq!(deliveries(&flaky.get(Acknowledge::Release)), count);
+    }
+    let counts = [(); 4].map(|()| {
+        producer.write(&[Record::new("easy")]);
+        assert_eq!(deliveries(&flaky.get(Acknowledge::Accept)), 1);
+        deliveries(&flaky.fetch(Acknowledge::Release))
+    });
+    assert_eq!(counts.into_iter().max(), Some(4), "{counts:?}");
+}
+
+#[test]
+fn a_poison_record_changes_the_assignment_only_for_its_last_delivery() {
+    let node = Node::new();
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
+    let client = &mut Client::connect(bootstrap);
+    create_topic(client, "jobs", 2, &[]);
+    create_topic(client, "dlq.jobs", 1, &[("errors.deadletterqueue.group.enable", "true")]);
+    configs::set(client, (GROUP, "jobs"), &[("errors.deadletterqueue.topic.name", "dlq.jobs")]);
+    start_from_earliest(client, "jobs");
+    PartitionClient::new(bootstrap, "jobs").write(&[Record::new("poison")]);
+    let [mut owner, mut other] = join_two(client, bootstrap, "jobs");
+    for count in 1..5 {
+        assert_eq!(deliveries(&owner.get(Acknowledge::Release)), count);
+        assert_eq!(other.assigned(client), [1]);
+    }
+    assert_eq!(deliveries(&owner.fetch(Acknowledge::Release)), 0);
+    wait_until("the other member is assigned both partitions", || {
+        (other.assigned(client) == [0, 1]).then_some(())
+    });
+    assert_eq!(deliveries(&other.get(Acknowledge::Release)), 5);
+    let _ = other.fetch(Acknowledge::Release);
+    let records = PartitionClient::new(bootstrap, "dlq.jobs").read_until(|_| true);
+    assert_eq!(records[0].header("__dlq.errors.offset"), "0");
 }
 
 /// An even share of this backlog takes a consumer 8 s, which exceeds the lock duration.

@@ -77,6 +77,7 @@ pub async fn send_to_leader<R: Request>(
         ApiKey::Produce => Link::Produce,
         ApiKey::WriteTxnMarkers => Link::Markers,
         ApiKey::AddPartitionsToTxn => Link::Verification,
+        ApiKey::ShareGroupHeartbeat => Link::ShareReports,
         _ => Link::Coordinators,
     };
     let client = client_on(node, leader, link).ok_or(ErrorCode::LeaderNotAvailable)?;
@@ -120,6 +121,7 @@ pub fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client>
             Link::RegistryReads => "registry-reads".to_owned(),
             Link::RegistryWrites => "registry-writes".to_owned(),
             Link::Repair => "repair".to_owned(),
+            Link::ShareReports => "share-reports".to_owned(),
             Link::Verification => "verification".to_owned(),
             Link::Produce => format!("writer-{}", image.brokers.get(node.node_id)?.incarnation_id),
         };

@@ -96,6 +96,8 @@ pub enum Link {
     RegistryWrites,
     /// The batches that replace damaged ones, which the other broker reads from its disk.
     Repair,
+    /// The reports of failing share partitions, which wait for the writes of a group coordinator.
+    ShareReports,
     /// The verification of a transaction's partitions, for which a Produce request waits.
     Verification,
 }

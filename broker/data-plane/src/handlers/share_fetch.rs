@@ -243,7 +243,7 @@ async fn fetch(
     partitions: &[TopicIdPartition],
     has_waited: bool,
 ) -> Result<BTreeMap<TopicIdPartition, PartitionResult>, ErrorCode> {
-    if has_waited {
+    if lookup.report_failing(member, partitions).await || has_waited {
         lookup.reauthorize(&member.group)?;
     }
     let session_time = lookup.context.session_time();
@@ -278,6 +278,7 @@ async fn fetch(
         let budget = &lookup.broker.net().processing;
         let timed_out =
             budget.long_poll(lookup.context, deadline, waiter.notified()).await.is_none();
+        lookup.report_failing(member, partitions).await;
         lookup.reauthorize(&member.group)?;
         if lookup.context.received.elapsed() >= session_time {
             // The client must authenticate again before it acquires more records.
@@ -371,9 +372,10 @@ fn acquire_records(
             break;
         }
         let found = lookup.leader(&member.group, *key).and_then(|leader| {
-            if is_working != Some(true) {
-                acquire.deliveries_max = lookup.deliveries_max(member, &leader);
-            }
+            // A member that fails most records is working for a moment, and must not end a handover with that.
+            let is_exempt = is_working == Some(true) && !leader.handover.lock().has_begun();
+            acquire.deliveries_max =
+                if is_exempt { i16::MAX } else { lookup.deliveries_max(member, &leader) };
             let broker = lookup.broker;
             let fetch =
                 PartitionFetch { acquire: &acquire, max_bytes: bytes_left, tier: broker.tier() };

@@ -1,6 +1,7 @@
 //! ShareGroupHeartbeat: a member joins, stays in or leaves a share group (KIP-932).
 
 use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
 use controller::image::features::SHARE_VERSION;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
@@ -14,6 +15,15 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
+    if !request.barnabas_failing.is_empty() {
+        if !broker.allows(context, Operation::ClusterAction, Resource::Cluster) {
+            return Response {
+                error_code: Resource::Cluster.denied().into(),
+                ..Response::default()
+            };
+        }
+        return broker.groups().shares_failing(&request).await;
+    }
     let topics = request.subscribed_topic_names.iter().flatten().map(|topic| &**topic);
     let admitted = authorize_group(broker, context, SHARE_VERSION, &request.group_id)
         .and_then(|()| {

@@ -16,6 +16,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::absent::absent;
 use crate::broker::Broker;
+use crate::share::failing;
 use crate::share::leader::{AckFailure, AckReceiver, ShareLeader};
 
 /// An acknowledgement batch as it appears in the request, before validation.
@@ -215,7 +216,43 @@ impl<'a> ShareLookup<'a> {
         let sessions = self.broker.shares().sessions();
         let deliveries_max = sessions.deliveries_max(owner, member, partition, now_ms, &config);
         self.has_yielded |= deliveries_max < i16::MAX;
-        deliveries_max
+        let from = self.with_member(member, |it, _| it.standing.hands_over_from(&config));
+        let from = from.unwrap_or(reserved);
+        if leader.has_failed(from) {
+            let count = sessions.count_of(&leader.key);
+            if !leader.handover.lock().waits(now_ms, count, &config) {
+                return deliveries_max;
+            }
+            self.has_yielded = true;
+        }
+        deliveries_max.min(from)
+    }
+
+    /// Reports the partitions whose failed records this member should not get before other members have had a chance.
+    /// Returns whether it has waited for the group coordinator.
+    pub(super) async fn report_failing(
+        &mut self,
+        member: &SessionMember,
+        partitions: &[TopicIdPartition],
+    ) -> bool {
+        let standing = self.with_member(member, |it, _| it.standing);
+        let Some(standing) = standing.filter(|it| !it.is_working()) else { return false };
+        let now_ms = self.broker.clock().monotonic_ms();
+        let mut due = Vec::new();
+        for leader in partitions.iter().filter_map(|key| self.leader(&member.group, *key).ok()) {
+            let config = leader.group.load().partition;
+            let from = standing.hands_over_from(&config);
+            if !leader.has_delivered(reserved_from(&config)) {
+                leader.handover.lock().end();
+            } else if leader.has_failed(from) && leader.handover.lock().begin_report(now_ms) {
+                due.push(leader);
+            }
+        }
+        if !due.is_empty() {
+            // Boxed, so that the future of every other fetch stays small.
+            Box::pin(failing::report(self.broker.share_context(), &member.group, &due)).await;
+        }
+        !due.is_empty()
     }
 
     /// Returns the partition's current leader, for clients that contacted the wrong broker.

@@ -19,6 +19,7 @@ use broker_coordinator::share::leader_memory::{UNLOADED_RANGES_MAX, partition_by
 use broker_coordinator::share::offset_ranges::OffsetRange;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
 use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
+use broker_coordinator::share::standing::Handover;
 use broker_coordinator::share::state::{NO_OFFSET, PersistedState};
 use broker_replication::Partition;
 use broker_replication::purgatory::Purgatory;
@@ -52,6 +53,7 @@ pub struct ShareLeader {
     pub group: ArcSwap<ShareGroupConfig>,
     /// Held by the one task of this partition that waits for memory for dead-letter records, or builds them.
     pub dead_letter_queue: tokio::sync::Mutex<()>,
+    pub handover: Mutex<Handover>,
     stage: Mutex<LeaderStage>,
     /// The retry backoffs to restore when this instance or its successor on this broker has loaded the state.
     backoffs: Mutex<Vec<OffsetRange<i64>>>,
@@ -131,6 +133,7 @@ impl ShareLeader {
             epoch,
             group: ArcSwap::new(group),
             dead_letter_queue: tokio::sync::Mutex::default(),
+            handover: Mutex::default(),
             stage: Mutex::new(LeaderStage::New),
             backoffs: Mutex::new(
                 before.map(|before| before.backoffs.lock().clone()).unwrap_or_default(),
@@ -236,6 +239,11 @@ impl ShareLeader {
     /// See [`SharePartition::has_delivered`].
     pub fn has_delivered(&self, deliveries: i16) -> bool {
         matches!(&*self.stage.lock(), LeaderStage::Serving(it) if it.partition.has_delivered(deliveries))
+    }
+
+    /// See [`SharePartition::has_failed`].
+    pub fn has_failed(&self, deliveries: i16) -> bool {
+        matches!(&*self.stage.lock(), LeaderStage::Serving(it) if it.partition.has_failed(deliveries))
     }
 
     /// See [`SharePartition::shorten_locks`].

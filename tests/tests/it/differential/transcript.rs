@@ -53,7 +53,7 @@ pub(crate) fn assert_matches_kafka(ours: &str, run_on_kafka: impl FnOnce() -> St
 /// Removes the lines of our own tagged fields that have their default values, and so were not in the response.
 fn without_absent_tags(transcript: &str) -> String {
     let is_absent = |line: &str| {
-        ["barnabas_stream: 0,", "barnabas_pointer: b\"\","].contains(&line)
+        ["barnabas_stream: 0,", "barnabas_pointer: b\"\",", "barnabas_members: [],"].contains(&line)
             || line.starts_with("barnabas_")
                 && (line.ends_with(": -1,") || line.ends_with(": false,"))
     };

@@ -159,6 +159,8 @@ pub enum Event {
     StreamsHeartbeat(Token, Box<StreamsHeartbeat>),
     DescribeStreams(Token, Vec<StrBytes>),
     ShareHeartbeat(Token, Box<ShareHeartbeat>),
+    /// A leader reports the partitions of a share group whose records keep failing.
+    SharesFailing(Token, StrBytes, Vec<(Uuid, i32)>),
     DescribeShares(Token, Vec<StrBytes>),
     /// Reads a share group's partition metadata. With `is_change`, the group must be empty.
     ShareStates {

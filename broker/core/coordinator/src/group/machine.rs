@@ -313,6 +313,9 @@ impl GroupMachine {
             Event::ShareHeartbeat(token, beat) => {
                 self.share_heartbeat(now, &mut out, token, &beat);
             }
+            Event::SharesFailing(token, group_id, partitions) => {
+                self.shares_failing(now, &mut out, token, &group_id, &partitions);
+            }
             Event::DescribeShares(token, group_ids) => {
                 let describe = |group: &ShareGroup| group.describe(&self.image);
                 out.reply(
@@ -459,6 +462,7 @@ impl GroupMachine {
         match event {
             Event::ConsumerHeartbeat(..)
             | Event::ShareHeartbeat(..)
+            | Event::SharesFailing(..)
             | Event::StreamsHeartbeat(..)
             | Event::DeleteShares(..)
             | Event::BumpShareEpoch(..)

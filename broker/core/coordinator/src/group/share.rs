@@ -7,11 +7,13 @@
 //! - [`group`]: the group's share partitions; [`states`]: their initialization before the first fetch
 //! - [`heartbeat`]: the ShareGroupHeartbeat request
 //! - [`assigning`]: assignor input and heartbeat responses
+//! - [`failing`]: more members for a partition whose records keep failing
 //! - [`describe`]: the describe APIs
 //! - [`record`], [`replay`]: writing and replaying records
 
 pub(super) mod assigning;
 pub(super) mod describe;
+pub(super) mod failing;
 pub(super) mod group;
 pub(super) mod heartbeat;
 mod protocol;

@@ -296,6 +296,18 @@ impl SharePartition {
             .any(|range| range.value.deliveries >= deliveries && !range.value.state.is_final())
     }
 
+    /// Like [`SharePartition::has_delivered`], for a record whose last delivery has failed.
+    pub fn has_failed(&self, deliveries: i16) -> bool {
+        use DeliveryState::{Available, Committing};
+        let mut records = self.records.iter().filter(|range| range.value.deliveries >= deliveries);
+        records.any(|range| {
+            matches!(
+                range.value.state,
+                Available { .. } | Committing(_, AckOutcome::Available { .. }, _)
+            )
+        })
+    }
+
     /// Returns the number of records in `start..end` that are not completed.
     fn in_flight_count(&self) -> i64 {
         self.records

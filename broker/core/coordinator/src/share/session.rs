@@ -266,6 +266,13 @@ impl ShareSessions {
         limits.min().unwrap_or(i16::MAX)
     }
 
+    /// Returns the number of sessions that fetch a share partition. It scans all sessions.
+    pub fn count_of(&self, key: &ShareKey) -> usize {
+        let partition = (key.topic_id, key.partition);
+        let sessions = self.sessions.lock();
+        of_group(&sessions, &key.group).filter(|it| it.2.partitions.contains(&partition)).count()
+    }
+
     /// Tells the members of a group that the locks of `holders` in one of its partitions expire now.
     pub fn locks_expire(
         &self,

@@ -4,8 +4,11 @@
 //! member by its latest outcomes, and a record that has failed repeatedly is left to members with a higher rank. Records
 //! that have never failed go to every member, so one that has recovered regains its rank.
 //!
-//! Invariant: among the active members that fetch a partition, those with the highest rank get every delivery after at
-//! most one lock duration without a failure. A poison record therefore reaches its limit.
+//! The better members may not be assigned the partition. Its leader therefore reports it to the group coordinator, and
+//! the record waits until the other subscribers fetch it too ([`Handover`]).
+//!
+//! Invariant: after that bounded wait, among the active members that fetch a partition, those with the highest rank get
+//! every delivery after at most one lock duration without a failure. A poison record therefore reaches its limit.
 
 use std::cmp::Reverse;
 
@@ -13,6 +16,15 @@ use broker_config::share_group::SharePartitionConfig;
 
 use super::key::TopicIdPartition;
 use super::partition::acknowledge::{Ack, AckType};
+
+/// The minimum time between two reports of a partition.
+const REPORT_INTERVAL_MS: i64 = 1_000;
+
+/// The time for a member to learn of a new assignment: twice the default of `group.share.max.heartbeat.interval.ms`.
+const ASSIGNMENT_MS: i64 = 30_000;
+
+/// How long a partition stays with all subscribers after its last report.
+pub(crate) const SHARED_MS: i64 = 300_000;
 
 /// How likely a member is to process a record, in increasing order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +77,18 @@ impl Standing {
     pub fn begin_fetch(&mut self, now_ms: i64) -> bool {
         self.fetched_ms = now_ms;
         self.has_finished = false;
+        self.is_working()
+    }
+
+    /// Returns whether the member has finished a record and has not failed since.
+    pub fn is_working(&self) -> bool {
         self.rank == Rank::Working
+    }
+
+    /// Returns the number of failed deliveries from which a record waits for a [`Handover`] instead of going to this member.
+    /// A member that may be healthy waits only for the last delivery.
+    pub fn hands_over_from(&self, config: &SharePartitionConfig) -> i16 {
+        if self.rank == Rank::Failing { reserved_from(config) } else { config.deliveries_max - 1 }
     }
 
     /// Records that the member has acquired or renewed locks until `until_ms`.
@@ -117,8 +140,54 @@ impl Standing {
                 last
             });
         }
-        // Only a new assignment would let the other member take the record, so the wait must end without one.
+        // An older coordinator never assigns the partition to the other member, so the wait must end without that.
         ((works || is_busy) && now_ms < self.failed_ms + config.lock_ms).then_some(last)
+    }
+}
+
+/// The wait of a partition's failed records for the members that the group coordinator adds to it.
+#[derive(Debug, Default)]
+pub struct Handover {
+    reported_ms: Option<i64>,
+    /// The number of members that are assigned the partition, or `None` until the coordinator has responded.
+    pub members: Option<usize>,
+    /// The time of the first report since the last wait has ended.
+    since_ms: Option<i64>,
+}
+
+impl Handover {
+    /// Records that a member has found failed records. Returns whether the caller must report the partition.
+    pub fn begin_report(&mut self, now_ms: i64) -> bool {
+        if self.reported_ms.is_some_and(|at_ms| now_ms >= at_ms + SHARED_MS) {
+            self.end();
+        }
+        self.since_ms.get_or_insert(now_ms);
+        let is_due = self.reported_ms.is_none_or(|at_ms| now_ms >= at_ms + REPORT_INTERVAL_MS);
+        if is_due {
+            self.reported_ms = Some(now_ms);
+            self.members = None;
+        }
+        is_due
+    }
+
+    /// Returns whether a wait has begun and was not ended.
+    pub fn has_begun(&self) -> bool {
+        self.since_ms.is_some()
+    }
+
+    /// Ends the wait, so that the next failed records get a full one.
+    pub fn end(&mut self) {
+        self.since_ms = None;
+    }
+
+    /// Returns whether the failed records wait, given the number of sessions that fetch the partition. A busy member
+    /// may need one lock duration until its next fetch.
+    pub fn waits(&mut self, now_ms: i64, sessions: usize, config: &SharePartitionConfig) -> bool {
+        if self.members.is_some_and(|members| sessions >= members) {
+            self.end();
+            return false;
+        }
+        self.since_ms.is_none_or(|since_ms| now_ms < since_ms + ASSIGNMENT_MS + config.lock_ms)
     }
 }
 

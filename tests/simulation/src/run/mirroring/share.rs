@@ -133,8 +133,8 @@ impl ShareConsumer {
             group_id: SHARE_GROUP.into(),
             member_id: member.as_str().into(),
             member_epoch: 0,
-            rack_id: None,
             subscribed_topic_names: Some(vec![Topic::Plain.name().into()]),
+            ..Default::default()
         };
         let response = client.call(coordinator, 1, &heartbeat).await?;
         succeeded("ShareGroupHeartbeat", response.error_code)?;

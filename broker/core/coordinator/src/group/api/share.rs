@@ -31,6 +31,17 @@ impl GroupCoordinator {
         }
     }
 
+    /// Handles a ShareGroupHeartbeat in which a leader reports partitions whose records keep failing.
+    pub async fn shares_failing(&self, request: &Request) -> Response {
+        let group = owned_str(&request.group_id);
+        let keys = request.barnabas_failing.iter().map(|it| (it.topic_id, it.partition)).collect();
+        let event = |token| Event::SharesFailing(token, group, keys);
+        match await_reply(self.submit(&request.group_id, event)).await {
+            Ok(GroupResponse::ShareHeartbeat(response)) => response,
+            other => error_response(&reply_error(other).into()),
+        }
+    }
+
     /// Describes share groups, in the order of the request.
     pub async fn describe_share_groups(&self, group_ids: Vec<StrBytes>) -> Vec<DescribedGroup> {
         let described = |response| match response {

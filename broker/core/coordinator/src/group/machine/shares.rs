@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller::ApiError;
+use protocol_codec::messages::share_group_heartbeat::Response;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::GroupMachine;
@@ -14,7 +15,7 @@ use crate::group::record::STRING_BYTES_MAX;
 use crate::group::share::assigning::{bump_epoch, reject};
 use crate::group::share::group::ShareGroup;
 use crate::group::share::heartbeat::{heartbeat, leave};
-use crate::group::share::states;
+use crate::group::share::{failing, states};
 use crate::group::share_states::{Deletion, InitializedPartition, StatePartitions, StatesError};
 use crate::group::size;
 use crate::runtime::owned::owned_str;
@@ -55,6 +56,25 @@ impl GroupMachine {
             ctx.out.reply(token, GroupResponse::ShareHeartbeat(response));
             Ok(())
         })
+    }
+
+    /// Handles a leader's report of failing partitions.
+    pub(super) fn shares_failing(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        group_id: &StrBytes,
+        partitions: &[(Uuid, i32)],
+    ) {
+        let mut ctx = context!(self, now, out);
+        let mut response = Response::default();
+        if let Some(Group::Share(group)) = self.groups.get_mut(group_id) {
+            let counts = partitions.iter().map(|key| failing::report(&mut ctx, group, *key));
+            response.barnabas_members = counts.collect();
+            schedule_assignment(&mut ctx, group);
+        }
+        ctx.out.reply(token, GroupResponse::ShareHeartbeat(response));
     }
 
     /// Returns the group's next epoch and its share partitions. With `is_change`, the group must be empty.

@@ -204,6 +204,7 @@ fn reconcile<P: Protocol>(
     let is_free = |resource: &P::Resource, part| P::is_free(group, member_id, resource, part);
     let epoch = group.epochs.assignment;
     let mut target = group.target(member_id);
+    P::extend_target(group, &member.metadata, &mut target);
     if group.epochs.lacks_assignment() {
         // The next assignment may be delayed, but an unsubscription takes effect at once.
         Arc::make_mut(&mut target)

@@ -300,6 +300,13 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     ) -> bool {
         false
     }
+    /// Adds the partitions that a member gets in addition to its target assignment.
+    fn extend_target(
+        _: &ModernGroup<Self>,
+        _: &Self::MemberMetadata,
+        _: &mut Arc<PartitionSet<Self::Resource>>,
+    ) {
+    }
     /// Returns the epoch in which the member got this partition, or the task that consumes it.
     fn assigned_epoch(
         group: &ModernGroup<Self>,

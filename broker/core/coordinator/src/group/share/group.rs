@@ -1,6 +1,6 @@
 //! State specific to share groups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller::MetadataImage;
@@ -43,6 +43,8 @@ pub(crate) struct ShareLiveState {
     pub(super) state_losses: i64,
     /// The initialized partitions whose state may have been lost.
     pub(super) unverified: BTreeSet<(Uuid, i32)>,
+    /// The partitions that all subscribers are assigned, each until this time.
+    pub(super) failing: BTreeMap<(Uuid, i32), i64>,
 }
 
 /// The details of a pending heartbeat.

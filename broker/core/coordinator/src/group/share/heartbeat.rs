@@ -9,6 +9,7 @@ use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use tracing::info;
 
 use super::assigning::bump_epoch;
+use super::failing;
 use super::group::{PendingRequest, RequestKind, Share, ShareGroup, ShareMemberMetadata};
 use super::states::needs_verification;
 use crate::group::assignor::Partitions;
@@ -88,8 +89,9 @@ pub(crate) fn heartbeat(
             .initializing
             .values()
             .any(|topic| group.is_subscribed_to(&topic.name));
-    if is_incomplete && !group.epochs.lacks_assignment() {
-        // A share coordinator may be reachable again, or memory may have been freed.
+    let has_surplus = failing::expire(ctx.now.ms, group, &member_id);
+    // If the group is incomplete, a share coordinator may be reachable again, or memory may have been freed.
+    if (is_incomplete || has_surplus) && !group.epochs.lacks_assignment() {
         bump_epoch(ctx, group);
     }
     let session_timeout_ms = Share::session_timeout_ms(ctx, &group.id);

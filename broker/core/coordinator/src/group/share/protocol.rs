@@ -1,5 +1,7 @@
 //! The [`Protocol`] implementation of share groups (KIP-932).
 
+use std::sync::Arc;
+
 use broker_config::groups::MembershipConfig;
 use controller::ApiError;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
@@ -9,8 +11,9 @@ use protocol_codec::{StrBytes, Uuid};
 use super::group::{
     Member, PendingRequest, RequestKind, Share, ShareGroup, ShareLiveState, ShareMemberMetadata,
 };
-use super::{assigning, replay, states};
+use super::{assigning, failing, replay, states};
 use crate::group::GroupConfig;
+use crate::group::assignor::Partitions;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
 use crate::group::modern::group::{Protocol, TaskOutcome};
@@ -54,6 +57,10 @@ impl Protocol for Share {
         topic_id: &Uuid,
     ) -> bool {
         ctx.image.topics.by_id(topic_id).is_some_and(|it| !metadata.topics.contains(&*it.name))
+    }
+
+    fn extend_target(group: &ShareGroup, of: &ShareMemberMetadata, target: &mut Arc<Partitions>) {
+        failing::extend(group, of, target);
     }
 
     /// Share groups commit no offsets.

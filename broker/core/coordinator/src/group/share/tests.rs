@@ -18,6 +18,7 @@ use crate::group::share_states::{Deletion, InitializedPartition};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord;
 use crate::share::coordinator::event::StateRequest;
+use crate::share::standing::SHARED_MS;
 
 /// A state machine and its log. Background tasks run synchronously.
 struct Coordinator {
@@ -300,4 +301,38 @@ fn interrupted_deletion_is_followed_by_initialization() {
         coordinator.requests[..],
         [StateRequest::Initialize { start_offset: -1, .. }]
     ));
+}
+
+#[test]
+fn a_failing_partition_is_shared_until_its_report_expires_or_is_lost() {
+    for reloads in [false, true] {
+        let mut coordinator = Coordinator::new(2);
+        let mut epochs = ["a", "b"].map(|id| (id, coordinator.heartbeat(id, 0).member_epoch));
+        let mut changes = |coordinator: &mut Coordinator| {
+            epochs.each_mut().map(|(id, epoch)| {
+                let response = coordinator.heartbeat(id, *epoch);
+                *epoch = response.member_epoch;
+                partitions(&response)
+            })
+        };
+        assert_eq!(changes(&mut coordinator), [Some(vec![0]), None]);
+
+        let event =
+            Event::SharesFailing(Token(0), "g".into(), vec![(Uuid::ONE, 0), (Uuid::ONE, 9)]);
+        let out = coordinator.machine.handle(coordinator.now(), event);
+        coordinator.apply(out);
+        assert_eq!(coordinator.responses.pop().unwrap().barnabas_members, [2, 0]);
+        assert_eq!(changes(&mut coordinator), [None, Some(vec![0, 1])]);
+
+        if reloads {
+            coordinator.reload();
+        } else {
+            for _ in 0..9 {
+                coordinator.advance(SHARED_MS / 10);
+                assert_eq!(changes(&mut coordinator), [None, None]);
+            }
+            coordinator.advance(SHARED_MS / 10);
+        }
+        assert_eq!(changes(&mut coordinator), [None, Some(vec![1])]);
+    }
 }

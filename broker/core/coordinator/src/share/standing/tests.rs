@@ -277,3 +277,36 @@ fn an_expired_lock_of_a_revoked_partition_limits_nobody() {
         }
     }
 }
+
+#[test]
+fn a_handover_ends_when_all_members_fetch_or_after_its_time() {
+    let mut handover = Handover::default();
+    assert!(handover.begin_report(0) && !handover.begin_report(1));
+    assert!(handover.waits(1, 1, &CONFIG), "the coordinator has not responded");
+    // An older coordinator, a sole member, and a group whose members all fetch the partition.
+    for (members, sessions) in [(0, 1), (1, 1), (3, 3)] {
+        handover.members = Some(members);
+        assert!(!handover.waits(1, sessions, &CONFIG));
+    }
+    // Further reports do not extend the wait for a missing member or coordinator.
+    for members in [Some(3), None] {
+        handover.end();
+        let start_ms = handover.reported_ms.unwrap();
+        let end_ms = start_ms + ASSIGNMENT_MS + CONFIG.lock_ms;
+        for (now_ms, waits) in [(start_ms, true), (end_ms - 1, true), (end_ms, false)] {
+            handover.begin_report(now_ms);
+            handover.members = members;
+            assert_eq!(handover.waits(now_ms, 2, &CONFIG), waits);
+        }
+    }
+    let later_ms = handover.reported_ms.unwrap() + SHARED_MS;
+    assert!(handover.begin_report(later_ms) && handover.waits(later_ms, 2, &CONFIG));
+}
+
+#[test]
+fn only_a_failing_member_waits_for_a_handover_before_the_last_delivery() {
+    let mut standing = Standing::new(0);
+    assert_eq!(standing.hands_over_from(&CONFIG), CONFIG.deliveries_max - 1);
+    standing.lock_expired(1);
+    assert_eq!(standing.hands_over_from(&CONFIG), reserved_from(&CONFIG));
+}

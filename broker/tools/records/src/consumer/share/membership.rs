@@ -44,8 +44,8 @@ impl Membership {
             group_id: group.clone(),
             member_id: id.clone(),
             member_epoch: JOIN_EPOCH,
-            rack_id: None,
             subscribed_topic_names: Some(topics),
+            ..Request::default()
         };
         let joined = heartbeat(cluster, &join).await?;
         let (sender, assignment) = watch::channel(Ok(Partitions::new()));
@@ -64,8 +64,7 @@ impl Membership {
             group_id: self.group.clone(),
             member_id: self.id.clone(),
             member_epoch: LEAVE_EPOCH,
-            rack_id: None,
-            subscribed_topic_names: None,
+            ..Request::default()
         };
         heartbeat(cluster, &request).await.map(|_| ())
     }

@@ -75,8 +75,8 @@ async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveri
         group_id: group.id.into(),
         member_id: id.clone(),
         member_epoch,
-        rack_id: None,
         subscribed_topic_names: (member_epoch == JOIN).then(|| vec![topic_name()]),
+        ..Default::default()
     };
     let mut coordinator = Coordinator::new(world, group.id, &id);
     let mut epoch = JOIN;

@@ -158,6 +158,7 @@ fn share_join() -> share_group_heartbeat::Request {
         member_epoch: 0,
         rack_id: Some("east".into()),
         subscribed_topic_names: Some(vec!["t".into()]),
+        ..Default::default()
     }
 }
 
