@@ -136,12 +136,13 @@ pub(crate) async fn plan(
     let candidates = candidates(&image, mirror, &listed, &mut report)?;
     let names: Vec<&str> = candidates.iter().map(|candidate| candidate.name).collect();
     let described = configs::describe(source, &names).await.map_err(source_error)?;
+    let fewest = context.node.config().default_replication_factor(&image);
     let mut planned = Vec::new();
     for candidate in &candidates {
         match wanted_configs(context, mirror, candidate.name, &described, &mut report) {
             Ok(configs) => {
                 let is_schedule = configs.contains_key(SCHEDULE_TARGET);
-                for change in changes(&image, mirror, candidate, configs, &described) {
+                for change in changes(&image, mirror, candidate, configs, &described, fewest) {
                     planned.push((is_schedule, candidate, change));
                 }
             }
@@ -284,6 +285,7 @@ fn changes(
     candidate: &Candidate<'_>,
     configs: ConfigMap,
     described: &Described,
+    fewest_replicas: i16,
 ) -> Vec<MirrorChange> {
     let partitions = &candidate.source.partitions;
     let source_epochs = partitions.iter().map(|it| LeaderEpoch(it.leader_epoch)).collect();
@@ -291,6 +293,8 @@ fn changes(
         let brokers = image.brokers.replication_factor_max();
         // A partition has additional replicas during a reassignment.
         let replicas = partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
+        // A source with one replica may only have kept Kafka's default.
+        let replicas = replicas.max(fewest_replicas.unsigned_abs().into());
         let inherited = i16::try_from(replicas.clamp(1, brokers)).unwrap_or(i16::MAX);
         let mut source = described.get(candidate.name).into_iter().flatten().flatten();
         let retention = source.find(|config| config.name == delete_retention::KEY);

@@ -37,7 +37,7 @@ pub(super) struct SettingsArgs {
     /// Override a config of the mirror topics, such as remote.storage.enable=true. May be repeated.
     #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = parse_config)]
     set: Vec<(String, String)>,
-    /// The replication factor of new mirror topics [default: the source's, up to the number of brokers].
+    /// The replication factor of new mirror topics [default: the source's, but at least this cluster's default].
     #[arg(long, visible_alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// Suspend the copying, until --paused=false. The topics stay read-only.
