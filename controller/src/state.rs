@@ -27,6 +27,7 @@ pub(crate) mod client_quotas;
 pub(crate) mod controllers;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
+mod default_replicas;
 pub(crate) mod delegation_tokens;
 pub(crate) mod delete_topics;
 mod disk_health;

@@ -16,6 +16,13 @@ impl BrokerConfig {
         let fitting = || image.brokers.replication_factor_max().min(DEFAULT_REPLICATION_FACTOR);
         self.explicit_replication_factor().unwrap_or_else(|| i16::try_from(fitting()).unwrap_or(1))
     }
+
+    /// Returns whether the topics with that replication factor grow when brokers join. None can join a node that is its
+    /// own controller and has no controller listener.
+    pub fn is_factor_automatic(&self) -> bool {
+        let is_standalone = self.roles.is_controller() && self.listeners.controller.is_empty();
+        !is_standalone && self.explicit_replication_factor().is_none()
+    }
 }
 
 /// Replaces the table's defaults in `entries` with those that apply to a topic with this number of `replicas`.

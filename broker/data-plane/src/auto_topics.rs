@@ -113,6 +113,7 @@ pub fn create_command(
         validate_only: false,
         default_num_partitions: config.topics.num_partitions,
         default_replication_factor: config.default_replication_factor(image),
+        is_factor_automatic: config.is_factor_automatic(),
     }
 }
 

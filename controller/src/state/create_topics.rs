@@ -11,8 +11,8 @@ use super::alter_configs::check_value_length;
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
 use super::{
-    Decide, Decision, DecisionContext, Flags, Proposal, RECORDS_PER_USER_OP_MAX, internal_topics,
-    placement, schedule, topic_name,
+    Decide, Decision, DecisionContext, Flags, Proposal, RECORDS_PER_USER_OP_MAX, default_replicas,
+    internal_topics, placement, schedule, topic_name,
 };
 use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
@@ -20,7 +20,9 @@ use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::leader_racks::{LEADER_RACKS, LeaderRacks};
 use crate::image::record::MetadataRecord;
-use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY};
+use crate::image::topics::{
+    DEFAULT_REPLICATION_FACTOR, LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY,
+};
 
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -62,6 +64,9 @@ pub struct CreateTopics {
     pub default_num_partitions: i32,
     /// `default.replication.factor`, for topics that specify -1.
     pub default_replication_factor: i16,
+    /// Whether `default_replication_factor` follows the number of brokers, so that its topics grow when more join.
+    #[serde(default)]
+    pub is_factor_automatic: bool,
 }
 
 impl Decide for CreateTopics {
@@ -139,6 +144,7 @@ impl CreateTopics {
             default_replication_factor: overrides
                 .replication_factor
                 .unwrap_or(self.default_replication_factor),
+            is_factor_automatic: self.is_factor_automatic && overrides.replication_factor.is_none(),
             ..schedule::with_defaults(image, self).into_owned()
         }
     }
@@ -202,6 +208,11 @@ fn create(
         let resource = ConfigResource::topic(topic.name.clone());
         let value = Some(value.clone());
         out.push(MetadataRecord::Config { resource, name: name.clone(), value });
+    }
+    let is_default = topic.replication_factor == -1 && topic.assignments.is_empty();
+    if is_default && request.is_factor_automatic && replication_factor < DEFAULT_REPLICATION_FACTOR
+    {
+        out.push(default_replicas::mark(&topic.name, Some(replication_factor)));
     }
     for (partition_id, registration) in (0..).zip(partitions) {
         out.push(MetadataRecord::Partition { topic_id, partition_id, registration });

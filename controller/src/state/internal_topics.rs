@@ -9,12 +9,13 @@ use node_common::internal_topics::{self, Owner, SCHEMAS_TOPIC};
 use node_common::java_text;
 use protocol_codec::{BrokerId, ErrorCode};
 
-use super::{DecisionContext, reassignments};
+use super::{DecisionContext, default_replicas, reassignments};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::configs::{ConfigResource, SCHEDULE_TARGET};
+use crate::image::leader_racks::{LeaderRacks, order_replicas};
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 
@@ -121,8 +122,8 @@ fn registered_replication_factor(image: &MetadataImage, topic: &str) -> Option<u
         .max()
 }
 
-/// Starts reassignments that add the missing replicas to the topics that were created while the cluster was small.
-/// `joining` is a broker that is about to be unfenced.
+/// Starts reassignments that add the missing replicas to the internal topics, and those with [`default_replicas`], that were
+/// created while the cluster was small. `joining` is a broker that is about to be unfenced.
 pub(super) fn add_missing_replicas(
     image: &MetadataImage,
     joining: Option<BrokerId>,
@@ -137,16 +138,18 @@ pub(super) fn add_missing_replicas(
         .filter(|broker| image.brokers.accepts_replicas(broker.id))
         .collect();
     for topic in image.topics.iter() {
-        let Some(factor) = target_factor(image, &topic.name, context) else { continue };
+        let factor = target_factor(image, &topic.name, context)
+            .or_else(|| default_replicas::grow(image, topic, brokers.len(), context, out));
+        let Some(factor) = factor else { continue };
         let replicas = factor.min(brokers.len());
         let mut load = ReplicaLoad::of(topic);
-        for (partition_id, partition) in topic.numbered_partitions() {
-            // Skip partitions that have no leader or are being reassigned to other brokers.
-            let is_stable = partition.leader.is_some()
-                && partition.removing_replicas.is_empty()
-                && !image.balancer.moves.contains_key(&(topic.id, partition_id));
-            if is_stable && partition.replicas.len() < replicas {
-                let target = load.extend(image, partition, replicas, &brokers);
+        let racks = LeaderRacks::of_topic(&image.configs, &topic.name);
+        for (index, (partition_id, partition)) in topic.numbered_partitions().enumerate() {
+            if partition.replicas.len() < replicas
+                && default_replicas::can_gain_replicas(image, topic, partition_id)
+            {
+                let mut target = load.extend(image, partition, replicas, &brokers);
+                order_replicas(&mut target, index, &|id| racks.has_broker(&image.brokers, id));
                 let change = reassignments::reassign(
                     image,
                     topic,

@@ -66,6 +66,7 @@ pub(super) async fn create(
         validate_only: request.validate_only,
         default_num_partitions: config.topics.num_partitions,
         default_replication_factor: config.default_replication_factor(&image),
+        is_factor_automatic: config.is_factor_automatic(),
     };
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, strict_quota_version, command).await;

@@ -462,15 +462,17 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
     change
 }
 
-/// `create [validate-only] NAME [partitions=N] [rf=N] [assign=0:1,2;1:2,1] [key=value]... [| NAME ...]`
+/// `create [validate-only | automatic] NAME [partitions=N] [rf=N] [assign=0:1,2;1:2,1] [key=value]... [| NAME ...]`
 fn create(words: &[&str]) -> CreateTopics {
     let validate_only = words.first() == Some(&"validate-only");
-    let words = if validate_only { &words[1..] } else { words };
+    let is_factor_automatic = words.first() == Some(&"automatic");
+    let words = if validate_only || is_factor_automatic { &words[1..] } else { words };
     CreateTopics {
         topics: words.split(|word| *word == "|").map(new_topic).collect(),
         validate_only,
         default_num_partitions: 2,
         default_replication_factor: 1,
+        is_factor_automatic,
     }
 }
 

@@ -2,15 +2,27 @@
 
 use std::process::Command;
 
+use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
+use tests::configs::{self, TOPIC};
+use tests::dedicated::DedicatedCluster;
 use tests::environment::barnabas_binary;
+use tests::mirror::{CONFIG_DIR_KEY, Mirror, Sources};
 use tests::numbered::NumberedProducer;
 use tests::runbook::partitions;
 use tests::tool::{ToolOutput, output_of};
 use tests::topics::{create_topic, create_topic_on, try_create_topic};
 
+use crate::commands::run_cli;
+
 fn start(properties: &[(&str, &str)]) -> Cluster {
+    let mut cluster = stopped(properties);
+    cluster.start_all();
+    cluster
+}
+
+fn stopped(properties: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::new(&[("offsets.topic.num.partitions", "1")]);
     for id in NODES {
         for key in [
@@ -22,7 +34,6 @@ fn start(properties: &[(&str, &str)]) -> Cluster {
         }
         properties.iter().for_each(|(key, value)| cluster.configure(id, key, value));
     }
-    cluster.start_all();
     cluster
 }
 
@@ -71,6 +82,74 @@ fn a_broker_that_is_down_still_gets_a_replica() {
             cli(&cluster, &format!("kafka-configs --describe --all --topic {topic}"), "").ok();
         assert!(described.contains(" min.insync.replicas=2 "), "{described}");
         assert_eq!(partitions(&cluster.bootstrap_of(1), topic).unwrap()[0].replica_nodes.len(), 3);
+    }
+}
+
+/// Waits until each partition of `topic` has this number of replicas, all in sync.
+fn wait_for_replicas(bootstrap: &str, topic: &str, count: usize) {
+    wait_until(&format!("{topic} has {count} replicas"), || {
+        let all = partitions(bootstrap, topic)?;
+        let has_count =
+            all.iter().all(|it| [it.replica_nodes.len(), it.isr_nodes.len()] == [count; 2]);
+        has_count.then_some(())
+    });
+}
+
+#[test]
+fn a_node_that_first_starts_late_gets_its_replicas_even_after_a_restart() {
+    let mut cluster = stopped(&[]);
+    // A cluster forms only with all its voters, so the late node is none of them.
+    let voters = [1, 2].map(|id| format!("{id}@{}", cluster.controller_of(id))).join(",");
+    NODES.into_iter().for_each(|id| cluster.configure(id, "controller.quorum.voters", &voters));
+    cluster.configure(3, "process.roles", "broker");
+    cluster.configure(3, "listeners", &format!("PLAINTEXT://{}", cluster.bootstrap_of(3)));
+    let start_two = |cluster: &mut Cluster| {
+        [1, 2].into_iter().for_each(|id| cluster.launch(id));
+        [1, 2].into_iter().for_each(|id| cluster.wait_until_serving(id));
+    };
+    start_two(&mut cluster);
+    let bootstrap = cluster.bootstrap_of(1);
+    assert_eq!(create(&cluster, "orders", &[]).0, 2);
+    let _ = cli(&cluster, "topic create explicit --replicas 2", "").ok();
+    let _ = cli(&cluster, "produce orders", "accepted\n").ok();
+    let _ = cli(&cluster, "consume orders --group billing --from start -n 1", "").ok();
+    configs::set(&mut Client::connect(&bootstrap), (TOPIC, "orders"), &[("retention.ms", "-1")]);
+    let described = cli(&cluster, "kafka-configs --describe --all --topic orders", "").ok();
+    assert!(!described.contains("barnabas.automatic"), "{described}");
+    cluster.stop_together(&[1, 2]);
+    start_two(&mut cluster);
+
+    cluster.start_all();
+    for (topic, count) in [("__consumer_offsets", 3), ("orders", 3), ("explicit", 2)] {
+        wait_for_replicas(&bootstrap, topic, count);
+    }
+}
+
+#[test]
+fn topics_grow_as_the_brokers_of_a_dedicated_controller_start() {
+    let mut cluster = DedicatedCluster::start(&[], &[]);
+    let first = cluster.bootstrap();
+    let _ = run_cli(&first, "topic create orders -p 3").ok();
+    wait_for_replicas(&first, "orders", 1);
+    cluster.add_broker(&[("default.replication.factor", "1")]);
+    let _ = run_cli(&cluster.bootstrap(), "topic create configured").ok();
+    wait_for_replicas(&first, "orders", 2);
+    cluster.add_broker(&[]);
+    wait_for_replicas(&first, "orders", 3);
+    wait_for_replicas(&first, "configured", 1);
+}
+
+#[test]
+fn a_mirror_topic_gets_the_default_replicas_unless_the_mirror_sets_them() {
+    let source = Node::new();
+    let _running = source.start();
+    let sources = Sources::default();
+    let cluster = start(&[(CONFIG_DIR_KEY, sources.dir())]);
+    for (name, options, count) in [("default", "", 3), ("explicit", " --replicas 1", 1)] {
+        let _ = run_cli(&source.bootstrap(), &format!("topic create {name}")).ok();
+        sources.set(name, &source.bootstrap(), &[]);
+        Mirror::new(name, &cluster.bootstrap()).run(&format!("create --topics {name}{options}"));
+        wait_for_replicas(&cluster.bootstrap(), name, count);
     }
 }
 

@@ -190,6 +190,13 @@ fn each_release_opens_the_directories_of_a_controller_and_of_a_broker_with_two_d
             assert_eq!(cli.run(&format!("consume {topic}"), "").ok(), expected);
             let _ = cli.run(&format!("produce {topic}"), "record\n").ok();
         }
+        // The new release marks the topics that it creates with fewer than three replicas.
+        if *binary == new && is_killed {
+            let _ = cli.run("topic create marked", "").ok();
+        } else if !expected.is_empty() {
+            let change = format!("config set --topic marked segment.ms={}h --yes", expected.len());
+            let _ = cli.run(&change, "").ok();
+        }
         expected += "record\n";
         for node in running.into_iter().rev() {
             if is_killed { node.kill() } else { node.stop() }

@@ -52,7 +52,7 @@ pub(super) async fn start(broker: &Arc<Broker>) -> Result<(), StartError> {
 }
 
 /// Waits briefly for the other voters of a new cluster to register as brokers. Until then, a topic with the default
-/// replication factor would get too few replicas.
+/// replication factor would start with too few replicas.
 async fn wait_for_first_registrations(broker: &Broker) {
     let config = Arc::clone(&broker.config());
     if !config.roles.is_controller() || config.explicit_replication_factor().is_some() {
