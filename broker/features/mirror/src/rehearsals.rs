@@ -62,7 +62,8 @@ pub(crate) async fn rewind(
     let running = "These groups have members in this cluster, and keep their offsets: {}. If one of them is a \
                    rehearsal, stop it and rewind it with `barnabas group seek` before its application starts.";
     let unchecked = "A group coordinator is unavailable or runs an earlier release. If one of its groups was rehearsed \
-                     in this cluster, rewind it with `barnabas group seek` before its application starts.";
+                     in this cluster, run `barnabas group seek GROUP --topic TOPIC --to start` before its application \
+                     starts. To repeat fewer records, use the position at which the rehearsal began.";
     let warnings =
         [about(false, rewound), about(true, running), (!is_complete).then(|| unchecked.to_owned())];
     warnings.into_iter().flatten().collect()

@@ -12,10 +12,11 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use tests::barnabas::Node;
 use tests::bucket::TestBucket;
+use tests::client::Client;
 use tests::clock::Clock;
 use tests::cluster::{Cluster, NODES, REDIRECT_KEY, wait_until};
 use tests::environment::{barnabas_binary, workspace};
-use tests::mirror::{CONFIG_DIR_KEY, Sources};
+use tests::mirror::{CONFIG_DIR_KEY, Mirror, Sources};
 use tests::numbered::NumberedProducer;
 use tests::ports::free_port;
 use tests::process::TEST_TIMEOUT;
@@ -23,6 +24,7 @@ use tests::registry::Registry;
 use tests::runbook::{on_every_replica, read_all};
 use tests::secured::AUTHORIZER;
 use tests::tool::output_of;
+use tests::topics::create_topic_on;
 
 use super::script::{self, Cli, Source};
 
@@ -154,6 +156,39 @@ fn cluster_is_upgraded_and_rolled_back_under_load() {
             output_of(Command::new(&old).args(["storage", "verify"]).arg(cluster.data_of(id)), "")
                 .ok();
     }
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn a_failover_with_a_coordinator_of_the_previous_release_names_a_remedy_that_works() {
+    let source = Node::new();
+    let _running = source.start();
+    let sources = Sources::default();
+    sources.set("primary", &source.bootstrap(), &[]);
+    let one_replica = ("offsets.topic.replication.factor", "1");
+    let mut standby = Cluster::new(&[(CONFIG_DIR_KEY, sources.dir()), one_replica]);
+    standby.set_binary(3, &PREVIOUS_BINARY);
+    standby.start_all();
+    let address = standby.bootstrap_of(1);
+    create_topic_on(&mut Client::connect(&address), "__consumer_offsets", &[3]);
+    let [primary, cli] =
+        [&source.bootstrap(), &address].map(|it| Cli::new(Vec::new(), format!("-b {it}")));
+    let _ = primary.run("topic create orders -p 1", "").ok();
+    let _ = primary.run("produce orders", "a\nb\nc\n").ok();
+    let _ = primary.run("consume orders --group billing --from start -n 1", "").ok();
+    let mirror = Mirror::new("primary", &address);
+    mirror.run("create");
+    mirror.run("wait --group billing");
+    let consume = || cli.run("consume orders --group billing -n 1", "").ok();
+    assert_eq!(consume(), "b\n");
+
+    let output = mirror.try_run("failover --yes");
+    assert!(output.success, "{output:?}");
+    let (_, advice) = output.stderr.split_once("runs an earlier release").expect("it warns");
+    let remedy = advice.split('`').nth(1).unwrap().replace("barnabas ", "");
+    let remedy = remedy.replace("GROUP", "billing").replace("TOPIC", "orders");
+    let _ = cli.run(&format!("{remedy} --yes"), "").ok();
+    assert_eq!(consume(), "a\n");
 }
 
 #[test]
