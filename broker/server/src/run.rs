@@ -40,6 +40,7 @@ use broker_data_plane::broker::RequestGuards;
 pub use dev::DevOptions;
 pub use host::Host;
 pub use startup::StartError;
+pub use startup::logs::check_former_default;
 
 /// Starts the HTTP listeners of a broker and returns their URLs. The web console is above this crate, so the caller
 /// provides it.

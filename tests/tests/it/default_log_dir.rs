@@ -38,13 +38,19 @@ impl Machine {
         self.tmp.path().join(name)
     }
 
-    fn launch(&self, args: &str) -> Process {
+    fn command(&self, args: &str) -> Command {
         let mut command = Command::new("unshare");
         command
             .args(["--mount", "sh", "-c", ENTER, "sh"])
             .arg(self.tmp.path())
             .arg(barnabas_binary());
-        command.args(args.split(' ')).args(["--override", "barnabas.http.listeners="]);
+        command.args(args.split(' '));
+        command
+    }
+
+    fn launch(&self, args: &str) -> Process {
+        let mut command = self.command(args);
+        command.args(["--override", "barnabas.http.listeners="]);
         command.arg("--override").arg(format!("listeners=PLAINTEXT://{}", self.address));
         Process::start("barnabas", &mut command)
     }
@@ -62,6 +68,8 @@ impl Machine {
         let mut process = self.launch(WITH_FILE);
         let _ = process.wait_for_line("/tmp/kafka-logs holds the data of a node");
         assert_eq!(process.wait_for_end().code(), Some(78), "{}", process.output());
+        let doctor = Process::start("doctor", &mut self.command("doctor server.properties"));
+        let _ = doctor.wait_for_line("/tmp/kafka-logs holds the data of a node");
     }
 }
 

@@ -122,8 +122,9 @@ impl BrokerMetadataListener {
         for (key, value) in
             config.raised_retention(image).iter().filter(|_| config.roles.is_broker())
         {
+            let effect = if value.is_empty() { " (no deletion and no compaction)" } else { "" };
             tracing::warn!(
-                "The default of {key} deletes more on this broker than on at least half of the brokers, so {key}={value} \
+                "The default of {key} deletes more on this broker than on at least half of the brokers, so {key}={value}{effect} \
                  applies instead. Set the same value on all brokers, or use barnabas config set --all-brokers"
             );
         }

@@ -8,7 +8,7 @@ mod discovery;
 mod initial_topics;
 mod joining;
 mod listeners;
-mod logs;
+pub(super) mod logs;
 mod quorum;
 pub(super) mod second_cluster;
 mod tier;
@@ -215,9 +215,9 @@ pub(super) async fn start(
     let authenticator = Arc::new(Authenticator::new(&config.sasl, metrics.logins.clone()));
     let to_peers = PeerSecurity::new(&config.listeners, &tls, &config.sasl);
     let fs = host.fs();
-    let clock = clock_monitor::open(&config, &*fs);
     let locked =
         logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
+    let clock = clock_monitor::open(&config, &*fs);
     let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
     let responders = sockets.startup_responders();
     let authorizer = &guards.authorizer;

@@ -7,7 +7,9 @@ use broker_config::{BrokerConfig, Sources, validate_sources};
 use broker_security::advice::{access_warnings, hostname_mismatches};
 use broker_security::kerberos;
 use broker_security::tls::NodeTls;
+use broker_server::run::check_former_default;
 use rustls_pki_types::UnixTime;
+use storage::fs::RealFs;
 
 #[derive(Debug)]
 pub(super) struct ConfigFindings {
@@ -27,6 +29,8 @@ pub(super) fn check(file: PathBuf, environment: Vec<(String, String)>) -> Config
     let Ok(loaded) = BrokerConfig::load(&sources) else {
         return ConfigFindings { findings, config: None };
     };
+    let left_behind = check_former_default(&loaded.config, &RealFs).err();
+    findings.extend(left_behind.map(|error| Finding::problem(Check::Config, error.to_string())));
     findings.extend(kerberos_problem(&loaded.config));
     findings.extend(security(&loaded.config));
     ConfigFindings { findings, config: Some(loaded.config) }

@@ -41,7 +41,10 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
 
 /// Fails if the default log directory would leave a node's data behind in [`KAFKA_LOG_DIR`]. Data in the new place is no
 /// evidence of a move, because a node without a config file writes there too. Only the same directory ID is.
-fn check_former_default(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), StartError> {
+///
+/// # Errors
+/// The node must not start.
+pub fn check_former_default(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), StartError> {
     let Some(dir) = config.layers().implicit_log_dir() else { return Ok(()) };
     let former = Path::new(KAFKA_LOG_DIR);
     // A directory of Kafka lacks this file, and one that this user cannot read is not this node's.

@@ -22,11 +22,12 @@ const SSO: &str = "single sign-on depends on the node that the load balancer cho
 const DURABILITY: &str = "the durability of a partition changes with its leader";
 const RETENTION: &str =
     "a broker keeps the records that only a minority would delete, and its disk can fill up";
+const OFFSETS: &str = "the coordinator of an idle group determines when its offsets expire";
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
 const FOLLOWERS: &str = "follower fetching depends on the leader of a partition";
 
 /// The compared keys, each with the severity and the effect of a difference.
-const KEYS: [(&str, Level, &str); 31] = [
+const KEYS: [(&str, Level, &str); 32] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
@@ -49,6 +50,7 @@ const KEYS: [(&str, Level, &str); 31] = [
     ("log.retention.hours", Level::Problem, RETENTION),
     ("log.retention.minutes", Level::Problem, RETENTION),
     ("log.retention.ms", Level::Problem, RETENTION),
+    ("offsets.retention.minutes", Level::Problem, OFFSETS),
     ("default.replication.factor", Level::Problem, NEW_TOPICS),
     ("offsets.topic.replication.factor", Level::Advice, NEW_TOPICS),
     ("transaction.state.log.replication.factor", Level::Advice, NEW_TOPICS),

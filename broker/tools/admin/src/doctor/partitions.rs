@@ -63,7 +63,7 @@ const NO_ELECTION: &str =
 const NO_LEADER: &str = "no leader, so clients cannot read or write; start the brokers that have replicas (barnabas \
      cluster status lists them). If their disks are lost, start one with an empty directory; \
      barnabas cluster elect --unclean then elects the most complete running replica and can lose \
-     records";
+     records; see \"A machine does not return\" in docs/operate/durability.md";
 
 const NO_USABLE_LOG: &str = "no leader although every broker with a replica is running, so the log with the latest \
      records is missing or damaged, or its directory has failed; restore it and restart its broker, or run \
