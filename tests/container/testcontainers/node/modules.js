@@ -28,9 +28,9 @@ async function main(image) {
   // These versions wait for ZooKeeper's port instead of the health check.
   for (const version of [10, 11]) {
     const older = require(`testcontainers-kafka-${version}`);
-    await roundTrip(`version ${version}`, new older.KafkaContainer(`${image}:0.1.0`));
+    await roundTrip(`version ${version}`, new older.KafkaContainer(`${image}:0.2.0`));
   }
-  await roundTrip("ZooKeeper mode", new KafkaContainer(`${image}:0.1.0`));
+  await roundTrip("ZooKeeper mode", new KafkaContainer(`${image}:0.2.0`));
   await roundTrip("KRaft mode", new KafkaContainer(`${image}:8.0.0`));
   const secured = new KafkaContainer(`${image}:8.0.0`).withSaslSslListener({
     port: 9096,

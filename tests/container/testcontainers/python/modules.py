@@ -28,5 +28,5 @@ def round_trip(name, container):
 
 
 image = sys.argv[1]
-round_trip("ZooKeeper mode", KafkaContainer(f"{image}:0.1.0"))
+round_trip("ZooKeeper mode", KafkaContainer(f"{image}:0.2.0"))
 round_trip("KRaft mode", KafkaContainer(f"{image}:8.0.0").with_kraft())
