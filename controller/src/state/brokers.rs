@@ -1,6 +1,7 @@
 //! Broker registration, fencing, unfencing and unregistration, and AssignReplicasToDirs.
 
 use std::collections::BTreeMap;
+use std::slice;
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
@@ -287,10 +288,12 @@ pub(super) fn unfence(
     let first = out.len();
     leadership::apply_event(image, context, BrokerEvent::Unfenced(broker_id), out);
     // Only a partition with a leader can gain replicas, and this broker may have just become that leader.
+    let unfenced = fenced_record(broker_id, broker_epoch, false);
     let elected = apply(image, image.last_applied, &out[first..])
+        .and_then(|it| apply(&it, image.last_applied, slice::from_ref(&unfenced)))
         .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
-    internal_topics::add_missing_replicas(&elected, Some(broker_id), context, out);
-    out.push(fenced_record(broker_id, broker_epoch, false));
+    internal_topics::add_missing_replicas(&elected, context, out);
+    out.push(unfenced);
     Ok(())
 }
 

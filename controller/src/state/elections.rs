@@ -112,7 +112,7 @@ impl Decide for MaintainPartitions {
         }
         if out.is_empty() {
             // Both steps may change the same partition, so they run in separate rounds.
-            internal_topics::add_missing_replicas(image, None, context, out);
+            internal_topics::add_missing_replicas(image, context, out);
         }
         out.len()
     }

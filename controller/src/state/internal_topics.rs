@@ -123,10 +123,9 @@ fn registered_replication_factor(image: &MetadataImage, topic: &str) -> Option<u
 }
 
 /// Starts reassignments that add the missing replicas to the internal topics, and those with [`default_replicas`], that were
-/// created while the cluster was small. `joining` is a broker that is about to be unfenced.
+/// created while the cluster was small.
 pub(super) fn add_missing_replicas(
     image: &MetadataImage,
-    joining: Option<BrokerId>,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) {
@@ -134,8 +133,7 @@ pub(super) fn add_missing_replicas(
         .brokers
         .iter()
         .map(AsRef::as_ref)
-        .filter(|broker| broker.is_active() || joining == Some(broker.id))
-        .filter(|broker| image.brokers.accepts_replicas(broker.id))
+        .filter(|broker| broker.is_active() && image.brokers.accepts_replicas(broker.id))
         .collect();
     for topic in image.topics.iter() {
         let factor = target_factor(image, &topic.name, context)
