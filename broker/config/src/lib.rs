@@ -258,7 +258,7 @@ pub struct StorageConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDefaults {
     pub num_partitions: i32,
-    /// Capped at the number of brokers in the cluster.
+    /// It is 1 on a node that no other one can join.
     pub default_replication_factor: i16,
     pub auto_create_topics_enable: bool,
     pub delete_topic_enable: bool,
@@ -290,7 +290,7 @@ pub struct OffsetsConfig {
     pub offsets_retention_ms: i64,
     pub offsets_retention_check_interval_ms: i64,
     pub offsets_topic_num_partitions: i32,
-    /// Capped at the number of brokers in the cluster.
+    /// It is 1 on a node that no other one can join.
     pub offsets_topic_replication_factor: i16,
     pub offsets_topic_segment_bytes: i32,
 }
@@ -316,7 +316,7 @@ pub struct TransactionsConfig {
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`
     pub remove_expired_cleanup_interval_ms: i64,
     pub state_log_num_partitions: i32,
-    /// Capped at the number of brokers in the cluster.
+    /// It is 1 on a node that no other one can join.
     pub state_log_replication_factor: i16,
     pub state_log_min_isr: i32,
     pub state_log_segment_bytes: i32,
@@ -333,7 +333,7 @@ pub struct ShareConfig {
     /// `errors.deadletterqueue.auto.create.topics.enable`
     pub creates_dead_letter_topics: bool,
     pub state_topic_num_partitions: i32,
-    /// Capped at the number of brokers in the cluster.
+    /// It is 1 on a node that no other one can join.
     pub state_topic_replication_factor: i16,
     pub state_topic_min_isr: i32,
     pub state_topic_segment_bytes: i32,
@@ -510,7 +510,7 @@ impl BrokerConfig {
         let needs_listener = quorum.iter().any(|node| node.node_id != Some(node_id));
         let listeners = listeners::build(&layers, &host_name(), roles, needs_listener)?;
         let quorum_kind = quorum::classify(&mut quorum, node_id, &listeners);
-        let read = Reader::new(&layers, quorum::expected_brokers(roles, &quorum, &listeners))?;
+        let read = Reader::new(&layers, quorum::is_standalone(roles, &listeners))?;
         let authorizer = authorizer::build(&layers, &listeners, warnings)?;
         let own = listeners.bound.iter().chain(&listeners.controller);
         for name in own.map(|endpoint| &endpoint.name) {

@@ -108,15 +108,9 @@ fn is_own(address: &Address, listeners: &Listeners) -> bool {
     })
 }
 
-/// Returns the expected number of brokers, if it is known: 1 if no other node can join, otherwise one per controller.
-pub(super) fn expected_brokers(
-    roles: ProcessRoles,
-    listed: &[ConfiguredController],
-    listeners: &Listeners,
-) -> Option<usize> {
-    let is_closed = listeners.controller.is_empty();
-    let is_known = roles == ProcessRoles::Both && (is_closed || listed.len() > 1);
-    is_known.then_some(listed.len().max(1))
+/// Returns whether no other node can join this one, because it is its own controller and has no controller listener.
+pub(super) fn is_standalone(roles: ProcessRoles, listeners: &Listeners) -> bool {
+    roles == ProcessRoles::Both && listeners.controller.is_empty()
 }
 
 /// Parses `id@host:port`.

@@ -41,12 +41,12 @@ pub(super) const ADD_SCRAM: &str = "barnabas.add.scram";
 pub(super) struct Reader<'a> {
     layers: &'a Layers,
     values: HashMap<&'static str, Value>,
-    /// The expected number of brokers, or `i64::MAX` if unknown. It caps replication factors.
-    cluster_size: i64,
+    /// Whether no other node can join this one, which caps the replication factors at 1.
+    is_standalone: bool,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(layers: &'a Layers, brokers: Option<usize>) -> Result<Self, ConfigError> {
+    pub(super) fn new(layers: &'a Layers, is_standalone: bool) -> Result<Self, ConfigError> {
         let mut values = HashMap::new();
         for key in table::keys(Scope::Broker) {
             let value = layers
@@ -56,9 +56,7 @@ impl<'a> Reader<'a> {
                 values.insert(key.name, value);
             }
         }
-        let known = brokers.and_then(|brokers| i64::try_from(brokers).ok());
-        let cluster_size = known.unwrap_or(i64::MAX);
-        Ok(Self { layers, values, cluster_size })
+        Ok(Self { layers, values, is_standalone })
     }
 
     pub(super) fn number(&self, name: &str) -> i64 {
@@ -279,15 +277,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a replication factor. A default is capped to the expected size of the cluster. An explicit value is capped
-    /// only on a single node that no other node can join.
+    /// Reads a replication factor. It is capped only on a single node that no other node can join, because any other
+    /// cluster can grow.
     fn replicas(&self, name: &str, warnings: &mut Vec<String>) -> i16 {
         let configured = self.number(name);
         let explicit = self.layers.get(name).filter(|setting| setting.origin != Origin::BuiltIn);
-        let factor = match explicit {
-            Some(_) if self.cluster_size > 1 => configured,
-            Some(_) | None => configured.min(self.cluster_size),
-        };
+        let factor = if self.is_standalone { configured.min(1) } else { configured };
         if let Some(setting) = explicit.filter(|_| factor < configured) {
             let origin = &setting.origin;
             warnings.push(format!(

@@ -4,8 +4,8 @@
 use controller::MetadataImage;
 use controller::image::topics::{DEFAULT_REPLICATION_FACTOR, effective_min_isr};
 
-use super::BrokerConfig;
 use super::describe::{ConfigEntry, ConfigSource};
+use super::{BrokerConfig, quorum};
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 const REPLICATION_FACTOR: &str = "default.replication.factor";
@@ -17,11 +17,10 @@ impl BrokerConfig {
         self.explicit_replication_factor().unwrap_or_else(|| i16::try_from(fitting()).unwrap_or(1))
     }
 
-    /// Returns whether the topics with that replication factor grow when brokers join. None can join a node that is its
-    /// own controller and has no controller listener.
+    /// Returns whether the topics with that replication factor grow when brokers join.
     pub fn is_factor_automatic(&self) -> bool {
-        let is_standalone = self.roles.is_controller() && self.listeners.controller.is_empty();
-        !is_standalone && self.explicit_replication_factor().is_none()
+        !quorum::is_standalone(self.roles, &self.listeners)
+            && self.explicit_replication_factor().is_none()
     }
 }
 

@@ -530,7 +530,7 @@ fn reads_quorum_from_voters_or_bootstrap_servers() {
     assert!(without_listener.contains("CONTROLLER://:9093"), "{without_listener}");
     let factors = load(&format!("{listeners}{voters}\ndefault.replication.factor=3")).unwrap();
     assert_eq!(factors.config.topics.default_replication_factor, 3);
-    assert_eq!(factors.config.offsets.offsets_topic_replication_factor, 2);
+    assert_eq!(factors.config.offsets.offsets_topic_replication_factor, 3);
 }
 
 #[test]
