@@ -15,6 +15,7 @@ use self::rows::ApiRow;
 use self::rules::{Rights, all_identities};
 use crate::differential::{ACL_CONFIGS, assert_matches_kafka, assert_same};
 use protocol_codec::ErrorCode;
+use protocol_codec::messages::share_group_heartbeat::{self, BarnabasPartition};
 use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
 use std::collections::BTreeSet;
 use tests::barnabas::Node;
@@ -123,6 +124,26 @@ fn quorum_apis_require_cluster_action() {
     broker.stop();
 }
 
+/// A client could otherwise change the assignment of any share group. Kafka has no such request.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for 127.0.0.0/8")]
+fn a_report_of_failing_share_partitions_requires_cluster_action() {
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let broker = node.start();
+    let _ = rules::lock_down(&broker.bootstrap());
+    let report = share_group_heartbeat::Request {
+        group_id: "jobs".into(),
+        barnabas_failing: vec![BarnabasPartition::default()],
+        ..Default::default()
+    };
+    let is_denied = |address: [u8; 4]| {
+        let response = Client::connect_from(address.into(), &broker.bootstrap()).call(1, &report);
+        response.error_code == ErrorCode::ClusterAuthorizationFailed.code()
+    };
+    assert_eq!([[127, 0, 1, 1], [127, 0, 0, 1]].map(is_denied), [true, false]);
+    broker.stop();
+}
+
 fn assert_none(description: &str, found: &[String]) {
     let shown = found[..found.len().min(SHOWN)].join("\n");
     assert!(found.is_empty(), "{} {description}:\n{shown}", found.len());
@@ -165,6 +186,9 @@ const FOR_DEAD_LETTER_TOPICS: [&str; 6] = [
     "IncrementalAlterConfigs: (Create, Topic)",
 ];
 
+/// [`a_report_of_failing_share_partitions_requires_cluster_action`] tests this.
+const FOR_REPORTS: &str = "ShareGroupHeartbeat: (ClusterAction, Cluster)";
+
 /// Returns the permissions in the API table for which neither having only it nor lacking only it changes a response.
 fn ineffective_permissions(rows: &[ApiRow], results: &[ApiResults]) -> Vec<String> {
     let mut idle = Vec::new();
@@ -181,7 +205,7 @@ fn ineffective_permissions(rows: &[ApiRow], results: &[ApiResults]) -> Vec<Strin
         }
     }
     idle.retain(|right| !FOR_ACTIVE_GROUPS.contains(&right.as_str()));
-    idle.retain(|right| !FOR_DEAD_LETTER_TOPICS.contains(&right.as_str()));
+    idle.retain(|right| !FOR_DEAD_LETTER_TOPICS.contains(&right.as_str()) && right != FOR_REPORTS);
     idle
 }
 

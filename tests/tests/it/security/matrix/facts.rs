@@ -71,7 +71,7 @@ fn fields(response: &str) -> Vec<(&str, &str)> {
             value = lines.next().unwrap_or_default();
         }
         // One of our own tagged fields with its default value was not in the response.
-        let is_absent = name.starts_with("barnabas_") && matches!(value, "-1" | "false")
+        let is_absent = name.starts_with("barnabas_") && matches!(value, "-1" | "false" | "[]")
             || [("barnabas_stream", "0"), ("barnabas_pointer", "b\"\"")].contains(&(name, value));
         // Unlike in Kafka, a wildcard ACL does not allow changing an internal topic. `internal_topics.rs` tests this.
         if name == "name" {
