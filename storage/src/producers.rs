@@ -1,8 +1,8 @@
 //! Producer snapshots (`<offset>.snapshot`), and the rebuilding of producer state from them and the log.
 //!
-//! A snapshot is written at each roll and at a clean shutdown. It is not fsynced, because it has a CRC and a corrupt
-//! one only lengthens the replay. The exception is before the preceding segments are deleted or cleaned, when it
-//! becomes the only local record of their producers. A tiered log restores a lost one from the bucket.
+//! A snapshot is written at each roll and at a clean shutdown. The roll does not fsync it, because it has a CRC and a
+//! corrupt one only lengthens the replay. It is fsynced before the preceding segment gets its checksum, and before that one is
+//! deleted or cleaned, when it becomes the only local record of its producers. A tiered log restores a lost one from the bucket.
 //!
 //! A transaction index is rebuilt in the same way if it is corrupt, if it is missing although it has a checksum or
 //! together with the other indexes, or if recovery has scanned its segment.

@@ -20,14 +20,16 @@ use std::time::Duration;
 
 use protocol_codec::Offset;
 
-use crate::files::names::{SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
+use crate::files::names::{self, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{
     FileChecksum, SealedChecksums, checksum_segment, checksum_segment_with,
 };
+use crate::fs::OpenMode;
 use crate::inspect::verify::{Corruption, check_sealed};
 use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::log_manager::LogManager;
+use crate::producers::SNAPSHOT_SUFFIX;
 use crate::segment::Segment;
 use crate::threads::{StopSignal, ThreadGroup};
 use crate::{TopicPartition, repair};
@@ -264,10 +266,28 @@ fn is_unchanged(log: &Log, segment: &Arc<Segment>, truncations: u32) -> bool {
 /// A segment, its truncation count before it was read, and the checksums of its files.
 type SegmentChecksums = (Arc<Segment>, u32, io::Result<Vec<(String, FileChecksum)>>);
 
+/// Fsyncs the producer snapshot after each segment. If the segment is lost, its checksum lets another replica restore the
+/// batches, but only that snapshot has the sequence numbers of their producers. Storing the checksums fsyncs the directory.
+fn sync_next_snapshots(log: &Log, computed: &[SegmentChecksums]) -> io::Result<()> {
+    let bases = log.segment_offsets();
+    for (segment, ..) in computed {
+        let next = bases.get(bases.partition_point(|base| *base <= segment.base_offset()));
+        let path = next.map(|next| names::path(log.path(), *next, SNAPSHOT_SUFFIX));
+        // A snapshot is optional, and retention may have deleted it.
+        if let Some(Ok(file)) = path.map(|path| log.fs().open(&path, OpenMode::ReadWrite)) {
+            file.sync_data()?;
+        }
+    }
+    Ok(())
+}
+
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
     let fs = Arc::clone(&log.context().fs);
     let dir = log.path();
+    if let Err(error) = sync_next_snapshots(log, computed) {
+        return log.dir().handle_write_error(&error, "fsync of a producer snapshot");
+    }
     let _guard = log.dir().sealed().lock();
     // If the log has moved to another log directory, the lock may be the wrong one.
     if !computed.iter().any(|(segment, ..)| repair::is_sealed(log, segment)) {

@@ -87,6 +87,18 @@ fn verifies(fs: &MemFs) -> bool {
 }
 
 #[test]
+fn the_snapshot_after_a_checksummed_segment_survives_a_power_failure() {
+    let fs = MemFs::new();
+    let (manager, log) = start(&fs);
+    append_segments(&log, 3);
+    assert!(scrub(&manager).checksum_pending());
+    fs.crash();
+    for offset in [10, 20] {
+        assert!(crate::producers::has_snapshot(&fs, Path::new(PARTITION_DIR), Offset(offset)));
+    }
+}
+
+#[test]
 fn checksums_sealed_segments_but_not_active_one() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
