@@ -88,6 +88,8 @@ struct Kernel {
     listeners: BTreeMap<(MachineId, u16), Fd>,
     /// For each API key, the time after which the next request is late.
     next_late_request: BTreeMap<[u8; 2], Duration>,
+    /// The time by which all segments that were sent so far are due.
+    delayed_until: Duration,
 }
 
 impl Kernel {
@@ -133,6 +135,7 @@ pub(crate) fn start(seed: u64) {
         descriptors: Vec::new(),
         listeners: BTreeMap::new(),
         next_late_request: BTreeMap::new(),
+        delayed_until: Duration::ZERO,
     });
     IS_SIMULATED.set(true);
 }
@@ -145,6 +148,11 @@ pub(crate) fn is_simulated() -> bool {
 /// Returns the simulated time since the start of the run.
 pub(crate) fn now() -> Duration {
     with(|kernel| kernel.now)
+}
+
+/// Returns the time until which a delayed segment can stall its connection.
+pub(crate) fn delayed_until() -> Duration {
+    with(|kernel| kernel.delayed_until)
 }
 
 /// Returns the true time in milliseconds since the Unix epoch.

@@ -174,6 +174,7 @@ impl Kernel {
             let is_late = self.rng.f64() < self.conditions.delay_probability;
             let longest = if is_late { DELAY_MAX } else { self.conditions.latency };
             let delay = LATENCY_MIN + longest.mul_f64(self.rng.f64() * self.rng.f64());
+            self.delayed_until = self.delayed_until.max(self.now + delay);
             self.schedule(delay, Event::Transmit(fd));
         }
     }

@@ -69,7 +69,9 @@ pub(super) async fn run(world: &'static World) {
         eventually(async || trial.commit_offset().await).await;
     }
     let pauses = plan.nodes().map(|id| kernel::hardware(id, |hardware| hardware.paused_until));
-    sleep(pauses.max().unwrap_or_default().saturating_sub(kernel::now()) + SETTLING_TIME).await;
+    let faults_end = pauses.fold(kernel::delayed_until(), Duration::max);
+    tracing::debug!(?faults_end, "Waiting for the end of the earlier faults");
+    sleep(faults_end.saturating_sub(kernel::now()) + SETTLING_TIME).await;
     health::wait_for_recovery(world).await;
     eventually(async || trial.log.poll(world.any_broker()).await).await;
     world.start_burst();
