@@ -12,8 +12,8 @@ use tests::proxy::Proxy;
 
 use super::converse;
 
-/// Returns the producer, epoch and sequence of the first batch of a Produce request, if it has them.
-fn sequence_of(frame: &[u8]) -> Option<Vec<u8>> {
+/// Returns the header of the first batch of a Produce request, if its producer is idempotent.
+fn batch_of(frame: &[u8]) -> Option<BatchHeader> {
     let mut reader = Reader::new(Bytes::copy_from_slice(frame));
     let header = RequestHeader::decode(&mut reader).ok()?;
     let request = AnyRequest::decode(header.api_key, &mut reader, header.api_version).ok()?;
@@ -21,8 +21,18 @@ fn sequence_of(frame: &[u8]) -> Option<Vec<u8>> {
     let Some(Records::Memory(records)) = &request.topic_data[0].partition_data[0].records else {
         return None;
     };
-    let batch = BatchHeader::read(records).ok().filter(|batch| batch.producer_id >= 0)?;
+    BatchHeader::read(records).ok().filter(|batch| batch.producer_id >= 0)
+}
+
+fn sequence_of(frame: &[u8]) -> Option<Vec<u8>> {
+    let batch = batch_of(frame)?;
     Some(format!("{} {} {}", batch.producer_id, batch.producer_epoch, batch.base_sequence).into())
+}
+
+/// After an acknowledged retry, librdkafka can hang in `send_offsets_to_transaction` without sending its TxnOffsetCommit.
+fn sequence_outside_transactions(frame: &[u8]) -> Option<Vec<u8>> {
+    sequence_of(frame)
+        .filter(|_| batch_of(frame).is_some_and(|it| !it.attributes.is_transactional()))
 }
 
 fn assert_retries_change_nothing(client: &str) {
@@ -32,7 +42,10 @@ fn assert_retries_change_nothing(client: &str) {
         let node = node.with("advertised.listeners", &format!("PLAINTEXT://{}", proxy.address()));
         let _broker = node.start();
         if loses_responses {
-            proxy.lose_first_responses_by(sequence_of);
+            proxy.lose_first_responses_by(match client {
+                "confluent-kafka" => sequence_outside_transactions,
+                _ => sequence_of,
+            });
         }
         let output = converse(client, proxy.address());
         let mut sequences: Vec<_> =
