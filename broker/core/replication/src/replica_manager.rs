@@ -329,9 +329,11 @@ impl ReplicaManager {
                 );
             }
             self.logs.record_arrival_limit(partition.topic_partition());
-            let used_bucket = partition.uses_bucket_transport();
+            let fetch_mode =
+                || (partition.uses_bucket_transport(), partition.log().map(|log| log.is_tiered()));
+            let previous = fetch_mode();
             partition.update_config(config.clone());
-            if used_bucket != config.uses_bucket_transport {
+            if fetch_mode() != previous {
                 self.follow(partition);
             }
             let mut unopened = self.shared.repairs.unopened.lock();

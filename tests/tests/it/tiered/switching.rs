@@ -64,6 +64,33 @@ fn stopping_keeps_the_local_records_of_the_leader() {
     check_on_every_replica(&bootstrap, "follows", &expected);
 }
 
+/// The follower receives the leader's new start offset while its own metadata still says that the bucket has the records.
+#[test]
+fn a_follower_with_late_metadata_adopts_the_start_offset_after_tiering_has_stopped() {
+    const NAME: &str = "late";
+    let bucket = TestBucket::directory();
+    let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.max.lag.ms", "100"), SKIP_UPLOADS]);
+    cluster.wait_until_healthy();
+    create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), NAME, &NODES);
+    set(&cluster, NAME, ENABLE);
+    let mut leader = connect_to_leader(&cluster, (NAME, 0));
+    produce(&mut leader, (NAME, 0), 0..100);
+    wait_until_uploaded(&mut leader, (NAME, 0), 100);
+    cluster.stop(3);
+    cluster.wipe(3);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assign(&cluster.bootstrap(), NAME, &[vec![3, 1, 2]]);
+
+    let late = if cluster.active_controller(3) == 2 { 1 } else { 2 };
+    cluster.freeze(late);
+    let disable = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    configs::set(&mut Client::connect(&cluster.bootstrap_of(3)), (TOPIC, NAME), &disable);
+    wait_for_start(&cluster, 3 - late, NAME, 100);
+    cluster.thaw(late);
+    wait_for_start(&cluster, late, NAME, 100);
+}
+
 #[test]
 fn a_key_that_only_followers_have_compacted_stays_deleted() {
     const NAME: &str = "formerly-compacted";

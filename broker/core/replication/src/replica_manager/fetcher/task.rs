@@ -57,6 +57,8 @@ struct PartitionFetchState {
     stream: FetchStream,
     /// The log start offset last sent to the leader, where DeleteRecords waits for it.
     sent_log_start: Option<Offset>,
+    /// The last response had a log start offset that the log has not adopted. The leader repeats it only in a new stream.
+    lacks_leader_start: bool,
 }
 
 impl ReplicaFetcher {
@@ -212,10 +214,11 @@ impl ReplicaFetcher {
             } else {
                 self.paused.remove(&key);
             }
-            if !self.followed.get(&key).is_some_and(|it| Arc::ptr_eq(&it.partition, &partition)) {
-                let stream = FetchStream::default();
-                self.followed
-                    .insert(key, PartitionFetchState { partition, stream, sent_log_start: None });
+            let is_current = |it: &PartitionFetchState| {
+                Arc::ptr_eq(&it.partition, &partition) && !it.lacks_leader_start
+            };
+            if !self.followed.get(&key).is_some_and(is_current) {
+                self.followed.insert(key, PartitionFetchState::new(partition));
             }
             self.session.touch(key);
         } else if self.followed.remove(&key).is_some() {
@@ -375,6 +378,11 @@ impl ReplicaFetcher {
 }
 
 impl PartitionFetchState {
+    fn new(partition: Arc<Partition>) -> Self {
+        let stream = FetchStream::default();
+        Self { partition, stream, sent_log_start: None, lacks_leader_start: false }
+    }
+
     /// Returns the partition's entry for the next fetch, or `None` if it must leave the session for now.
     fn next_fetch(
         &mut self,

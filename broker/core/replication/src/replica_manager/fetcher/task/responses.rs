@@ -88,9 +88,11 @@ impl ReplicaFetcher {
             ResponseAction::Ignore => return,
             ResponseAction::Restart => return self.restart(key),
         }
-        match follow(partition, leadership.epoch, data, self.node.clock.wall_ms()) {
+        let followup = follow(partition, leadership.epoch, data, self.node.clock.wall_ms());
+        let log_start = partition.log().map(|log| log.log_start_offset());
+        followed.lacks_leader_start = log_start < Offset::from_wire(data.log_start_offset);
+        match followup {
             Followup::UpToDate => {
-                let log_start = partition.log().map(|log| log.log_start_offset());
                 if log_start != followed.sent_log_start {
                     self.session.touch(key);
                 }
