@@ -1,6 +1,6 @@
 //! Verifies the next bytes of a sequential reader on another thread, while the reader's connection sends the current ones.
 //!
-//! A reader announces the read that it expects to make next. The thread verifies it only if the reader's previous prediction was
+//! A reader announces the read that it expects to make next. A thread verifies it only if the reader's previous prediction was
 //! right, so a reader that jumps causes no extra work. A result serves one identical read within a few seconds. The reader
 //! verifies all other bytes itself, and also those that have failed here, so that only one place reports damage.
 
@@ -24,7 +24,11 @@ const PREDICTIONS_MAX: usize = 1_024;
 /// A prediction lasts for this many ticks of one second. Later, its pages may have been evicted.
 pub(crate) const LIFETIME_TICKS: u32 = 3;
 
-/// How long the thread waits for work before it exits.
+/// The threads of one log directory. With several partitions, one verifies while another waits for the disk. With twelve
+/// partitions, a cold read is about 7 % faster with four threads than with one.
+const THREADS_MAX: usize = 4;
+
+/// How long a thread waits for work before it exits.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
 
 /// The position and the offset after the last valid batch of a read.
@@ -47,7 +51,7 @@ struct Shared {
 struct Queue {
     /// Oldest first.
     predictions: VecDeque<Prediction>,
-    has_thread: bool,
+    threads: usize,
 }
 
 struct Prediction {
@@ -56,7 +60,7 @@ struct Prediction {
     offset: Offset,
     truncations: u32,
     tick: u32,
-    /// The thread takes this, and locks `result` before it unlocks the queue.
+    /// A thread takes this, and locks `result` before it unlocks the queue.
     verification: Option<Verification>,
     result: Arc<IoMutex<Option<ValidEnd>>>,
 }
@@ -96,10 +100,12 @@ impl ReadAhead {
         let prediction =
             Prediction { segment, positions, offset, truncations, tick, verification, result };
         queue.predictions.push_back(prediction);
-        if has_work && !queue.has_thread {
+        let waiting = || queue.predictions.iter().filter(|it| it.verification.is_some());
+        if has_work && queue.threads < THREADS_MAX && waiting().nth(queue.threads).is_some() {
             let shared = Arc::clone(&self.0);
-            // Without the thread, readers verify their bytes themselves.
-            queue.has_thread = spawn_detached("read-ahead", move || shared.run()).is_ok();
+            // Without a thread, readers verify their bytes themselves.
+            queue.threads +=
+                usize::from(spawn_detached("read-ahead", move || shared.run()).is_ok());
         }
         drop(queue);
         if has_work {
@@ -159,7 +165,7 @@ impl Shared {
                 has_waited = false;
                 queue = self.queue.lock();
             } else if has_waited {
-                queue.has_thread = false;
+                queue.threads -= 1;
                 return;
             } else {
                 has_waited = self.has_work.wait_for(&mut queue, THREAD_KEEP_ALIVE).timed_out();
