@@ -20,7 +20,7 @@ use tests::load::topic;
 use tests::tool::output_of;
 
 const TOPIC: &str = "backlog";
-const ROUNDS: usize = 15;
+const ROUNDS: usize = 30;
 
 /// The backlog has about 1 GB, in batches of the default `batch.size`.
 const BATCHES: usize = 60_000;
@@ -33,8 +33,11 @@ fn main() {
     for partitions in [1, 12] {
         let mut node = filled(Node::new(), partitions);
         let mut rates = vec![[Vec::new(), Vec::new()]; binaries.len()];
-        for _ in 0..ROUNDS {
-            for (binary, [cold, cached]) in binaries.iter().zip(&mut rates) {
+        for round in 0..ROUNDS {
+            let mut turns: Vec<_> = binaries.iter().zip(&mut rates).collect();
+            // A virtual machine can be slower in every second read, so each build goes first in half of the rounds.
+            turns.rotate_left(round % binaries.len());
+            for (binary, [cold, cached]) in turns {
                 node = node.with_binary(binary);
                 let broker = node.start();
                 evict(&node);
