@@ -10,10 +10,10 @@ use crate::cli::session::parse_config;
 
 #[derive(Debug, Args)]
 pub(super) struct TopicsArgs {
-    /// Select the topics whose whole name matches. May be repeated [default: all].
+    /// Select the topics whose whole name matches. May be repeated, or list patterns with commas [default: all].
     #[arg(long, value_name = "REGEX")]
     topics: Vec<String>,
-    /// Omit the topics whose whole name matches. May be repeated.
+    /// Omit the topics whose whole name matches. May be repeated, or list patterns with commas.
     #[arg(long, value_name = "REGEX")]
     exclude: Vec<String>,
 }
@@ -22,10 +22,10 @@ pub(super) struct TopicsArgs {
 pub(super) struct SettingsArgs {
     #[command(flatten)]
     selected: TopicsArgs,
-    /// Sync the committed offsets of the groups whose whole name matches. May be repeated [default: all].
+    /// Sync the committed offsets of the groups whose whole name matches. May be repeated, or list patterns with commas [default: all].
     #[arg(long, value_name = "REGEX")]
     groups: Vec<String>,
-    /// Omit the groups whose whole name matches. May be repeated.
+    /// Omit the groups whose whole name matches. May be repeated, or list patterns with commas.
     #[arg(long, value_name = "REGEX")]
     exclude_groups: Vec<String>,
     /// Copy all ACLs, which gives the administrators of the source control of this cluster.
@@ -50,6 +50,29 @@ fn parse_rate(text: &str) -> Result<u64, String> {
     plain.parse().map_err(|_| "expected bytes per second, such as 500000, 50MB or 1GiB".to_owned())
 }
 
+/// Splits MirrorMaker's comma-separated lists into patterns. A comma that is escaped or in brackets belongs to its pattern.
+fn split_lists(lists: &[String]) -> Vec<String> {
+    let split = |list: &String| {
+        let mut depth = 0_u32;
+        let mut is_in_class = false;
+        let mut is_escaped = false;
+        let is_separator = |character: char| {
+            match character {
+                _ if std::mem::take(&mut is_escaped) => {}
+                '\\' => is_escaped = true,
+                '[' | ']' => is_in_class = character == '[',
+                _ if is_in_class => {}
+                '(' | '{' => depth += 1,
+                ')' | '}' => depth = depth.saturating_sub(1),
+                _ => return character == ',' && depth == 0,
+            }
+            false
+        };
+        list.split(is_separator).map(|pattern| pattern.trim().to_owned()).collect::<Vec<_>>()
+    };
+    lists.iter().flat_map(split).collect()
+}
+
 /// Returns a function that tests whether a name is selected.
 pub(super) fn matcher(selection: &Selection) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
     let compile = |patterns: &[String]| {
@@ -69,7 +92,7 @@ pub(super) fn matcher(selection: &Selection) -> Result<impl Fn(&str) -> bool + u
 
 impl TopicsArgs {
     pub(super) fn selection(&self) -> Selection {
-        Selection { include: self.topics.clone(), exclude: self.exclude.clone() }
+        Selection { include: split_lists(&self.topics), exclude: split_lists(&self.exclude) }
     }
 }
 
@@ -83,7 +106,7 @@ impl SettingsArgs {
             (&self.exclude_groups, &mut settings.groups.exclude),
         ] {
             if !given.is_empty() {
-                patterns.clone_from(given);
+                *patterns = split_lists(given);
             }
         }
         settings.sync_acls = self.acls.unwrap_or(settings.sync_acls);
@@ -106,6 +129,13 @@ mod tests {
     struct Line {
         #[command(flatten)]
         args: SettingsArgs,
+    }
+
+    #[test]
+    fn a_comma_separates_patterns_unless_it_belongs_to_one() {
+        let list = r".*-internal, .*\.replica,a{1,2},[,x],(b|c,d),e\,f".to_owned();
+        let patterns = [".*-internal", r".*\.replica", "a{1,2}", "[,x]", "(b|c,d)", r"e\,f"];
+        assert_eq!(split_lists(&[list]), patterns);
     }
 
     #[test]
