@@ -9,6 +9,8 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
+use crate::text_file::Text;
+
 /// The maximum size of a file, in bytes.
 pub const BYTES_MAX: u64 = 16 << 20;
 
@@ -20,20 +22,28 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_limited(open(path.as_ref())?)
 }
 
-/// Returns the contents of a regular file as text.
+/// Returns the contents of a regular text file.
 ///
 /// # Errors
-/// [`read`] fails, or the file is not valid UTF-8.
-pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
-    io::read_to_string(read(path)?.as_slice())
+/// [`read`] fails.
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<Text> {
+    Text::read(read(path)?.as_slice())
 }
 
-/// Returns the contents of a file that the command line names. It may be a pipe, such as `/dev/stdin` or `<(command)`.
+/// Returns the contents of a regular file as UTF-8 text.
+///
+/// # Errors
+/// [`read`] or [`Text::into_utf8`] fails.
+pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
+    read_text(path)?.into_utf8()
+}
+
+/// Returns the text of a file that the command line names. It may be a pipe, such as `/dev/stdin` or `<(command)`.
 ///
 /// # Errors
 /// The file cannot be read, or is larger than [`BYTES_MAX`].
-pub fn read_argument(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    read_limited(File::open(path)?)
+pub fn read_argument(path: impl AsRef<Path>) -> io::Result<Text> {
+    Text::read(read_limited(File::open(path)?)?.as_slice())
 }
 
 /// Checks the type and the size of a file that a library will read.
@@ -87,6 +97,6 @@ mod tests {
         assert_eq!(read("/dev/zero").unwrap_err().kind(), ErrorKind::InvalidInput);
         assert_eq!(read("/").unwrap_err().kind(), ErrorKind::InvalidInput);
         assert_eq!(read_argument("/dev/zero").unwrap_err().kind(), ErrorKind::FileTooLarge);
-        assert!(read_argument("/dev/null").unwrap().is_empty());
+        assert!(read_argument("/dev/null").unwrap().into_bytes().is_empty());
     }
 }

@@ -37,5 +37,6 @@ pub mod systemd;
 pub mod task;
 pub mod terminal;
 pub mod test_seeds;
+pub mod text_file;
 pub mod units;
 pub mod watchdog;

@@ -13,8 +13,6 @@ use super::value::InvalidValue;
 pub enum ConfigError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("{} is UTF-16 text; save it as ASCII or UTF-8", path.display())]
-    Utf16 { path: PathBuf },
     #[error("{}, {source}", path.display())]
     Syntax { path: PathBuf, source: MalformedEscape },
     #[error("--override {given}: expected key=value")]

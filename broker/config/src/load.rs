@@ -183,15 +183,11 @@ impl Sources {
     }
 }
 
-/// Reads a properties file as ISO-8859-1, as Kafka does, so every byte is valid. A UTF-8 byte order mark is skipped.
+/// Reads a properties file as ISO-8859-1, as Kafka does, so every byte is valid.
 fn read(path: &Path) -> Result<String, ConfigError> {
-    let bytes = node_common::bounded_file::read_argument(path)
+    let text = node_common::bounded_file::read_argument(path)
         .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(ConfigError::Utf16 { path: path.to_owned() });
-    }
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
-    Ok(text.iter().copied().map(char::from).collect())
+    Ok(text.to_latin1())
 }
 
 /// Returns whether a value that was decoded as ISO-8859-1 looks like UTF-8.

@@ -288,8 +288,8 @@ fn reads_file_as_iso_8859_1() {
     assert_eq!(value, "Z\u{c3}\u{bc}rich");
     assert!(warnings[0].starts_with("server.properties:1: the value of broker.rack looks like"));
     assert_eq!(warnings.len(), 1, "the BOM must not be part of the first key: {warnings:?}");
-    let error = load_bytes(b"\xff\xfen\0o\0", &[], &[]).unwrap_err();
-    assert_eq!(error, "server.properties is UTF-16 text; save it as ASCII or UTF-8");
+    let utf16 = "\u{feff}broker.rack=Z\u{fc}rich\r\nlog.dirs=/x".encode_utf16();
+    assert_eq!(rack(&utf16.flat_map(u16::to_le_bytes).collect::<Vec<_>>()).0, value);
 }
 
 #[test]

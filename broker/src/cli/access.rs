@@ -4,7 +4,6 @@
 mod security_args;
 
 use std::fmt;
-use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::net::TcpStream;
 use std::path::Path;
@@ -180,10 +179,10 @@ impl ClientAccess {
     /// Reads a client properties file for Kafka's tools.
     pub(super) fn properties(file: &Path) -> Result<Vec<(String, String)>, String> {
         let path = file.display();
-        let text =
-            fs::read_to_string(file).map_err(|error| format!("cannot read {path}: {error}"))?;
-        let settings =
-            broker_config::properties::parse(&text).map_err(|error| format!("{path}, {error}"))?;
+        let text = node_common::bounded_file::read_argument(file)
+            .map_err(|error| format!("cannot read {path}: {error}"))?;
+        let settings = broker_config::properties::parse(&text.to_latin1())
+            .map_err(|error| format!("{path}, {error}"))?;
         Ok(settings.into_iter().map(|entry| (entry.key, entry.value)).collect())
     }
 

@@ -22,6 +22,7 @@ use broker_client::cluster::{Cluster, SendTo, check};
 use broker_security::Operation;
 use clap::Args;
 use node_common::sort::OrderBy as _;
+use node_common::text_file::{self, Text};
 use protocol_codec::messages::describe_cluster;
 
 use self::change::Change;
@@ -72,9 +73,9 @@ impl ApplyArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let name = self.file.display();
         let text = if self.file == Path::new("-") {
-            io::read_to_string(io::stdin())
+            Text::read(io::stdin()).and_then(Text::into_utf8)
         } else {
-            std::fs::read_to_string(&self.file)
+            text_file::read_to_string(&self.file)
         };
         let text = text.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
         let file = ResourceFile::parse(&text)

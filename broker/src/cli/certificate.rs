@@ -135,7 +135,8 @@ fn certificate_params(
 }
 
 fn read(file: &Path) -> Result<String, String> {
-    fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))
+    node_common::text_file::read_to_string(file)
+        .map_err(|error| format!("cannot read {}: {error}", file.display()))
 }
 
 /// Writes a file readable only by its owner. The write is atomic because a running node may reload it at any time.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use broker_admin::schedule;
 use broker_client::cluster::Cluster;
-use broker_records::lines::input::Input;
+use broker_records::lines::input::{Framing, Input};
 use broker_records::lines::{InputFormat, LineParser, LineSender, SendOptions};
 use broker_records::producer::pace::Pace;
 use broker_records::producer::{Acks, ProducerConfig};
@@ -115,7 +115,6 @@ impl ProduceArgs {
         };
         Ok(LineParser {
             format,
-            is_whole: self.whole,
             headers: self.header.clone(),
             empty_as_null: self.empty_as_null,
             same_partitions: self.same_partitions,
@@ -154,7 +153,12 @@ impl ProduceArgs {
             };
             print_stderr(&format!("{record}; press Ctrl-D to finish"));
         }
-        let mut input = Input::open(self.files.clone(), self.whole);
+        let framing = match (self.whole, parser.has_schemas) {
+            (false, _) => Framing::Lines,
+            (true, true) => Framing::WholeText,
+            (true, false) => Framing::WholeBytes,
+        };
+        let mut input = Input::open(self.files.clone(), framing);
         let sent = self.send_all(cluster, &mut target, &mut input, parser, time).await;
         // Flush even after an error, so that the earlier records are written.
         let (count, finished) = target.finish().await;

@@ -230,7 +230,7 @@ impl FileArgs {
                 )));
             }
         };
-        let schema = std::fs::read_to_string(&self.file)
+        let schema = node_common::text_file::read_to_string(&self.file)
             .map_err(|error| Failure::new(format!("cannot read {file}: {error}")))?;
         Ok(
             json!({"schema": schema, "schemaType": format.to_uppercase(), "references": self.reference}),

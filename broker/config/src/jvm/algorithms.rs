@@ -53,9 +53,9 @@ impl AlgorithmPolicy {
             return Err(jvm.rejected(CLIENT_SUITES, reason));
         }
         let Some(path) = jvm.path(FILE) else { return Ok(policy) };
-        match bounded_file::read(path) {
-            Ok(bytes) => {
-                let added = policy.add_file(&String::from_utf8_lossy(&bytes));
+        match bounded_file::read_text(path) {
+            Ok(text) => {
+                let added = policy.add_file(&text.to_latin1());
                 added.map_err(|reason| jvm.rejected(FILE, format!("{path}: {reason}")))?;
             }
             // Java starts without the file too.

@@ -304,8 +304,9 @@ fn build<T>(
 
 fn read_certificates(file: &Path) -> Result<Vec<Certificate>, String> {
     let shown = file.display();
-    let pem = bounded_file::read(file)
+    let pem = bounded_file::read_text(file)
         .map_err(|error| format!("cannot read the CA file {shown}: {error}"))?;
-    let certificates = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
+    let certificates =
+        Certificate::from_pem_bundle(&pem.into_bytes()).ok().filter(|found| !found.is_empty());
     certificates.ok_or_else(|| format!("the CA file {shown} contains no certificate in PEM format"))
 }

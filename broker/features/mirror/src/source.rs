@@ -16,6 +16,7 @@ use broker_client::{ClientConfig, Handshake, HandshakeError, decode, encode};
 use bytes::Bytes;
 use controller::ApiError;
 use node_common::bounded_file;
+use node_common::text_file::Text;
 use parking_lot::Mutex;
 use protocol_codec::messages::metadata;
 use protocol_codec::wire::EncodeError;
@@ -232,7 +233,7 @@ impl SourceFile {
                  and the client configs for the source cluster, in the directory barnabas.mirror.config.dir"
             )
         })?;
-        let text = String::from_utf8(bytes).map_err(|_| "the file is not UTF-8 text")?;
+        let text = Text::read(bytes.as_slice()).map_err(|error| error.to_string())?;
         let configs = ClientConfigs::parse(&text)?.resolve_references()?;
         // A missing file is reported when it is loaded.
         let tls_files = configs

@@ -6,12 +6,14 @@ mod credentials;
 mod kerberos;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::Path;
-use std::{fmt, fs};
 
 use broker_config::hint::nearest;
 use broker_config::kerberos::SERVICE_NAME;
 use broker_config::{LoginModules, SecurityProtocol, properties};
+use node_common::bounded_file;
+use node_common::text_file::Text;
 
 pub use self::credentials::{java_identity, java_tls_config, open_tls, token_source};
 
@@ -128,13 +130,27 @@ impl ClientConfigs {
     /// Reads a Java or librdkafka config file. Keys that do not concern the connection are kept but have no effect.
     pub fn read(file: &Path) -> Result<Self, String> {
         let path = file.display();
-        let text =
-            fs::read_to_string(file).map_err(|error| format!("cannot read {path}: {error}"))?;
+        let text = bounded_file::read_argument(file)
+            .map_err(|error| format!("cannot read {path}: {error}"))?;
         Self::parse(&text).map_err(|reason| format!("{path}, {reason}"))
     }
 
     /// Parses the contents of a file like [`Self::read`].
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(file: &Text) -> Result<Self, String> {
+        let mut configs = Self::parse_entries(&file.to_utf8_lossy())?;
+        // Only Java has this key, and the same line must send the same password as in Kafka's tools.
+        configs.0.extend(Self::parse_entries(&file.to_latin1())?.0.remove_entry(JAAS));
+        let is_misread = |key: &&str| {
+            configs.get(key).is_some_and(|value| value.contains(char::REPLACEMENT_CHARACTER))
+        };
+        if let Some(key) = PUBLIC_KEYS.into_iter().chain(MASKED_KEYS).find(is_misread) {
+            return Err(format!("the value of {key} is not UTF-8 text; save the file as UTF-8"));
+        }
+        configs.convert_switches()?;
+        Ok(configs)
+    }
+
+    fn parse_entries(text: &str) -> Result<Self, String> {
         let escape_literal = |line: &str| match line.split_once('=') {
             Some((key, value)) if LITERAL_KEYS.contains(&key) => {
                 format!("{key}={}\n", escape(value))
@@ -144,9 +160,7 @@ impl ClientConfigs {
         let text: String = text.lines().map(escape_literal).collect();
         let entries = properties::parse(&text).map_err(|error| error.to_string())?;
         let entries = entries.into_iter().map(|entry| (canonical(&entry.key).into(), entry.value));
-        let mut configs = Self(entries.collect());
-        configs.convert_switches()?;
-        Ok(configs)
+        Ok(Self(entries.collect()))
     }
 
     /// Formats the configs as a file that [`Self::read`] accepts.
@@ -157,6 +171,7 @@ impl ClientConfigs {
         let line = |(key, value): (&String, &String)| match LITERAL_KEYS.contains(&key.as_str()) {
             true if value.contains(['\n', '\r']) => Err(format!("{key} contains a line break")),
             true => Ok(format!("{key}={value}\n")),
+            false if key == JAAS => Ok(format!("{key}={}\n", escape_non_ascii(&escape(value)))),
             false => Ok(format!("{key}={}\n", escape(value))),
         };
         self.0.iter().map(line).collect()
@@ -339,8 +354,7 @@ impl ClientConfigs {
     /// A certificate or key file cannot be read, or certificate revocation is configured.
     fn java_tls_configs(&self) -> Result<Vec<(String, String)>, String> {
         let convert = |(key, value): (&String, &String)| {
-            let read = |pem_key: &str| match node_common::bounded_file::read_to_string(value.trim())
-            {
+            let read = |pem_key: &str| match bounded_file::read_to_string(value.trim()) {
                 Ok(pem) => Ok((pem_key.to_owned(), pem)),
                 Err(error) => Err(format!("cannot read {value}: {error}")),
             };
@@ -376,12 +390,21 @@ fn escape(value: &str) -> String {
     if value.starts_with([' ', '\t']) { format!("\\{escaped}") } else { escaped }
 }
 
+/// Returns text that is read back unchanged as ISO-8859-1.
+fn escape_non_ascii(text: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(escape).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn overridden(file: &str, arguments: &str) -> Result<ClientConfigs, String> {
-        let mut configs = ClientConfigs::parse(file)?;
+        let mut configs = ClientConfigs::parse(&Text::read(file.as_bytes()).unwrap())?;
         let arguments: Vec<String> = arguments.split_whitespace().map(str::to_owned).collect();
         configs.apply_overrides(&arguments).map(|()| configs)
     }
@@ -431,7 +454,10 @@ mod tests {
         configs.set(KEY_PEM, "one\\\ntwo");
         let file = configs.to_file().unwrap();
         assert!(file.contains("sasl.password= a\\u=b\\\n"), "{file}");
-        assert_eq!(ClientConfigs::parse(&file).unwrap().0, configs.0);
+        assert_eq!(
+            ClientConfigs::parse(&Text::read(file.as_bytes()).unwrap()).unwrap().0,
+            configs.0
+        );
     }
 
     #[test]

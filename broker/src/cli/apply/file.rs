@@ -234,13 +234,13 @@ impl TopicEntry {
 fn read_password_file(path: &Path) -> io::Result<String> {
     const BYTES_MAX: u64 = 64 << 10;
     let mut file = std::fs::File::open(path)?.take(BYTES_MAX);
-    let text = io::read_to_string(&mut file)?;
+    let text = node_common::text_file::Text::read(&mut file)?;
     if file.limit() == 0 {
         return Err(io::Error::other(format!(
             "a password file must be smaller than {BYTES_MAX} bytes"
         )));
     }
-    Ok(text)
+    text.into_utf8()
 }
 
 impl UserEntry {

@@ -259,7 +259,8 @@ struct ReassignmentEntry {
 
 fn read_assignments(path: &Path) -> Result<Vec<Assignment>, Failure> {
     let invalid = |reason: String| Failure::usage(format!("{}: {reason}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+    let text =
+        node_common::text_file::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
     let file: ReassignmentFile = serde_json::from_str(&text).map_err(|error| {
         let example = r#"{"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}"#;
         invalid(format!("{error}; expected JSON such as {example}"))

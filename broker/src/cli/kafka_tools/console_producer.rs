@@ -14,7 +14,7 @@ use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
 use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 use crate::cli::zone::now_ms;
-use broker_records::lines::input::Input;
+use broker_records::lines::input::{Framing, Input};
 
 /// Produce lines from stdin to a topic (compatible with kafka-console-producer.sh).
 #[derive(Debug, Parser)]
@@ -110,7 +110,7 @@ impl ConsoleProducer {
 
 async fn send_all(producer: &mut Producer, format: &LineFormat) -> Result<(), Failure> {
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let mut input = Input::open(Vec::new(), false);
+    let mut input = Input::open(Vec::new(), Framing::Lines);
     let mut line_number = 0_u64;
     loop {
         if is_interactive {
@@ -121,7 +121,8 @@ async fn send_all(producer: &mut Producer, format: &LineFormat) -> Result<(), Fa
             error = producer.failure() => return Err(error.into()),
         };
         let Some(block) = block else { return Ok(()) };
-        for text in block?.lines() {
+        let block = block?;
+        for text in block.records() {
             line_number += 1;
             let invalid = |reason| Failure::new(format!("line {line_number}: {reason}"));
             let line = format.read(text).map_err(invalid)?;

@@ -49,7 +49,7 @@ impl LineFormat {
 
     /// Parses a line. The error names the missing separator.
     pub(super) fn read<'a>(&self, line: &'a [u8]) -> Result<ParsedLine<'a>, String> {
-        let mut rest = line.strip_suffix(b"\r").unwrap_or(line);
+        let mut rest = line;
         let mut headers = Vec::new();
         if self.has_headers
             && let Some((field, after)) =
@@ -125,7 +125,7 @@ mod tests {
     fn parses_headers_key_and_value() {
         let plain = form(&[]);
         let value = |value: &'static [u8]| ParsedLine { value: Some(value), ..Default::default() };
-        assert_eq!(plain.read(b"a\tb\r"), Ok(value(b"a\tb")));
+        assert_eq!(plain.read(b"a\tb"), Ok(value(b"a\tb")));
         let all =
             form(&["parse.key=true", "key.separator=::", "parse.headers=true", "null.marker=-"]);
         let headers =

@@ -77,7 +77,8 @@ impl ProfileStore {
         if !file.exists() {
             return Ok(None);
         }
-        let name = fs::read_to_string(&file).map_err(|error| failed("read", &file, &error))?;
+        let name = node_common::text_file::read_to_string(&file)
+            .map_err(|error| failed("read", &file, &error))?;
         Ok(Some(name.trim().to_owned()))
     }
 

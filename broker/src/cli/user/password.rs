@@ -4,6 +4,7 @@ use std::io::{self, BufRead as _, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Args;
+use node_common::text_file;
 
 use crate::cli::failure::Failure;
 use crate::cli::prompt::HiddenInput;
@@ -19,7 +20,7 @@ impl PasswordArgs {
     pub(super) fn read(&self, user: &str) -> Result<String, Failure> {
         let password = match &self.password_file {
             Some(file) => {
-                let text = std::fs::read_to_string(file).map_err(|error| {
+                let text = text_file::read_to_string(file).map_err(|error| {
                     Failure::new(format!("cannot read {}: {error}", file.display()))
                 })?;
                 text.lines().next().unwrap_or_default().to_owned()
@@ -36,7 +37,7 @@ impl PasswordArgs {
 
 fn line() -> io::Result<String> {
     let mut line = String::new();
-    io::stdin().lock().read_line(&mut line)?;
+    io::BufReader::new(text_file::decoded(io::stdin())).read_line(&mut line)?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(line)
 }

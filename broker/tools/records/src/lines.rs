@@ -68,14 +68,15 @@ impl<'a> LineSender<'a> {
     /// # Errors
     /// The line cannot be parsed, or does not match its schema.
     pub fn check_first(&mut self, block: &InputBlock) -> Result<(), LineError> {
-        let Some(parsed) = self.parser.records(&block.bytes).next() else { return Ok(()) };
-        let encoded = parsed.and_then(|mut parsed| {
+        let is_record = |(_, text): &(u64, &[u8])| block.is_whole || !self.parser.skips(text);
+        let Some((line, text)) = (1..).zip(block.records()).find(is_record) else { return Ok(()) };
+        let encoded = self.parser.record(text).and_then(|mut parsed| {
             let key = parsed.key.take();
             let value = parsed.value.take();
             self.schemas.write(RecordPart::Key, key, &parsed.headers())?;
             self.schemas.write(RecordPart::Value, value, &parsed.headers())
         });
-        encoded.map(drop).map_err(|reason| invalid(block, 1, &reason))
+        encoded.map(drop).map_err(|reason| invalid(block, line, &reason))
     }
 
     /// Queues the records of a block in `producer`.
@@ -100,10 +101,13 @@ impl<'a> LineSender<'a> {
             *line = 0;
         }
         let mut now = Clock::new().wall_ms();
-        for parsed in parser.records(&block.bytes) {
+        for text in block.records() {
             *line += 1;
+            if !block.is_whole && parser.skips(text) {
+                continue;
+            }
             let invalid = |reason: String| invalid(block, *line, &reason);
-            let mut parsed = parsed.map_err(invalid)?;
+            let mut parsed = parser.record(text).map_err(invalid)?;
             let key = parsed.key.take();
             let value = parsed.value.take();
             let mut headers = parsed.headers();

@@ -251,7 +251,7 @@ fn interval(source: &KeySource, refresh: JwksRefresh) -> Duration {
 
 fn read(source: &KeySource) -> Result<Vec<u8>, RefreshError> {
     match source {
-        KeySource::File(path) => Ok(bounded_file::read(path)?),
+        KeySource::File(path) => Ok(bounded_file::read_text(path)?.into_bytes()),
         KeySource::Url(endpoint) => Ok(request::send(endpoint, &[])?),
     }
 }

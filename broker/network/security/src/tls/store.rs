@@ -100,11 +100,10 @@ impl Store {
                 Ok(Self::from_certificates(vec![bytes.to_vec().into()]))
             }
             [0x30, ..] => pkcs12::read(bytes, passwords),
-            _ if pem::is_pem(bytes) => {
-                let password = passwords.key.or(passwords.store);
-                pem::read(&String::from_utf8_lossy(bytes), password, purpose)
+            _ => {
+                let text = pem::text_of(bytes).ok_or(StoreError::Unknown)?;
+                pem::read(&text, passwords.key.or(passwords.store), purpose)
             }
-            _ => Err(StoreError::Unknown),
         }
     }
 

@@ -2,10 +2,11 @@
 //! input.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use node_common::text_file;
 use tokio::sync::mpsc;
 
 use super::LineError;
@@ -26,14 +27,29 @@ pub struct InputBlock {
     pub file: Option<Arc<Path>>,
     /// Whether this is the first block of its file.
     pub is_first: bool,
-    pub bytes: Vec<u8>,
+    pub(super) is_whole: bool,
+    bytes: Vec<u8>,
 }
 
 impl InputBlock {
-    /// Returns the lines, without their newlines.
-    pub fn lines(&self) -> Vec<&[u8]> {
-        self.bytes.strip_suffix(b"\n").unwrap_or(&self.bytes).split(|byte| *byte == b'\n').collect()
+    /// Returns the lines without their LF or CRLF, or else the whole file.
+    pub fn records(&self) -> impl Iterator<Item = &[u8]> {
+        let Self { is_whole, ref bytes, .. } = *self;
+        let lines = if is_whole { bytes } else { bytes.strip_suffix(b"\n").unwrap_or(bytes) };
+        let lines = lines.split(move |byte| !is_whole && *byte == b'\n');
+        lines.map(move |line| line.strip_suffix(b"\r").filter(|_| !is_whole).unwrap_or(line))
     }
+}
+
+/// How the input is divided into records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    /// Each line of a text is a record.
+    Lines,
+    /// Each text is a record.
+    WholeText,
+    /// Each file is a record, byte for byte.
+    WholeBytes,
 }
 
 /// The blocks of the input, in order.
@@ -42,11 +58,11 @@ pub struct Input(mpsc::Receiver<Result<InputBlock, LineError>>);
 
 impl Input {
     /// Starts reading. The thread is never joined, because a read from stdin cannot be interrupted.
-    pub fn open(files: Vec<PathBuf>, whole: bool) -> Self {
+    pub fn open(files: Vec<PathBuf>, framing: Framing) -> Self {
         let (blocks, waiting) = mpsc::channel(BLOCKS_WAITING_MAX);
         std::thread::spawn(move || {
             if files.is_empty() {
-                read(None, io::stdin().lock(), whole, &blocks);
+                read(None, io::stdin().lock(), framing, &blocks);
             }
             for file in files {
                 let opened = File::open(&file).and_then(|opened| {
@@ -55,7 +71,7 @@ impl Input {
                     if is_directory { Err(io::ErrorKind::IsADirectory.into()) } else { Ok(opened) }
                 });
                 let is_read = match opened {
-                    Ok(opened) => read(Some(file.into()), opened, whole, &blocks),
+                    Ok(opened) => read(Some(file.into()), opened, framing, &blocks),
                     Err(error) => {
                         let _ = blocks.blocking_send(Err(unreadable(Some(&file), &error)));
                         false
@@ -79,15 +95,29 @@ impl Input {
 fn read(
     file: Option<Arc<Path>>,
     input: impl Read,
-    whole: bool,
+    framing: Framing,
     blocks: &mpsc::Sender<Result<InputBlock, LineError>>,
 ) -> bool {
     let mut is_first = true;
     let send = |bytes: Vec<u8>| {
         let is_first = std::mem::replace(&mut is_first, false);
-        blocks.blocking_send(Ok(InputBlock { file: file.clone(), is_first, bytes })).is_ok()
+        let is_whole = framing != Framing::Lines;
+        blocks
+            .blocking_send(Ok(InputBlock { file: file.clone(), is_first, is_whole, bytes }))
+            .is_ok()
     };
-    let result = if whole { read_whole(input, send) } else { read_lines(input, send) };
+    let mut input = BufReader::new(input);
+    let result = match framing {
+        // The decoder waits for three bytes, which would delay a first line of one character.
+        Framing::Lines
+            if input.fill_buf().is_ok_and(|start| matches!(start, [b'\n'] | [_, b'\n'])) =>
+        {
+            read_lines(input, send)
+        }
+        Framing::Lines => read_lines(text_file::decoded(input), send),
+        Framing::WholeText => read_whole(text_file::decoded(input), send),
+        Framing::WholeBytes => read_whole(input, send),
+    };
     match result {
         Ok(should_continue) => should_continue,
         Err(error) => {
@@ -172,6 +202,18 @@ mod tests {
             buffer[..piece.len()].copy_from_slice(piece.as_bytes());
             Ok(piece.len())
         }
+    }
+
+    #[test]
+    fn only_lines_lose_their_ends() {
+        let block = |is_whole| InputBlock {
+            file: None,
+            is_first: true,
+            is_whole,
+            bytes: b"a\r\n\nb\r\n".into(),
+        };
+        assert!(block(false).records().eq([&b"a"[..], b"", b"b"]));
+        assert!(block(true).records().eq([b"a\r\n\nb\r\n"]));
     }
 
     #[test]

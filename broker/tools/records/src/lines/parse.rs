@@ -13,8 +13,6 @@ use serde_json::value::RawValue;
 #[derive(Debug, Default)]
 pub struct LineParser {
     pub format: InputFormat,
-    /// Whether each block of the input is one record.
-    pub is_whole: bool,
     /// The headers that are added to every record.
     pub headers: Vec<(String, String)>,
     /// Whether an empty key or value is sent as null.
@@ -99,17 +97,20 @@ enum Headers<'a> {
 }
 
 impl LineParser {
-    /// Parses one record per line of the block, or the whole block as one record.
-    pub(super) fn records<'a>(
-        &'a self,
-        block: &'a [u8],
-    ) -> impl Iterator<Item = Result<ParsedRecord<'a>, String>> {
-        let whole = self.is_whole;
-        let lines = if whole { block } else { block.strip_suffix(b"\n").unwrap_or(block) };
-        lines.split(move |byte| !whole && *byte == b'\n').map(move |line| self.record(line))
+    /// Returns whether a line is blank, in a format in which that cannot be a record.
+    pub(super) fn skips(&self, line: &[u8]) -> bool {
+        let may_be_blank = matches!(self.format, InputFormat::Value { .. })
+            && (!self.has_schemas || self.empty_as_null);
+        !may_be_blank && line.trim_ascii().is_empty() && !self.separates(line)
     }
 
-    fn record<'a>(&'a self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
+    /// Returns whether a line has the key separator, which may be a tab.
+    fn separates(&self, line: &[u8]) -> bool {
+        matches!(&self.format, InputFormat::Keyed { separator } if split_once(line, separator).is_some())
+    }
+
+    /// Parses a line, or a whole file.
+    pub(super) fn record<'a>(&'a self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
         let (key, value) = match &self.format {
             InputFormat::Json if self.has_schemas => return self.json_with_schemas(line),
             InputFormat::Json => return self.json(line),
@@ -248,9 +249,9 @@ mod tests {
             Some(Field::Bytes(bytes)) => String::from_utf8_lossy(bytes).into(),
             Some(other) => format!("{other:?}"),
         };
-        let records = parser.records(block.as_bytes());
-        records
-            .map(|record| match record {
+        let lines = block.lines().map(str::as_bytes).filter(|line| !parser.skips(line));
+        lines
+            .map(|line| match parser.record(line) {
                 Ok(record) => {
                     format!(
                         "{}={} {}",
@@ -273,8 +274,7 @@ mod tests {
         let constant =
             LineParser { headers, ..with(InputFormat::Value { key: Some("k".to_owned()) }) };
         assert_eq!(parsed(&constant, "a"), ["k=a 2"]);
-        let whole = LineParser { is_whole: true, ..LineParser::default() };
-        assert_eq!(parsed(&whole, "a\nb\n"), ["-=a\nb\n 0"]);
+        assert_eq!(parsed(&keyed("\t"), "\n\t\n"), ["= 0"]);
         let separated = parsed(&keyed("::"), "k::v::w\n::v\nk:v");
         assert_eq!(separated, ["k=v::w 0", "=v 0", "missing key separator ::"]);
         let nullable = LineParser { empty_as_null: true, ..keyed(":") };

@@ -3,6 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use node_common::text_file::Text;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
@@ -17,8 +18,9 @@ struct Block<'a> {
     body: &'a str,
 }
 
-pub(super) fn is_pem(bytes: &[u8]) -> bool {
-    bytes.windows(BEGIN.len()).any(|window| window == BEGIN.as_bytes())
+/// Returns the text of a file, or `None` if it is not PEM.
+pub(super) fn text_of(bytes: &[u8]) -> Option<String> {
+    Some(Text::read(bytes).ok()?.to_utf8_lossy().into_owned()).filter(|text| text.contains(BEGIN))
 }
 
 /// Reads all keys and certificates in `text`.
@@ -50,10 +52,7 @@ pub(super) fn read(
 
 /// Returns the certificate revocation lists of a PEM file, or the whole file if it is not PEM.
 pub(in crate::tls) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
-    if !is_pem(bytes) {
-        return Ok(vec![bytes.to_vec()]);
-    }
-    let text = String::from_utf8_lossy(bytes);
+    let Some(text) = text_of(bytes) else { return Ok(vec![bytes.to_vec()]) };
     let blocks = blocks(&text)?;
     blocks.iter().filter(|block| block.label == "X509 CRL").map(Block::decode).collect()
 }
