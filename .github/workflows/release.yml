@@ -41,7 +41,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6.0.2
-      - uses: mamba-org/setup-micromamba@0dea6379afdaffa5d528b3d1dabc45da37f443fc # v2.0.4
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
         with:
           init-shell: none
           generate-run-shell: false
@@ -96,7 +96,7 @@ jobs:
       - run: rustup toolchain install
       - uses: actions/setup-python@v6.2.0
         with: { python-version: '3.15' }
-      - uses: mamba-org/setup-micromamba@0dea6379afdaffa5d528b3d1dabc45da37f443fc # v2.0.4
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
         with:
           init-shell: none
           generate-run-shell: false
@@ -129,12 +129,13 @@ jobs:
     permissions:
       actions: read
       contents: write
+      id-token: write # npm trusts this workflow and environment instead of a secret.
     steps:
       - uses: actions/checkout@v6.0.2
         with:
           fetch-depth: 0 # The tags decide whether this is the newest version.
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@0dea6379afdaffa5d528b3d1dabc45da37f443fc # v2.0.4
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
         with:
           init-shell: none
           generate-run-shell: false
@@ -150,17 +151,14 @@ jobs:
       - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
           TWINE_PASSWORD: ${{ secrets.PYPI_TOKEN }}
           USERNAME: ${{ secrets.REGISTRY_USERNAME }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
-          [[ $USERNAME && $PASSWORD && $NPM_TOKEN && $TWINE_PASSWORD ]] || {
-            echo "::error::Set the secrets REGISTRY_USERNAME, REGISTRY_PASSWORD, NPM_TOKEN and PYPI_TOKEN in the environment release."
+          [[ $USERNAME && $PASSWORD && $TWINE_PASSWORD ]] || {
+            echo "::error::Set the secrets REGISTRY_USERNAME, REGISTRY_PASSWORD and PYPI_TOKEN in the environment release."
             exit 1
           }
           # Helm uses Docker's credentials.
           docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<<"$PASSWORD"
-          npm_registry=$(npm config get registry)
-          npm config set "${npm_registry#*:}:_authToken=$NPM_TOKEN"
           packaging/publish upload artifacts

@@ -9,7 +9,7 @@ runs:
       with: { node-version: 26 }
     - uses: actions/setup-java@v5.2.0
       with: { distribution: temurin, java-version: 25 }
-    - uses: mamba-org/setup-micromamba@0dea6379afdaffa5d528b3d1dabc45da37f443fc # v2.0.4
+    - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
       with:
         init-shell: none
         generate-run-shell: false
