@@ -32,11 +32,34 @@ use self::partitioner::Partitioner;
 use self::queue::Queue;
 use self::sender::{ProducerIdAndEpoch, Sender};
 
-/// The limit for unacknowledged bytes, like `buffer.memory`. `send` waits when it is reached.
-const UNACKNOWLEDGED_BYTES_MAX: usize = 32 << 20;
+/// The settings of a [`Producer`] that few callers change.
+#[derive(Clone, Copy, Debug)]
+pub struct ProducerLimits {
+    /// The limit for unacknowledged bytes, like `buffer.memory`. `send` waits when it is reached. With 1, each record
+    /// waits for the previous one.
+    pub buffer_bytes: u32,
+    /// The size of a batch before compression, like `batch.size`. If a topic has a lower limit, batches are split.
+    pub batch_bytes: usize,
+    /// How often a batch is sent again, like `retries`.
+    pub retries: u32,
+    /// The first delay after a failed Produce request, like `retry.backoff.ms`.
+    pub backoff_ms: u32,
+    /// The `timeout_ms` of a Produce request: how long the leader waits for the ISR.
+    pub replication_timeout: Duration,
+}
 
-/// Fits the default `max.message.bytes`. If a topic has a lower limit, batches are split.
-const BATCH_BYTES_MAX: usize = 1_000_000;
+impl Default for ProducerLimits {
+    fn default() -> Self {
+        Self {
+            buffer_bytes: 32 << 20,
+            // This fits the default `max.message.bytes`.
+            batch_bytes: 1_000_000,
+            retries: u32::MAX,
+            backoff_ms: 10,
+            replication_timeout: Duration::from_secs(10),
+        }
+    }
+}
 
 /// The settings of a [`Producer`].
 #[derive(Clone, Copy, Debug)]
@@ -96,6 +119,7 @@ pub struct Producer {
     cluster: Cluster,
     topic: Topic,
     config: ProducerConfig,
+    limits: ProducerLimits,
     /// `None` disables idempotence.
     identity: Option<ProducerIdAndEpoch>,
     first_sequence: i32,
@@ -170,16 +194,18 @@ impl Producer {
         config: ProducerConfig,
         identity: Option<ProducerIdAndEpoch>,
     ) -> Self {
+        let limits = ProducerLimits::default();
         Self {
             cluster: cluster.clone(),
             partitioner: Partitioner::new(&topic, partitioner::random_seed()),
             topic,
             config,
+            limits,
             identity,
             first_sequence: 0,
             queues: HashMap::new(),
             senders: JoinSet::new(),
-            buffer_memory: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES_MAX)),
+            buffer_memory: Arc::new(Semaphore::new(limits.buffer_bytes as usize)),
             acknowledged: HashMap::new(),
             latencies: None,
             failure: None,
@@ -203,6 +229,22 @@ impl Producer {
             Ok(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch })
         };
         cluster.retry(attempt).await
+    }
+
+    /// Replaces the default limits. Call it before the first record is sent.
+    #[must_use]
+    pub fn with_limits(self, limits: ProducerLimits) -> Self {
+        let buffer_memory = Arc::new(Semaphore::new(limits.buffer_bytes as usize));
+        Self { limits, buffer_memory, ..self }
+    }
+
+    /// Reads the topic's metadata again, so that later records also go to partitions that were added. If the request
+    /// fails, nothing changes.
+    pub async fn refresh_partitions(&mut self) {
+        if let Ok(topic) = Topic::find(&self.cluster, &self.topic.name).await {
+            self.partitioner = Partitioner::new(&topic, partitioner::random_seed());
+            self.topic = topic;
+        }
     }
 
     /// Enables measuring acknowledgement latencies. Call it before the first record is sent.
@@ -233,7 +275,7 @@ impl Producer {
         };
         let queue = self.queue(partition)?;
         // A record larger than the whole buffer waits until the buffer is empty.
-        let charged = u32::try_from(size.min(UNACKNOWLEDGED_BYTES_MAX)).unwrap_or(u32::MAX);
+        let charged = u32::try_from(size).unwrap_or(u32::MAX).min(self.limits.buffer_bytes);
         if self.buffer_memory.try_acquire_many(charged).map(SemaphorePermit::forget).is_err() {
             return Ok(Attempt::BufferFull { queue, charged });
         }
@@ -295,7 +337,7 @@ impl Producer {
             // Returns the error for an unknown partition.
             self.topic.leader(partition)?;
         }
-        let queue = Arc::new(Queue::new(BATCH_BYTES_MAX));
+        let queue = Arc::new(Queue::new(self.limits.batch_bytes));
         let acknowledged = self.acknowledged.entry(partition).or_default().clone();
         self.senders.spawn(Sender::new(self, partition, queue.clone(), acknowledged).run());
         self.queues.insert(partition, queue.clone());

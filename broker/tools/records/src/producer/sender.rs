@@ -27,19 +27,18 @@ use tokio::time::{Instant, sleep};
 
 use super::queue::{OpenBatch, Queue};
 use super::split::split;
-use super::{Acks, Latencies, PartitionSummary, ProduceError, Producer, ProducerConfig};
+use super::{
+    Acks, Latencies, PartitionSummary, ProduceError, Producer, ProducerConfig, ProducerLimits,
+};
 
 /// The maximum number of in-flight batches. A leader deduplicates this many per producer.
 const IN_FLIGHT_MAX: usize = 5;
 
-/// The `timeout_ms` of a Produce request: how long the leader waits for the ISR.
-const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// The last Produce version that identifies topics by name.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// The backoff after a failed Produce request.
-const RETRY_BACKOFF: Backoff = Backoff::from_millis(10, 1_000);
+/// The longest delay after a failed Produce request, which is the default of `retry.backoff.max.ms`.
+const BACKOFF_MAX_MS: u64 = 1_000;
 
 /// The result of InitProducerId.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +51,7 @@ pub(super) struct Sender {
     cluster: Cluster,
     topic: Topic,
     config: ProducerConfig,
+    limits: ProducerLimits,
     identity: Option<ProducerIdAndEpoch>,
     queue: Arc<Queue>,
     buffer_memory: Arc<Semaphore>,
@@ -68,6 +68,8 @@ struct ProducerBatch {
     bytes: Bytes,
     records: i32,
     charged: usize,
+    /// How often the batch has been sent.
+    sends: u32,
     /// The enqueue time of each record, if latencies are measured.
     since: Vec<Instant>,
     /// May be polled only while the batch is in flight.
@@ -87,6 +89,7 @@ impl Sender {
             cluster: producer.cluster.clone(),
             topic: producer.topic.clone(),
             config: producer.config,
+            limits: producer.limits,
             identity: producer.identity,
             queue,
             buffer_memory: producer.buffer_memory.clone(),
@@ -109,7 +112,9 @@ impl Sender {
 
     async fn write_with_retries(&mut self) -> Result<(), ProduceError> {
         let partition = self.written.partition;
-        let mut backoff = RETRY_BACKOFF;
+        let first_ms = u64::from(self.limits.backoff_ms);
+        let first_backoff = Backoff::from_millis(first_ms, first_ms.max(BACKOFF_MAX_MS));
+        let mut backoff = first_backoff.clone();
         let mut progress = (0, Instant::now());
         loop {
             let error = match self.write().await {
@@ -122,12 +127,14 @@ impl Sender {
             }
             if self.written.records > progress.0 {
                 progress = (self.written.records, Instant::now());
-                backoff = RETRY_BACKOFF;
+                backoff = first_backoff.clone();
             }
             let deadline = progress.1 + self.config.delivery_timeout;
             // With `acks=0`, sent batches are not retained and cannot be resent.
             let is_lost = self.config.acks == Acks::Zero && self.written.records > 0;
-            if is_lost || !error.is_transient_or_unknown_topic() || !backoff.ends_by(deadline) {
+            let is_exhausted = !backoff.ends_by(deadline)
+                || self.window.front().is_some_and(|oldest| oldest.sends > self.limits.retries);
+            if is_lost || is_exhausted || !error.is_transient_or_unknown_topic() {
                 return Err(ProduceError::Partition { partition, error });
             }
             backoff.wait().await;
@@ -201,7 +208,7 @@ impl Sender {
         let ProducerConfig { compression, compression_level, .. } = self.config;
         let bytes = numbered.compression(compression, compression_level).build()?;
         self.next_sequence = increment_sequence(self.next_sequence, records);
-        Ok(ProducerBatch { bytes, records, charged, since, response: None })
+        Ok(ProducerBatch { bytes, records, charged, sends: 0, since, response: None })
     }
 
     /// Sends a batch of the window.
@@ -228,9 +235,11 @@ impl Sender {
                 Acks::Leader => 1,
                 Acks::Zero => 0,
             },
-            timeout_ms: i32::try_from(REPLICATION_TIMEOUT.as_millis()).unwrap_or(i32::MAX),
+            timeout_ms: i32::try_from(self.limits.replication_timeout.as_millis())
+                .unwrap_or(i32::MAX),
             topic_data: vec![topic],
         };
+        batch.sends = batch.sends.saturating_add(1);
         batch.response = Some(if self.config.acks == Acks::Zero {
             broker.client().send_one_way(version, &request).await?;
             Box::pin(ready(Ok(implicit_success())))
@@ -287,6 +296,7 @@ impl Sender {
                 bytes,
                 records,
                 charged,
+                sends: 0,
                 since,
                 response: None,
             });
