@@ -16,6 +16,8 @@ mod console_consumer;
 mod console_producer;
 mod cub;
 mod get_offsets;
+mod group_delete;
+mod group_plan;
 mod group_reset;
 mod group_tables;
 mod groups;
@@ -32,8 +34,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use broker_client::cluster::ClusterError;
-use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
+use clap::{Command, Parser};
 
 use super::KAFKA_VERSION;
 use super::failure::{self, Failure, FailureKind};
@@ -76,6 +78,9 @@ const TOOLS: &[Tool] = &[
     Tool { name: "kafka-storage", native: "storage", run: parse_and_run::<storage::Storage> },
     Tool { name: "kafka-topics", native: "topic", run: parse_and_run::<topics::Topics> },
 ];
+
+/// The options with which the tools of Kafka 3 and earlier connect to ZooKeeper.
+const ZOOKEEPER_OPTIONS: [&str; 2] = ["--zookeeper", "--authorizer-properties"];
 
 /// The parsed options of a tool.
 trait ToolOptions: Parser {
@@ -131,6 +136,14 @@ impl ToolCall {
         let hint = format!("see barnabas {native} --help for the native command");
         let message = match (error.kind(), error.get(ContextKind::InvalidArg)) {
             (ErrorKind::UnknownArgument, Some(argument))
+                if ZOOKEEPER_OPTIONS.contains(&&*argument.to_string()) =>
+            {
+                format!(
+                    "{name} does not support {argument}, because Barnabas has no ZooKeeper; use \
+                     --bootstrap-server HOST:PORT with the address of a broker"
+                )
+            }
+            (ErrorKind::UnknownArgument, Some(argument))
                 if argument.to_string().starts_with('-') =>
             {
                 format!("{name} does not support {argument} in Barnabas; {hint}")
@@ -161,7 +174,9 @@ impl std::fmt::Debug for ToolCall {
 }
 
 fn parse_and_run<O: ToolOptions>(call: &ToolCall) -> Result<(), Failure> {
-    let arguments = O::prepare(call.arguments.clone());
+    let command = O::command();
+    let arguments = call.arguments.iter().map(|word| with_two_dashes(&command, word));
+    let arguments = O::prepare(arguments.collect());
     let words = [OsString::from(call.tool.name)].into_iter().chain(arguments);
     match O::try_parse_from(words) {
         Ok(options) => options.run(),
@@ -169,6 +184,19 @@ fn parse_and_run<O: ToolOptions>(call: &ToolCall) -> Result<(), Failure> {
         // The user passed `--help`.
         Err(help) => print(&help.to_string()),
     }
+}
+
+/// Converts `-topic` to `--topic`, because the parser of most of Kafka's tools accepts both.
+fn with_two_dashes(command: &Command, word: &OsString) -> OsString {
+    let Some(option) = word.to_str().and_then(|text| text.strip_prefix('-')) else {
+        return word.clone();
+    };
+    let name = option.split_once('=').map_or(option, |(name, _)| name);
+    let is_long = command.get_arguments().any(|known| {
+        known.get_long() == Some(name)
+            || known.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
+    });
+    if is_long { format!("--{option}").into() } else { word.clone() }
 }
 
 /// Writes to stdout. Control characters are escaped only on a terminal, because scripts need the exact names.
@@ -213,12 +241,12 @@ mod tests {
 
     #[test]
     fn unsupported_option_points_to_native_command() {
-        let words = ["kafka-topics", "--list", "--bootstrap-server", "x", "--zookeeper", "y"];
+        let words = ["kafka-topics", "--list", "--bootstrap-server", "x", "--rack", "y"];
         let call = ToolCall::of(&words.map(OsString::from)).unwrap();
         let summary = parse_and_run::<topics::Topics>(&call).unwrap_err().message;
         assert_eq!(
             summary,
-            "kafka-topics does not support --zookeeper in Barnabas; see barnabas topic --help for \
+            "kafka-topics does not support --rack in Barnabas; see barnabas topic --help for \
              the native command"
         );
         let call = ToolCall::of(&["kafka-topics", "--list"].map(OsString::from)).unwrap();

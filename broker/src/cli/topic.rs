@@ -1,7 +1,7 @@
 //! `barnabas topic`, with one file per subcommand.
 
 mod alter;
-mod assignment;
+pub(super) mod assignment;
 mod create;
 mod delete;
 mod describe;

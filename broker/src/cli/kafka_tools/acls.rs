@@ -9,7 +9,7 @@ use broker_client::cluster::{Cluster, ClusterError};
 use clap::{ArgGroup, Parser};
 use controller::acl::AclBinding;
 
-use super::nodes::ConnectionArgs;
+use super::nodes::AnyNodeArgs;
 use super::{ToolOptions, print};
 use crate::cli::acl::entries::{AclEntries, AclResources, entry, pattern};
 use crate::cli::failure::Failure;
@@ -19,7 +19,7 @@ use crate::cli::failure::Failure;
 #[command(group = ArgGroup::new("action").required(true).args(["add", "remove", "list"]))]
 pub(super) struct Acls {
     #[command(flatten)]
-    nodes: ConnectionArgs,
+    nodes: AnyNodeArgs,
     #[arg(long)]
     add: bool,
     #[arg(long)]

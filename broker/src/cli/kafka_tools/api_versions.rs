@@ -8,6 +8,7 @@ use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use clap::Parser;
 use node_common::sort::CollectBTree as _;
 use protocol_codec::ApiKey;
+use protocol_codec::codes::endpoint;
 use protocol_codec::messages::api_versions::{self, ApiVersion};
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 
@@ -27,15 +28,20 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ToolOptions for ApiVersions {
     fn run(self) -> Result<(), Failure> {
-        self.nodes
-            .run_within(CONNECT_TIMEOUT, async |cluster| print(&describe_brokers(&cluster).await?))
+        self.nodes.run_within(CONNECT_TIMEOUT, async |cluster| {
+            print(&describe_nodes(&cluster, endpoint::BROKER).await?)
+        })
     }
 }
 
-async fn describe_brokers(cluster: &Cluster) -> Result<String, ClusterError> {
+/// Formats the API versions of each broker or each controller.
+pub(super) async fn describe_nodes(
+    cluster: &Cluster,
+    endpoint_type: i8,
+) -> Result<String, ClusterError> {
     /// The last version without fenced brokers.
     const VERSION: i16 = 1;
-    let request = describe_cluster::Request { endpoint_type: 1, ..Default::default() };
+    let request = describe_cluster::Request { endpoint_type, ..Default::default() };
     let response = cluster.retry(|| cluster.send_up_to(VERSION, SendTo::Any, &request)).await?;
     check(response.error_code, response.error_message.as_deref())?;
     let mut text = String::new();

@@ -1,4 +1,4 @@
-//! Emulates `kafka-configs` for topics, brokers and groups. Users, clients and IPs are in [`super::quotas`].
+//! Emulates `kafka-configs` for the resources that have configs. Users, clients and IPs are in [`super::quotas`].
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -6,14 +6,16 @@ use std::fmt::Write as _;
 use broker_admin::configs::ConfigTarget;
 use broker_admin::{configs, groups, topics};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use clap::{ArgGroup, Parser};
+use clap::{ArgGroup, Args, Parser};
+use controller::image::configs::ConfigResourceType;
 use node_common::sort::OrderBy as _;
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
 };
 
 use super::config_changes::{self, ConfigChanges};
-use super::nodes::ConnectionArgs;
+use super::nodes::AnyNodeArgs;
 use super::{ToolOptions, print, quotas, without_subject};
 use crate::cli::failure::Failure;
 
@@ -22,7 +24,7 @@ use crate::cli::failure::Failure;
 #[command(group = ArgGroup::new("action").required(true).args(["alter", "describe"]))]
 pub(super) struct Configs {
     #[command(flatten)]
-    nodes: ConnectionArgs,
+    nodes: AnyNodeArgs,
     #[arg(long)]
     alter: bool,
     #[arg(long)]
@@ -30,18 +32,23 @@ pub(super) struct Configs {
     /// Also show configs that have their default value.
     #[arg(long)]
     all: bool,
-    /// topics, brokers, groups, users, clients or ips.
+    /// topics, brokers, broker-loggers, groups, client-metrics, users, clients or ips.
     #[arg(long)]
     entity_type: Vec<String>,
     /// The entity name; empty selects the default entity.
     #[arg(long)]
     entity_name: Vec<String>,
+    /// Select the default entity instead of a name.
+    #[arg(long = "entity-default")]
+    _entity_default: bool,
+    #[command(flatten)]
+    shorthands: Shorthands,
     /// `KEY=VALUE,KEY=[VALUE,VALUE]`
-    #[arg(long, value_name = "CONFIGS")]
+    #[arg(long, value_name = "CONFIGS", conflicts_with = "describe")]
     add_config: Option<String>,
-    #[arg(long, value_name = "FILE", conflicts_with = "add_config")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["add_config", "describe"])]
     add_config_file: Option<std::path::PathBuf>,
-    #[arg(long, value_name = "KEYS", value_delimiter = ',')]
+    #[arg(long, value_name = "KEYS", value_delimiter = ',', conflicts_with = "describe")]
     delete_config: Vec<String>,
     /// Ignored, because there is no prompt.
     #[arg(long)]
@@ -53,41 +60,83 @@ pub(super) struct Configs {
 pub(super) enum EntityType {
     Topic,
     Broker,
+    BrokerLogger,
     Group,
+    ClientMetrics,
     User,
     Client,
     Ip,
 }
 
-/// The shorthand options and the entity types that they select.
-const SHORT: &[(&str, &str)] = &[
-    ("--topic", "topics"),
-    ("--client", "clients"),
-    ("--user", "users"),
-    ("--broker", "brokers"),
-    ("--ip", "ips"),
-    ("--group", "groups"),
-];
-const SHORT_DEFAULTS: &[(&str, &str)] = &[
-    ("--client-defaults", "clients"),
-    ("--user-defaults", "users"),
-    ("--broker-defaults", "brokers"),
-    ("--ip-defaults", "ips"),
-];
+/// The options that give an entity's type and name at once.
+#[derive(Debug, Args)]
+struct Shorthands {
+    #[arg(long)]
+    topic: Option<String>,
+    #[arg(long)]
+    client: Option<String>,
+    #[arg(long)]
+    user: Option<String>,
+    #[arg(long)]
+    broker: Option<String>,
+    #[arg(long, value_name = "BROKER")]
+    broker_logger: Option<String>,
+    #[arg(long)]
+    ip: Option<String>,
+    #[arg(long, value_name = "SUBSCRIPTION")]
+    client_metrics: Option<String>,
+    #[arg(long)]
+    group: Option<String>,
+    #[arg(long)]
+    client_defaults: bool,
+    #[arg(long)]
+    user_defaults: bool,
+    #[arg(long)]
+    broker_defaults: bool,
+    #[arg(long)]
+    ip_defaults: bool,
+}
+
+impl Shorthands {
+    /// Returns the entities in Kafka's order, whose first one the confirmation names.
+    fn entities(&self) -> impl Iterator<Item = (EntityType, String)> {
+        let all = [
+            (EntityType::Topic, self.topic.clone()),
+            (EntityType::Client, self.client.clone()),
+            (EntityType::User, self.user.clone()),
+            (EntityType::Broker, self.broker.clone()),
+            (EntityType::BrokerLogger, self.broker_logger.clone()),
+            (EntityType::Ip, self.ip.clone()),
+            (EntityType::ClientMetrics, self.client_metrics.clone()),
+            (EntityType::Group, self.group.clone()),
+            (EntityType::Client, self.client_defaults.then(String::new)),
+            (EntityType::User, self.user_defaults.then(String::new)),
+            (EntityType::Broker, self.broker_defaults.then(String::new)),
+            (EntityType::Ip, self.ip_defaults.then(String::new)),
+        ];
+        all.into_iter().filter_map(|(kind, name)| Some((kind, name?)))
+    }
+}
+
+fn broker_id(name: &str) -> Result<i32, Failure> {
+    name.parse().map_err(|_| Failure::new(format!("invalid broker ID {name}; expected an integer")))
+}
 
 impl EntityType {
     fn read(name: &str) -> Result<Self, Failure> {
         Ok(match name {
             "topics" => Self::Topic,
             "brokers" => Self::Broker,
+            "broker-loggers" => Self::BrokerLogger,
             "groups" => Self::Group,
+            "client-metrics" => Self::ClientMetrics,
             "users" => Self::User,
             "clients" => Self::Client,
             "ips" => Self::Ip,
             _ => {
                 return Err(Failure::new(format!(
-                    "--entity-type {name} is not supported; use topics, brokers, groups, users, \
-                     clients or ips, or Kafka's own tool for other types"
+                    "--entity-type {name} is invalid; use topics, brokers, broker-loggers, groups, \
+                     client-metrics, users, clients or ips"
                 )));
             }
         })
@@ -98,7 +147,9 @@ impl EntityType {
         match self {
             Self::Topic => "topic",
             Self::Broker => "broker",
+            Self::BrokerLogger => "broker-logger",
             Self::Group => "group",
+            Self::ClientMetrics => "client-metric",
             Self::User => "user",
             Self::Client => "client",
             Self::Ip => "ip",
@@ -108,9 +159,8 @@ impl EntityType {
     fn resource(self, name: &str) -> Result<ConfigTarget, Failure> {
         Ok(match self {
             Self::Broker if name.is_empty() => ConfigTarget::AllBrokers,
-            Self::Broker => ConfigTarget::Broker(name.parse().map_err(|_| {
-                Failure::new(format!("invalid broker ID {name}; expected an integer"))
-            })?),
+            Self::Broker => ConfigTarget::Broker(broker_id(name)?),
+            Self::ClientMetrics => ConfigTarget::ClientMetrics(name.to_owned()),
             Self::Group => ConfigTarget::Group(name.to_owned()),
             _ => ConfigTarget::Topic(name.to_owned()),
         })
@@ -118,41 +168,33 @@ impl EntityType {
 }
 
 impl ToolOptions for Configs {
-    /// Expands shorthands and defaults to `--entity-type` and `--entity-name`, which are paired by their order.
+    /// Converts `--entity-default` to an empty name, because names are paired with types by their order.
     fn prepare(arguments: Vec<OsString>) -> Vec<OsString> {
-        let mut prepared: Vec<OsString> = Vec::new();
-        let mut rest = arguments.into_iter();
-        while let Some(word) = rest.next() {
-            let text = word.to_str().unwrap_or_default();
-            let short = |list: &[(&str, &'static str)]| {
-                list.iter().find(|(option, _)| *option == text).map(|(_, kind)| *kind)
-            };
-            if text == "--entity-default" {
-                prepared.push("--entity-name=".into());
-            } else if let Some(kind) = short(SHORT_DEFAULTS) {
-                prepared.extend(["--entity-type", kind, "--entity-name="].map(OsString::from));
-            } else if let Some(kind) = short(SHORT) {
-                prepared.extend(["--entity-type", kind, "--entity-name"].map(OsString::from));
-                prepared.extend(rest.next());
-            } else {
-                prepared.push(word);
-            }
-        }
-        prepared
+        let named = |word: OsString| {
+            if word == "--entity-default" { "--entity-name=".into() } else { word }
+        };
+        arguments.into_iter().map(named).collect()
     }
 
     fn run(self) -> Result<(), Failure> {
-        let types = self.entity_type.iter().map(|name| EntityType::read(name));
-        let types = types.collect::<Result<Vec<_>, _>>()?;
-        let Some(first) = types.first().copied() else {
-            return Err(Failure::new("--entity-type is required"));
+        let (mut types, mut names): (Vec<_>, Vec<_>) = self.shorthands.entities().unzip();
+        for name in &self.entity_type {
+            types.push(EntityType::read(name)?);
+        }
+        names.extend_from_slice(&self.entity_name);
+        let first = match types[..] {
+            [] => return Err(Failure::new("--entity-type is required")),
+            [first]
+            | [first @ EntityType::User, EntityType::Client]
+            | [first @ EntityType::Client, EntityType::User] => first,
+            _ => return Err(Failure::new("only users and clients can be selected together")),
         };
         let changes = ConfigChanges::read(
             self.add_config.as_deref(),
             self.add_config_file.as_deref(),
             &self.delete_config,
         )?;
-        if self.alter && self.entity_name.len() != types.len() {
+        if self.alter && names.len() != types.len() {
             return Err(Failure::new(
                 "--alter requires --entity-name or --entity-default for each entity type",
             ));
@@ -160,17 +202,23 @@ impl ToolOptions for Configs {
         if self.alter && changes.is_empty() {
             return Err(Failure::new("--alter requires --add-config or --delete-config"));
         }
-        let name = self.entity_name.first().map(String::as_str);
+        let name = names.first().map(String::as_str);
         self.nodes.run(async |cluster| {
             let done = match first {
                 EntityType::User | EntityType::Client | EntityType::Ip => {
-                    let entity = quotas::entity(&types, &self.entity_name)?;
+                    let entity = quotas::entity(&types, &names)?;
                     if self.alter {
                         quotas::alter(&cluster, &entity, &changes).await?;
                         config_changes::completed(first, name.unwrap_or_default())
                     } else {
                         quotas::describe(&cluster, &entity).await?
                     }
+                }
+                EntityType::BrokerLogger if self.alter => {
+                    let name = name.unwrap_or_default();
+                    configs::alter_loggers(&cluster, broker_id(name)?, &changes.as_configs())
+                        .await?;
+                    config_changes::completed(first, name)
                 }
                 _ if self.alter => {
                     let name = name.unwrap_or_default();
@@ -202,6 +250,9 @@ impl Configs {
                 ));
             }
             Some(name) => vec![name.to_owned()],
+            None if kind == EntityType::BrokerLogger => {
+                return Err(Failure::new("--describe of broker-loggers requires --entity-name"));
+            }
             None => list_entities(cluster, kind).await?,
         };
         let mut text = String::new();
@@ -213,6 +264,9 @@ impl Configs {
                 (_, false) => writeln!(text, "Dynamic configs for {} {name} are:", kind.noun()),
             };
             let (to, code, own) = match kind.resource(&name)? {
+                _ if kind == EntityType::BrokerLogger => {
+                    (SendTo::Broker(broker_id(&name)?), configs::BROKER_LOGGER, 6)
+                }
                 ConfigTarget::Broker(id) => (SendTo::Broker(id), 4, 2),
                 ConfigTarget::AllBrokers => (SendTo::Any, 4, 3),
                 ConfigTarget::Group(_) => (SendTo::Any, 32, 8),
@@ -230,29 +284,45 @@ impl Configs {
     }
 }
 
-/// Returns whether a topic or broker does not exist, which Kafka's tool does not treat as an error. A group can have
-/// configs before it exists.
+/// Returns whether an entity does not exist, which Kafka's tool does not treat as an error.
 async fn is_missing(cluster: &Cluster, kind: EntityType, name: &str) -> Result<bool, ClusterError> {
-    Ok(match kind {
-        EntityType::Topic | EntityType::Broker => {
-            !list_entities(cluster, kind).await?.iter().any(|known| known == name)
+    if kind == EntityType::Group {
+        // A group can have configs before it exists.
+        let Some(configured) = configured_groups(cluster).await? else { return Ok(false) };
+        if configured.iter().any(|known| known == name) {
+            return Ok(false);
         }
-        _ => false,
-    })
+    }
+    Ok(!list_entities(cluster, kind).await?.iter().any(|known| known == name))
 }
 
 /// Lists all entities of a type. The empty name stands for the cluster-wide broker defaults.
 async fn list_entities(cluster: &Cluster, kind: EntityType) -> Result<Vec<String>, ClusterError> {
-    Ok(match kind {
-        EntityType::Broker => {
+    let mut names = match kind {
+        EntityType::Broker | EntityType::BrokerLogger => {
             let ids = cluster.brokers().into_iter().map(|id| id.to_string());
-            ids.chain([String::new()]).collect()
+            return Ok(ids.chain([String::new()]).collect());
         }
         EntityType::Group => {
-            groups::list(cluster).await?.into_iter().map(|entry| entry.group).collect()
+            let existing = groups::list(cluster).await?.into_iter().map(|entry| entry.group);
+            existing.chain(configured_groups(cluster).await?.unwrap_or_default()).collect()
+        }
+        EntityType::ClientMetrics => {
+            configs::resource_names(cluster, ConfigResourceType::ClientMetrics).await?
         }
         _ => topics::list(cluster).await?.into_iter().map(|entry| entry.name).collect(),
-    })
+    };
+    names.order_by(Ord::cmp);
+    names.dedup();
+    Ok(names)
+}
+
+/// Returns the groups that have configs, or `None` if the user may not list them.
+async fn configured_groups(cluster: &Cluster) -> Result<Option<Vec<String>>, ClusterError> {
+    match configs::resource_names(cluster, ConfigResourceType::Group).await {
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Describes the configs of resources of one type, including synonyms.
@@ -326,9 +396,9 @@ mod tests {
             prepared("--entity-type users --entity-default --entity-type clients --entity-name c"),
             "--entity-type users --entity-name= --entity-type clients --entity-name c"
         );
-        assert_eq!(
-            prepared("--topic t --describe --broker-defaults"),
-            "--entity-type topics --entity-name t --describe --entity-type brokers --entity-name="
-        );
+        let line = "x --bootstrap-server b --topic=t --describe --broker-defaults";
+        let entities: Vec<_> = Configs::parse_from(line.split(' ')).shorthands.entities().collect();
+        let topic = (EntityType::Topic, "t".to_owned());
+        assert_eq!(entities, [topic, (EntityType::Broker, String::new())]);
     }
 }

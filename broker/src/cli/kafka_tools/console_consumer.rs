@@ -12,14 +12,17 @@ use broker_client::topic::Topic;
 use broker_records::consumer::Subscription;
 use broker_records::offsets::Position;
 use clap::{Parser, ValueEnum};
+use node_common::pattern::Pattern;
 
-use super::ToolOptions;
 use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
+use super::topics::include_list;
+use super::{ToolOptions, print};
 use crate::cli::consume::fetch_loop::Until;
 use crate::cli::consume::printer::kafka_printer;
 use crate::cli::consume::stop::StopSignal;
 use crate::cli::consume::{ReadRange, TopicReader};
 use crate::cli::failure::Failure;
+use crate::cli::output::print_stderr;
 use broker_records::print::IdleTimer;
 use broker_records::print::delivery::StdoutWriter;
 use broker_records::print::kafka_format::{Deserializer, KafkaFormat};
@@ -29,8 +32,17 @@ use broker_records::print::kafka_format::{Deserializer, KafkaFormat};
 pub(super) struct ConsoleConsumer {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    #[arg(long)]
-    topic: String,
+    #[arg(long, required_unless_present = "include")]
+    topic: Option<String>,
+    /// Consume the topics whose whole name matches, including those that are created later. Commas separate alternatives.
+    #[arg(
+        long,
+        alias = "whitelist",
+        value_name = "REGEX",
+        value_parser = include_list,
+        conflicts_with_all = ["topic", "partition"]
+    )]
+    include: Option<Pattern>,
     #[arg(long, conflicts_with = "group")]
     partition: Option<i32>,
     /// earliest, latest or a number.
@@ -46,6 +58,9 @@ pub(super) struct ConsoleConsumer {
     timeout_ms: Option<i64>,
     #[arg(long)]
     group: Option<String>,
+    /// Kafka's DefaultMessageFormatter or NoOpMessageFormatter.
+    #[arg(long, value_name = "CLASS")]
+    formatter: Option<String>,
     /// A formatter property, such as print.key, print.headers or key.separator.
     #[arg(long, alias = "formatter-property", value_name = "KEY=VALUE")]
     property: Vec<String>,
@@ -62,7 +77,20 @@ pub(super) struct ConsoleConsumer {
     consumer_property: Vec<String>,
     #[arg(long, value_enum)]
     isolation_level: Option<IsolationLevel>,
+    /// Has no effect, because a record that its deserializer cannot read is always printed unchanged.
+    #[arg(long = "skip-message-on-error")]
+    _skip_message_on_error: bool,
+    /// Print shutdown_complete at the end.
+    #[arg(long)]
+    enable_systest_events: bool,
 }
+
+/// The packages of the formatters, before and since Kafka 3.8.
+const FORMATTER_PACKAGES: [&str; 2] = ["kafka.tools.", "org.apache.kafka.tools.consumer."];
+
+/// The alternative to a Java class that formats records.
+const DECODING_ADVICE: &str = "use barnabas consume, which has --format and --json, and decodes \
+                               records with a schema and those of internal topics";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
@@ -86,7 +114,7 @@ impl ToolOptions for ConsoleConsumer {
     fn run(self) -> Result<(), Failure> {
         let properties =
             ClientProperties::read(self.consumer_config.as_deref(), &self.consumer_property)?;
-        let formatter = ClientProperties::read(self.formatter_config.as_deref(), &self.property)?;
+        let formatter = self.formatter_properties()?;
         let format = self.record_format(&formatter)?;
         let group = self.group.as_deref().or(properties.get("group.id"));
         let limit = self.timeout_ms.and_then(|ms| u64::try_from(ms).ok());
@@ -96,13 +124,19 @@ impl ToolOptions for ConsoleConsumer {
         printer.idle_timer.clone_from(&idle_timer);
         let range = self.range(&properties)?;
         if count == Some(0) {
-            return print_count(0);
+            return self.finish(0);
         }
+        let subscription = match &self.include {
+            Some(pattern) => Subscription::Pattern(pattern.clone()),
+            None => Subscription::Names(self.topic.iter().cloned().collect()),
+        };
         self.bootstrap.run(&properties, async |cluster| {
             // Like Kafka's consumer, create the topic if the cluster allows auto-creation.
-            Topic::find_or_create(&cluster, &self.topic).await?;
+            if let Some(topic) = &self.topic {
+                Topic::find_or_create(&cluster, topic).await?;
+            }
             if formatter.is_true("print.timestamp") {
-                printer.set_timestamp_label(timestamp_type(&cluster, &self.topic).await);
+                printer.set_timestamp_label(timestamp_type(&cluster, &subscription).await);
             }
             let stop = StopSignal::new(true)?;
             let stop = match idle_timer {
@@ -110,22 +144,47 @@ impl ToolOptions for ConsoleConsumer {
                 None => stop,
             };
             let partitions = self.partition.as_slice();
-            let subscription = Subscription::Names(vec![self.topic.clone()]);
             let reader = TopicReader { subscription: &subscription, partitions, group, range };
             let delivery = StdoutWriter::non_blocking();
             let read = reader.read(&cluster, (&mut printer, &delivery), stop).await;
-            print_count(printer.printed())?;
+            self.finish(printer.printed())?;
             read
         })
     }
 }
 
-/// Prints Kafka's final line, which scripts depend on.
-fn print_count(count: u64) -> Result<(), Failure> {
-    Ok(writeln!(io::stderr(), "Processed a total of {count} messages")?)
-}
-
 impl ConsoleConsumer {
+    /// Prints Kafka's final lines, which scripts depend on.
+    fn finish(&self, count: u64) -> Result<(), Failure> {
+        writeln!(io::stderr(), "Processed a total of {count} messages")?;
+        if self.enable_systest_events { print("shutdown_complete\n") } else { Ok(()) }
+    }
+
+    /// Returns the properties with which the default formatter prints what the chosen one would.
+    fn formatter_properties(&self) -> Result<ClientProperties, Failure> {
+        if let Some(class) = &self.formatter {
+            match FORMATTER_PACKAGES.iter().find_map(|package| class.strip_prefix(package)) {
+                Some("DefaultMessageFormatter") => {}
+                Some("NoOpMessageFormatter") => {
+                    return ClientProperties::read(None, &["print.value=false".to_owned()]);
+                }
+                _ => {
+                    return Err(Failure::new(format!(
+                        "--formatter {class} is a Java class, which Barnabas cannot load; \
+                         {DECODING_ADVICE}"
+                    )));
+                }
+            }
+        }
+        let properties = ClientProperties::read(self.formatter_config.as_deref(), &self.property)?;
+        for key in ["print.epoch", "print.delivery", "headers.deserializer"] {
+            if properties.get(key).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
+                print_stderr(&format!("the formatter property {key} has no effect in Barnabas"));
+            }
+        }
+        Ok(properties)
+    }
+
     fn range(&self, properties: &ClientProperties) -> Result<ReadRange, Failure> {
         let from = match (self.offset, properties.get("auto.offset.reset")) {
             (Some(offset), _) => offset,
@@ -159,8 +218,11 @@ impl ConsoleConsumer {
             let Some(name) = properties.get(key).or(class.as_deref()) else {
                 return Ok(Deserializer::Text);
             };
-            Deserializer::from_name(name)
-                .ok_or_else(|| Failure::new(format!("{key}={name} is not supported")))
+            Deserializer::from_name(name).ok_or_else(|| {
+                Failure::new(format!(
+                    "{key}={name} is a Java class, which Barnabas cannot load; {DECODING_ADVICE}"
+                ))
+            })
         };
         let key = deserializer(&self.key_deserializer, "key.deserializer")?;
         let value = deserializer(&self.value_deserializer, "value.deserializer")?;
@@ -181,9 +243,11 @@ impl ConsoleConsumer {
     }
 }
 
-/// Returns the topic's timestamp type, which defaults to `CreateTime`.
-async fn timestamp_type(cluster: &Cluster, topic: &str) -> &'static str {
-    let configs = configs::describe(cluster, &ConfigTarget::Topic(topic.to_owned())).await;
+/// Returns the timestamp type of the first topic, which defaults to `CreateTime`.
+async fn timestamp_type(cluster: &Cluster, subscription: &Subscription) -> &'static str {
+    let topics = subscription.resolve(cluster).await.unwrap_or_default();
+    let Some(topic) = topics.first() else { return "CreateTime" };
+    let configs = configs::describe(cluster, &ConfigTarget::Topic(topic.name.to_string())).await;
     let is_log_append_time = configs.into_iter().flatten().any(|config| {
         config.name == "message.timestamp.type" && config.value.as_deref() == Some("LogAppendTime")
     });

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
 use clap::{Args, Parser, Subcommand};
-use node_common::address::Address;
 use tokio::time::{sleep, timeout};
 
 use super::ToolOptions;
@@ -19,6 +18,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Wait for a cluster (compatible with cub in Confluent's images).
 #[derive(Debug, Parser)]
+#[command(infer_long_args = true)]
 pub(super) struct Cub {
     #[command(subcommand)]
     action: Action,
@@ -66,15 +66,7 @@ impl ToolOptions for Cub {
                  ZooKeeper; use -b HOST:PORT with the address of a broker",
             ));
         }
-        let properties = ClientProperties::read(args.config.as_deref(), &[])?;
-        let access = properties.access()?;
-        let seed = |text: &String| {
-            let text = text.split_once("://").map_or(text.as_str(), |(_, address)| address);
-            let address =
-                text.parse::<Address>().map_err(|error| Failure::usage(error.to_string()))?;
-            Ok(Seed { address, security: access.clone().security() })
-        };
-        let seeds = args.bootstrap.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;
+        let seeds = ClientProperties::read(args.config.as_deref(), &[])?.seeds(&args.bootstrap)?;
         let runtime = Runtime::current_thread()?;
         let result = runtime.block_on(args.wait(&seeds));
         // Do not wait for a DNS lookup that is still running.

@@ -1,7 +1,8 @@
 //! Emulates `kafka-get-offsets`.
 
 use broker_admin::topics;
-use broker_records::offsets::{OffsetSpec, find};
+use broker_client::list_offsets::Isolation;
+use broker_records::offsets::list_at;
 use clap::Parser;
 use node_common::pattern::Pattern;
 use storage::TopicPartition;
@@ -24,25 +25,32 @@ pub(super) struct GetOffsets {
     /// A comma-separated list of TOPIC, TOPIC:NUMBER or TOPIC:FROM-TO, where TO is exclusive.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["topic", "partitions"])]
     topic_partitions: Vec<String>,
-    /// latest (-1), earliest (-2), or a timestamp in ms since the Unix epoch.
+    /// A timestamp in ms since the Unix epoch, latest (-1), earliest (-2), max-timestamp (-3), earliest-local (-4),
+    /// latest-tiered (-5) or earliest-pending-upload (-6).
     #[arg(long, default_value = "latest", allow_hyphen_values = true, value_parser = parse_time)]
-    time: OffsetSpec,
+    time: i64,
     #[arg(long)]
     exclude_internal_topics: bool,
 }
 
-fn parse_time(text: &str) -> Result<OffsetSpec, String> {
-    match text {
-        "latest" | "-1" => Ok(OffsetSpec::End),
-        "earliest" | "-2" => Ok(OffsetSpec::Start),
-        _ => {
-            match text.parse() {
-                Ok(time) if time >= 0 => Ok(OffsetSpec::Time(time)),
-                _ => Err("expected latest, earliest, or a timestamp in ms since the Unix epoch"
-                    .to_owned()),
-            }
-        }
-    }
+/// The names of the symbolic timestamps of ListOffsets, from -1 downwards.
+const SYMBOLIC_TIMES: [&str; 6] = [
+    "latest",
+    "earliest",
+    "max-timestamp",
+    "earliest-local",
+    "latest-tiered",
+    "earliest-pending-upload",
+];
+
+fn parse_time(text: &str) -> Result<i64, String> {
+    let mut symbolic = (1_i64..).map(|index| -index).zip(SYMBOLIC_TIMES);
+    let number = text.parse::<i64>().ok();
+    let found = symbolic.find(|(time, name)| *name == text || number == Some(*time));
+    found.map(|(time, _)| time).or(number.filter(|time| *time >= 0)).ok_or_else(|| {
+        let names = SYMBOLIC_TIMES.join(", ");
+        format!("expected {names}, or a timestamp in ms since the Unix epoch")
+    })
 }
 
 /// Selects a range of partitions in the matching topics.
@@ -110,8 +118,10 @@ impl ToolOptions for GetOffsets {
                 let message = "Could not match any topic-partitions with the specified filters";
                 return Err(Failure::new(message));
             }
-            let offsets = find(&cluster, &partitions, self.time).await?;
-            let mut lines: Vec<_> = offsets.into_iter().collect();
+            let attempt = || list_at(&cluster, &partitions, self.time, Isolation::ReadUncommitted);
+            let offsets = cluster.retry(attempt).await?.into_iter();
+            // Like Kafka's tool, omit a partition that has no such offset.
+            let mut lines: Vec<_> = offsets.filter(|(_, offset)| *offset >= 0).collect();
             // Sort as strings like Kafka, so that 10 comes before 2.
             lines.sort_by_cached_key(|(partition, _)| partition.to_string());
             let line = |(item, offset): (TopicPartition, i64)| {

@@ -1,5 +1,7 @@
 //! Emulates `kafka-consumer-groups --reset-offsets`.
 
+use std::path::PathBuf;
+
 use broker_admin::{groups, topics};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_records::offsets::{OffsetSpec, Offsets, find};
@@ -10,7 +12,7 @@ use jiff::{Span, SpanRelativeTo, Timestamp};
 use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 
-use super::group_tables;
+use super::group_plan::{self, Plan};
 use crate::cli::zone::now_ms;
 
 /// The position to reset to.
@@ -35,6 +37,9 @@ pub(super) struct ResetTarget {
     /// Reset to this long ago, as PnDTnHnMnS.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     by_duration: Option<i64>,
+    /// Reset to the offsets in a CSV file, such as the output of --export.
+    #[arg(long, value_name = "FILE")]
+    pub(super) from_file: Option<PathBuf>,
 }
 
 fn time(text: &str) -> Result<i64, String> {
@@ -56,64 +61,100 @@ fn duration(text: &str) -> Result<i64, String> {
         .ok_or_else(|| "expected a duration such as PT1H30M".to_owned())
 }
 
-/// Computes the new offsets, commits them if `execute` is set, and returns the tool's output.
+/// Computes the new offsets and commits them if `execute` is set. Returns them, and the errors about omitted groups.
+///
+/// `only_group` is the group of the rows of a file that name none.
 pub(super) async fn reset(
     cluster: &Cluster,
-    names: &[String],
+    (names, only_group): (&[String], Option<&str>),
     topics: &[String],
     target: &ResetTarget,
     execute: bool,
-) -> Result<String, ClusterError> {
-    let mut text = String::new();
-    let mut rows = Vec::new();
+) -> Result<(Plan, String), ClusterError> {
+    let file = target.from_file.as_deref().map(|file| group_plan::read(file, only_group));
+    let file = file.transpose().map_err(rejected)?;
+    let mut errors = String::new();
+    let mut plan = Plan::new();
     for name in names {
         let group = groups::describe_consumers(cluster, name).await?;
         let state = &*group.state;
         if !matches!(state, "Empty" | "Dead") {
-            text += &format!(
+            errors += &format!(
                 "\nError: Assignments can only be reset if the group '{name}' is inactive, but the \
                  current state is {state}.\n"
             );
             continue;
         }
-        let committed = groups::committed(cluster, &group).await?;
-        let partitions = match topics {
-            [] => committed.keys().cloned().collect(),
-            named => partitions(cluster, named).await?,
+        let offsets = match file.as_ref().map(|file| file.get(name)) {
+            Some(Some(requested)) => within_logs(cluster, requested).await?,
+            Some(None) => {
+                errors += &format!("\nError: No reset plan for group {name} found\n");
+                continue;
+            }
+            None => {
+                let committed = groups::committed(cluster, &group).await?;
+                let mut selected = Vec::new();
+                for text in topics {
+                    selected.extend(partitions(cluster, text).await?);
+                }
+                if topics.is_empty() {
+                    selected.extend(committed.keys().cloned());
+                }
+                target.offsets(cluster, &selected, &committed).await?
+            }
         };
-        let offsets = target.offsets(cluster, &partitions, &committed).await?;
         if execute {
             groups::commit(cluster, &group, &offsets).await?;
         }
-        rows.extend(offsets.iter().map(|(partition, offset)| {
-            let TopicPartition { topic, partition } = partition;
-            [name.clone(), topic.to_string(), partition.to_string(), offset.to_string()]
-        }));
+        plan.insert(name.clone(), offsets);
     }
-    Ok(text + &group_tables::new_offsets(rows))
+    Ok((plan, errors))
 }
 
-/// Resolves arguments of the form `TOPIC` or `TOPIC:0,1`.
-async fn partitions(
+/// Resolves an argument of the form `TOPIC` or `TOPIC:0,1`.
+pub(super) async fn partitions(
     cluster: &Cluster,
-    topics: &[String],
+    text: &str,
 ) -> Result<Vec<TopicPartition>, ClusterError> {
-    let mut all = Vec::new();
-    for text in topics {
-        let Some((topic, numbers)) = text.split_once(':') else {
-            all.extend(topics::partitions(cluster, &[text]).await?);
-            continue;
-        };
-        for number in numbers.split(',') {
-            let number = number.trim().parse().map_err(|_| {
-                let message =
-                    format!("Invalid partition '{number}' specified in topic arg '{text}'");
-                rejected(message)
-            })?;
-            all.push(TopicPartition::new(topic, number));
+    let Some((topic, numbers)) = text.split_once(':') else {
+        return topics::partitions(cluster, &[text]).await;
+    };
+    let partition = |number: &str| match number.trim().parse() {
+        Ok(number) => Ok(TopicPartition::new(topic, number)),
+        Err(_) => {
+            Err(rejected(format!("Invalid partition '{number}' specified in topic arg '{text}'")))
         }
+    };
+    numbers.split(',').map(partition).collect()
+}
+
+/// Like [`find`], but fails instead of omitting a partition, whose offset would silently stay unchanged.
+async fn find_all(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> Result<Offsets, ClusterError> {
+    let found = find(cluster, partitions, spec).await?;
+    let missing = partitions.iter().filter(|partition| !found.contains_key(partition));
+    let missing: Vec<String> = missing.map(TopicPartition::to_string).collect();
+    if missing.is_empty() {
+        return Ok(found);
     }
-    Ok(all)
+    let missing = missing.join(",");
+    Err(rejected(format!("The partitions \"{missing}\" do not exist or have no leader")))
+}
+
+/// Limits each offset to the start and the end of its partition.
+async fn within_logs(cluster: &Cluster, requested: &Offsets) -> Result<Offsets, ClusterError> {
+    let partitions: Vec<TopicPartition> = requested.keys().cloned().collect();
+    let starts = find_all(cluster, &partitions, OffsetSpec::Start).await?;
+    let ends = find_all(cluster, &partitions, OffsetSpec::End).await?;
+    let mut offsets = requested.clone();
+    for (partition, offset) in &mut offsets {
+        let start = starts.get(partition).copied().unwrap_or(0);
+        *offset = ends.get(partition).map_or(*offset, |end| (*offset).min(*end)).max(start);
+    }
+    Ok(offsets)
 }
 
 fn rejected(message: String) -> ClusterError {
@@ -128,19 +169,19 @@ impl ResetTarget {
         committed: &Offsets,
     ) -> Result<Offsets, ClusterError> {
         if self.to_earliest {
-            return find(cluster, partitions, OffsetSpec::Start).await;
+            return find_all(cluster, partitions, OffsetSpec::Start).await;
         }
         if let Some(time) = self.to_datetime {
-            return find(cluster, partitions, OffsetSpec::Time(time)).await;
+            return find_all(cluster, partitions, OffsetSpec::Time(time)).await;
         }
         if let Some(ago) = self.by_duration {
-            return find(cluster, partitions, OffsetSpec::Time(now_ms().saturating_sub(ago))).await;
+            return find_all(cluster, partitions, OffsetSpec::Time(now_ms().saturating_sub(ago)))
+                .await;
         }
-        let ends = find(cluster, partitions, OffsetSpec::End).await?;
+        let ends = find_all(cluster, partitions, OffsetSpec::End).await?;
         if self.to_latest {
             return Ok(ends);
         }
-        let starts = find(cluster, partitions, OffsetSpec::Start).await?;
         let mut offsets = Offsets::new();
         for (partition, end) in ends {
             let current = committed.get(&partition).copied();
@@ -157,10 +198,9 @@ impl ResetTarget {
                 }
                 _ => current.unwrap_or(end),
             };
-            let start = starts.get(&partition).copied().unwrap_or(0);
-            offsets.insert(partition, target.min(end).max(start));
+            offsets.insert(partition, target);
         }
-        Ok(offsets)
+        within_logs(cluster, &offsets).await
     }
 }
 

@@ -7,6 +7,7 @@ use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
 use clap::Args;
 use node_common::address::Address;
+use protocol_codec::codes::endpoint;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -18,6 +19,21 @@ use crate::cli::session::client_config;
 /// How long Kafka's tools wait for a broker and for a response. Compose services that create topics rely on it, because
 /// they start at the same time as the broker.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a tool waits.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    /// For the first broker to accept connections.
+    pub(super) connect: Duration,
+    /// For each response.
+    pub(super) request: Duration,
+}
+
+impl From<Duration> for Timeouts {
+    fn from(timeout: Duration) -> Self {
+        Self { connect: timeout, request: timeout }
+    }
+}
 
 /// The backoff between connection attempts.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -44,6 +60,58 @@ pub(super) struct BootstrapArgs {
     bootstrap_server: Vec<String>,
 }
 
+/// The connection options of the tools that can also connect to the controllers (KIP-919).
+#[derive(Debug, Args)]
+pub(super) struct AnyNodeArgs {
+    /// Brokers to connect to; the first that responds is used.
+    #[arg(
+        long,
+        alias = "broker-list",
+        required_unless_present = "bootstrap_controller",
+        value_name = "HOST:PORT",
+        value_delimiter = ','
+    )]
+    bootstrap_server: Vec<String>,
+    /// Controllers to connect to, instead of brokers.
+    #[arg(
+        long,
+        conflicts_with = "bootstrap_server",
+        value_name = "HOST:PORT",
+        value_delimiter = ','
+    )]
+    bootstrap_controller: Vec<String>,
+    /// Client properties file with security.protocol, sasl.* and ssl.*.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+impl AnyNodeArgs {
+    pub(super) fn has_controllers(&self) -> bool {
+        !self.bootstrap_controller.is_empty()
+    }
+
+    /// Returns the `endpoint_type` of DescribeCluster for these nodes.
+    pub(super) fn endpoint_type(&self) -> i8 {
+        if self.has_controllers() { endpoint::CONTROLLER } else { endpoint::BROKER }
+    }
+
+    /// Waits for a broker or a controller and then runs `work`.
+    pub(super) fn run<T>(
+        &self,
+        work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let properties = ClientProperties::read(self.command_config.as_deref(), &[])?;
+        if self.has_controllers() {
+            return Err(Failure::new(
+                "--bootstrap-controller is not supported; use --bootstrap-server with the address \
+                 of a broker, or Kafka's own tool",
+            ));
+        }
+        let seeds = properties.seeds(&self.bootstrap_server)?;
+        run(&seeds, Route::Advertised, DEFAULT_TIMEOUT.into(), work)
+    }
+}
+
 impl ConnectionArgs {
     /// Waits for a broker and then runs `work`.
     pub(super) fn run<T>(
@@ -60,7 +128,7 @@ impl ConnectionArgs {
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let properties = ClientProperties::read(self.command_config.as_deref(), &[])?;
-        self.bootstrap.run_within(timeout, &properties, work)
+        self.bootstrap.run_within(timeout.into(), &properties, work)
     }
 }
 
@@ -71,38 +139,41 @@ impl BootstrapArgs {
         properties: &ClientProperties,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.run_within(DEFAULT_TIMEOUT, properties, work)
+        self.run_within(DEFAULT_TIMEOUT.into(), properties, work)
     }
 
-    fn run_within<T>(
+    /// Like `run`, with custom timeouts.
+    pub(super) fn run_within<T>(
         &self,
-        timeout: Duration,
+        timeouts: Timeouts,
         properties: &ClientProperties,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let seeds = self.seeds(properties)?;
-        let runtime = Runtime::threaded()?;
-        let cluster = runtime.block_on(connect(&seeds, timeout))?;
-        runtime.block_on(work(cluster))
-    }
-
-    fn seeds(&self, properties: &ClientProperties) -> Result<Vec<Seed>, Failure> {
-        let access = properties.access()?;
-        let seed = |text: &String| {
-            let address =
-                text.parse::<Address>().map_err(|error| Failure::usage(error.to_string()))?;
-            Ok(Seed { address, security: access.clone().security() })
-        };
-        self.bootstrap_server.iter().map(seed).collect()
+        run(&properties.seeds(&self.bootstrap_server)?, Route::Advertised, timeouts, work)
     }
 }
 
-async fn connect(seeds: &[Seed], timeout: Duration) -> Result<Cluster, ClusterError> {
-    let config = client_config(timeout);
-    let deadline = Instant::now() + timeout;
+fn run<T>(
+    seeds: &[Seed],
+    route: Route,
+    timeouts: Timeouts,
+    work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let runtime = Runtime::threaded()?;
+    let cluster = runtime.block_on(connect(seeds, route, timeouts))?;
+    runtime.block_on(work(cluster))
+}
+
+async fn connect(
+    seeds: &[Seed],
+    route: Route,
+    timeouts: Timeouts,
+) -> Result<Cluster, ClusterError> {
+    let config = client_config(timeouts.request);
+    let deadline = Instant::now() + timeouts.connect;
     let mut is_listening = false;
     loop {
-        let failures = match Cluster::connect(seeds, Route::Advertised, config.clone()).await {
+        let failures = match Cluster::connect(seeds, route.clone(), config.clone()).await {
             Err(ClusterError::NoBrokerReachable(failures)) if Instant::now() < deadline => failures,
             connected => return connected,
         };
@@ -157,7 +228,15 @@ impl ClientProperties {
         self.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    pub(super) fn access(&self) -> Result<ClientAccess, Failure> {
-        ClientAccess::from_properties(&self.0).map_err(Failure::new)
+    /// Parses bootstrap addresses. As in Kafka's clients, a prefix such as `PLAINTEXT://` has no effect.
+    pub(super) fn seeds(&self, addresses: &[String]) -> Result<Vec<Seed>, Failure> {
+        let access = ClientAccess::from_properties(&self.0).map_err(Failure::new)?;
+        let seed = |text: &String| {
+            let text = text.split_once("://").map_or(text.as_str(), |(_, address)| address).trim();
+            let address =
+                text.parse::<Address>().map_err(|error| Failure::usage(error.to_string()))?;
+            Ok(Seed { address, security: access.clone().security() })
+        };
+        addresses.iter().map(seed).collect()
     }
 }

@@ -20,6 +20,7 @@ use crate::cli::failure::Failure;
 
 /// Format and inspect log directories (compatible with kafka-storage.sh).
 #[derive(Debug, Parser)]
+#[command(infer_long_args = true, infer_subcommands = true)]
 pub(super) struct Storage {
     #[command(subcommand)]
     action: Action,

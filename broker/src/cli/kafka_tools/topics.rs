@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use broker_admin::topics;
-use broker_admin::topics::NewTopic;
+use broker_admin::topics::{NewTopic, TopicListing};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::{ArgGroup, Parser};
 use node_common::pattern::Pattern;
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, Uuid};
 
 use super::nodes::ConnectionArgs;
 use super::topics_describe::DescribeFilter;
 use super::{ToolOptions, print, topics_describe, without_subject};
 use crate::cli::failure::{Failure, FailureKind};
+use crate::cli::output::print_stderr;
+use crate::cli::topic::assignment::{ReplicaAssignment, parse_assignment};
 
 const COLLISION: &str = "\
 WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid \
@@ -39,12 +41,25 @@ pub(super) struct Topics {
     /// A topic name or, except with --create, a regular expression.
     #[arg(long)]
     topic: Option<String>,
+    /// With --describe, selects the topic instead of --topic.
+    #[arg(long, value_name = "ID")]
+    topic_id: Option<String>,
     #[arg(long)]
     partitions: Option<i32>,
-    #[arg(long)]
+    #[arg(long, conflicts_with = "alter")]
     replication_factor: Option<i32>,
+    /// The replicas of all partitions, including existing ones: 1:2,2:3 has two partitions with two replicas each.
+    #[arg(long, value_name = "ID:ID,ID:ID", value_parser = parse_assignment)]
+    replica_assignment: Option<ReplicaAssignment>,
+    /// A config of the new topic.
     #[arg(long, value_name = "KEY=VALUE")]
     config: Vec<String>,
+    /// Has no effect, as in Kafka 4. Use kafka-configs.
+    #[arg(long, value_name = "KEY")]
+    delete_config: Vec<String>,
+    /// Has no effect, as in the Kafka releases that have this option.
+    #[arg(long = "force", hide = true)]
+    _force: bool,
     #[arg(long)]
     if_not_exists: bool,
     #[arg(long)]
@@ -64,6 +79,7 @@ enum TopicsError {
 
 impl ToolOptions for Topics {
     fn run(self) -> Result<(), Failure> {
+        self.check_options()?;
         let result = self.nodes.run(async |cluster| Ok(self.execute(&cluster).await));
         let failure = match result {
             Ok(Ok(())) => return Ok(()),
@@ -77,17 +93,55 @@ impl ToolOptions for Topics {
 }
 
 impl Topics {
+    /// Reports the options that the action would ignore.
+    fn check_options(&self) -> Result<(), Failure> {
+        const CONFIGS: &str = "use kafka-configs --alter --topic TOPIC";
+        if !self.delete_config.is_empty() {
+            print_stderr(&format!("--delete-config has no effect; {CONFIGS} --delete-config KEY"));
+        }
+        if !self.create && !self.config.is_empty() {
+            return Err(Failure::new(format!(
+                "--config requires --create; {CONFIGS} --add-config KEY=VALUE"
+            )));
+        }
+        let has_counts = self.partitions.is_some() || self.replication_factor.is_some();
+        if self.create && self.replica_assignment.is_some() && has_counts {
+            return Err(Failure::new(
+                "--replica-assignment determines the partitions and replicas of a new topic; remove \
+                 --partitions and --replication-factor",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the ID of the topic to describe. As in Kafka, the zero ID selects nothing.
+    fn topic_id(&self) -> Result<Option<Uuid>, TopicsError> {
+        let Some(text) = self.topic_id.as_ref().filter(|_| self.describe) else { return Ok(None) };
+        let id = text.parse::<Uuid>().map_err(|_| {
+            TopicsError::Message(format!(
+                "invalid --topic-id {text}; expected the 22 characters that --describe prints"
+            ))
+        })?;
+        Ok(Some(id).filter(|id| !id.is_zero()))
+    }
+
+    fn assignment(&self) -> &[Vec<i32>] {
+        self.replica_assignment.as_ref().map_or(&[], |assignment| &assignment.0)
+    }
+
     async fn execute(&self, cluster: &Cluster) -> Result<(), TopicsError> {
         if self.create {
             return self.create(cluster).await;
         }
-        let names = self.names(cluster).await?;
+        let selected = self.selected(cluster).await?;
+        let names: Vec<String> = selected.iter().map(|topic| topic.name.clone()).collect();
         if self.list {
             return write_output(&(names.join("\n") + "\n"));
         }
-        match &self.topic {
-            Some(topic) if names.is_empty() && !self.if_exists => {
-                let message = format!("Topic '{topic}' does not exist as expected");
+        let by_id = self.topic_id()?.map(|id| format!("TopicId '{id}'"));
+        match by_id.or_else(|| self.topic.as_ref().map(|topic| format!("Topic '{topic}'"))) {
+            Some(subject) if names.is_empty() && !self.if_exists => {
+                let message = format!("{subject} does not exist as expected");
                 return Err(TopicsError::Message(message));
             }
             None if !self.describe => {
@@ -98,7 +152,7 @@ impl Topics {
         if self.describe {
             return write_output(&topics_describe::describe(cluster, &names, &self.filter).await?);
         }
-        for name in &names {
+        for TopicListing { name, partitions, .. } in &selected {
             let done = if self.delete {
                 topics::delete(cluster, name).await
             } else {
@@ -106,25 +160,32 @@ impl Topics {
                 let count = count.ok_or_else(|| {
                     TopicsError::Message("--alter requires --partitions".to_owned())
                 })?;
-                topics::set_partitions(cluster, name, count, false).await
+                let added = self.assignment().get(*partitions..).unwrap_or_default();
+                if added.is_empty() && self.replica_assignment.is_some() {
+                    return Err(TopicsError::Message(format!(
+                        "--replica-assignment has no new partition for topic {name}; list its \
+                         {partitions} existing partitions first"
+                    )));
+                }
+                topics::add_partitions(cluster, name, count, added, false).await
             };
             done.map_err(|error| without_subject(error, &format!("topic {name}")))?;
         }
         Ok(())
     }
 
-    /// Returns the names of the existing topics that the options select.
-    async fn names(&self, cluster: &Cluster) -> Result<Vec<String>, TopicsError> {
-        let pattern = match &self.topic {
-            Some(topic) => Some(include_list(topic).map_err(TopicsError::Message)?),
-            None => None,
-        };
-        let all = topics::list(cluster).await?;
-        let is_selected = |topic: &topics::TopicListing| {
+    /// Returns the existing topics that the options select.
+    async fn selected(&self, cluster: &Cluster) -> Result<Vec<TopicListing>, TopicsError> {
+        let id = self.topic_id()?;
+        let pattern = self.topic.as_deref().filter(|_| id.is_none()).map(include_list);
+        let pattern = pattern.transpose().map_err(TopicsError::Message)?;
+        let mut all = topics::list(cluster).await?;
+        all.retain(|topic| {
             !(self.exclude_internal && topic.is_internal)
+                && id.is_none_or(|id| id == topic.id)
                 && pattern.as_ref().is_none_or(|pattern| pattern.matches(&topic.name))
-        };
-        Ok(all.into_iter().filter(is_selected).map(|topic| topic.name).collect())
+        });
+        Ok(all)
     }
 
     async fn create(&self, cluster: &Cluster) -> Result<(), TopicsError> {
@@ -164,14 +225,17 @@ impl Topics {
             partitions: self.partitions,
             replication_factor: replicas.transpose()?,
             configs: self.config.iter().map(config).collect::<Result<BTreeMap<_, _>, _>>()?,
-            assignment: Vec::new(),
+            assignment: self.assignment().to_vec(),
         })
     }
 }
 
-/// Parses a comma-separated list of regular expressions, as Kafka's tools do.
+/// Parses a comma-separated list of regular expressions, as Kafka's tools do. The comma in `a{1,2}` is no separator.
 pub(super) fn include_list(text: &str) -> Result<Pattern, String> {
-    let expression = text.replace(',', "|").replace(' ', "");
+    let alternatives =
+        |part: &str| if part.ends_with('}') { part.to_owned() } else { part.replace(',', "|") };
+    let expression: String = text.split_inclusive(['{', '}']).map(alternatives).collect();
+    let expression = expression.replace(' ', "");
     let expression = expression.trim_matches(['\'', '"']);
     Pattern::new(expression).map_err(|error| format!("invalid regular expression {text}: {error}"))
 }

@@ -14,9 +14,6 @@ use protocol_codec::messages::describe_topic_partitions::{
 
 use super::configs::described;
 
-/// The page size of DescribeTopicPartitions, in partitions.
-const PARTITIONS_MAX: i32 = 2000;
-
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 /// The config source code of a default value.
 const DEFAULT_CONFIG: i8 = 5;
@@ -35,6 +32,9 @@ pub(super) struct DescribeFilter {
     under_min_isr_partitions: bool,
     #[arg(long)]
     at_min_isr_partitions: bool,
+    /// The number of partitions to request at a time.
+    #[arg(long, value_name = "N", default_value_t = 2000, value_parser = clap::value_parser!(i32).range(1..))]
+    partition_size_limit_per_response: i32,
 }
 
 impl DescribeFilter {
@@ -60,7 +60,7 @@ pub(super) async fn describe(
     names: &[String],
     filter: &DescribeFilter,
 ) -> Result<String, ClusterError> {
-    let topics = topics(cluster, names).await?;
+    let topics = topics(cluster, names, filter.partition_size_limit_per_response).await?;
     let configs = described(cluster, SendTo::Any, TOPIC, names).await?;
     let brokers = cluster.brokers();
     let mut text = String::new();
@@ -72,11 +72,15 @@ pub(super) async fn describe(
     Ok(text)
 }
 
-async fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, ClusterError> {
+async fn topics(
+    cluster: &Cluster,
+    names: &[String],
+    page_size: i32,
+) -> Result<Vec<Topic>, ClusterError> {
     let topic_request = |name: &String| TopicRequest { name: name.as_str().into() };
     let mut request = describe_topic_partitions::Request {
         topics: names.iter().map(topic_request).collect(),
-        response_partition_limit: PARTITIONS_MAX,
+        response_partition_limit: page_size,
         cursor: None,
     };
     let mut topics: Vec<Topic> = Vec::new();

@@ -1,12 +1,12 @@
-//! Parses the explicit replica assignments of `topic create` and `topic alter`.
+//! Parses the explicit replica assignments of `topic create`, `topic alter` and `kafka-topics`.
 
 /// The replicas of consecutive partitions. The first replica of a partition is its preferred leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ReplicaAssignment(pub(super) Vec<Vec<i32>>);
+pub(in crate::cli) struct ReplicaAssignment(pub(in crate::cli) Vec<Vec<i32>>);
 
 /// Parses the syntax of `kafka-topics.sh`: commas separate partitions, and colons separate broker IDs. The controller
 /// validates the brokers.
-pub(super) fn parse_assignment(text: &str) -> Result<ReplicaAssignment, String> {
+pub(in crate::cli) fn parse_assignment(text: &str) -> Result<ReplicaAssignment, String> {
     let broker = |id: &str| {
         id.trim().parse::<i32>().map_err(|_| {
             format!(

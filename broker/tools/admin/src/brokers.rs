@@ -1,8 +1,9 @@
-//! Lists the registered brokers with DescribeCluster.
+//! Lists and unregisters the registered brokers.
 
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
+use protocol_codec::messages::unregister_broker;
 use protocol_codec::wire::EncodeError;
 
 /// Describes the cluster, including the fenced brokers that a Metadata response omits. Kafka reports them only since
@@ -32,4 +33,17 @@ pub async fn fenced(cluster: &Cluster) -> Result<Vec<DescribeClusterBroker>, Clu
         Err(ClusterError::Unsupported { .. }) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
+}
+
+/// Removes a broker's registration from the metadata.
+///
+/// # Errors
+/// The UnregisterBroker request fails, for example because the broker has the only replica of a partition.
+pub async fn unregister(cluster: &Cluster, broker_id: i32) -> Result<(), ClusterError> {
+    let request = unregister_broker::Request { broker_id };
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        check(response.error_code, response.error_message.as_deref())
+    };
+    cluster.retry(attempt).await
 }

@@ -1,9 +1,8 @@
 //! Manages client metrics subscriptions (KIP-714). A subscription is a config resource that exists while it has configs.
 
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::cluster::{Cluster, ClusterError};
 use controller::image::configs::ConfigResourceType;
 use node_common::sort::OrderBy as _;
-use protocol_codec::messages::list_config_resources;
 use serde::Serialize;
 
 use super::configs::{self, AlterConfigOp, ConfigTarget};
@@ -32,13 +31,8 @@ pub struct MetricsSubscription {
 /// # Errors
 /// A ListConfigResources or DescribeConfigs request fails.
 pub async fn list(cluster: &Cluster) -> Result<Vec<MetricsSubscription>, ClusterError> {
-    let resource_types = vec![ConfigResourceType::ClientMetrics.code()];
-    let request = list_config_resources::Request { resource_types };
-    let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
-    check(response.error_code, None)?;
     let mut subscriptions = Vec::new();
-    for resource in response.config_resources {
-        let name = resource.resource_name.to_string();
+    for name in configs::resource_names(cluster, ConfigResourceType::ClientMetrics).await? {
         let all = configs::describe(cluster, &ConfigTarget::ClientMetrics(name.clone())).await?;
         let value = |key: &str| all.iter().find(|config| config.name == key)?.value.clone();
         let items = |key: &str| -> Vec<String> {

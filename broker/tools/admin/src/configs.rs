@@ -5,13 +5,19 @@ pub mod units;
 
 use std::collections::{BTreeMap, HashMap};
 
-use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, check};
+use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
 use broker_client::configs;
 pub use broker_client::configs::{Config, ConfigTarget, ConfigValueSource};
+use controller::image::configs::ConfigResourceType;
 use node_common::sort::OrderBy as _;
+use protocol_codec::StrBytes;
 use protocol_codec::messages::incremental_alter_configs::{
     self, AlterConfigsResource, AlterableConfig,
 };
+use protocol_codec::messages::list_config_resources;
+
+/// The resource type of a node's log levels, which are not stored in the metadata.
+pub const BROKER_LOGGER: i8 = 8;
 
 /// An operation of IncrementalAlterConfigs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +45,20 @@ pub fn describe<'a>(
         configs.order_by(|a, b| a.name.cmp(&b.name));
         Ok(configs)
     })
+}
+
+/// Returns the names of the resources of one type, such as the groups that have configs.
+///
+/// # Errors
+/// The ListConfigResources request failed.
+pub async fn resource_names(
+    cluster: &Cluster,
+    kind: ConfigResourceType,
+) -> Result<Vec<String>, ClusterError> {
+    let request = list_config_resources::Request { resource_types: vec![kind.code()] };
+    let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
+    check(response.error_code, None)?;
+    Ok(response.config_resources.iter().map(|entry| entry.resource_name.to_string()).collect())
 }
 
 /// Returns the value of one config, or `None` if it is unset or cannot be read.
@@ -89,22 +109,41 @@ pub async fn alter(
     changes: &[AlterConfigOp],
     is_dry_run: bool,
 ) -> Result<(), ClusterError> {
-    let resources = vec![altered(resource, changes)];
-    let request = incremental_alter_configs::Request { resources, validate_only: is_dry_run };
+    let address = (resource.destination(), resource.code());
+    send_changes(cluster, address, changes, is_dry_run, &resource.to_string()).await
+}
+
+/// Changes log levels of a node until it restarts. The keys are the names of loggers.
+///
+/// # Errors
+/// The request failed, or a logger or a level is unknown.
+pub async fn alter_loggers(
+    cluster: &Cluster,
+    node: i32,
+    changes: &[AlterConfigOp],
+) -> Result<(), ClusterError> {
+    let address = (SendTo::Broker(node), (BROKER_LOGGER, node.to_string().into()));
+    send_changes(cluster, address, changes, false, &format!("the loggers of node {node}")).await
+}
+
+async fn send_changes(
+    cluster: &Cluster,
+    (to, (resource_type, resource_name)): (SendTo<'_>, (i8, StrBytes)),
+    changes: &[AlterConfigOp],
+    validate_only: bool,
+    subject: &str,
+) -> Result<(), ClusterError> {
+    let configs = changes.iter().map(alterable).collect();
+    let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
+    let request = incremental_alter_configs::Request { resources, validate_only };
     let attempt = || async {
-        let response = cluster.send(resource.destination(), &request).await?;
+        let response = cluster.send(to, &request).await?;
         response.responses.iter().try_for_each(|result| {
             check(result.error_code, result.error_message.as_deref())
-                .map_err(|error| error.with_context(resource))
+                .map_err(|error| error.with_context(&subject))
         })
     };
     cluster.retry(attempt).await
-}
-
-fn altered(resource: &ConfigTarget, changes: &[AlterConfigOp]) -> AlterConfigsResource {
-    let (resource_type, resource_name) = resource.code();
-    let configs = changes.iter().map(alterable).collect();
-    AlterConfigsResource { resource_type, resource_name, configs }
 }
 
 fn alterable(change: &AlterConfigOp) -> AlterableConfig {

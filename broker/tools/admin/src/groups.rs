@@ -23,7 +23,7 @@ use serde::Serialize;
 pub use self::available::{lag_available, list_available};
 pub use self::causes::{GroupCauses, LagCause, NextStep, add_causes, causes};
 pub(crate) use self::changes::commit_with_metadata;
-pub use self::changes::{commit, delete, delete_offsets, infer_kind};
+pub use self::changes::{commit, delete, delete_offsets, delete_partition_offsets, infer_kind};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
 use self::leader_lag::LeaderLags;
 pub use self::skip::Skip;
@@ -201,11 +201,15 @@ pub async fn describe_consumers(
     Err(ClusterError::Rejected { code: ErrorCode::GroupIdNotFound, message: Some(message) })
 }
 
-/// Describes a group that uses the consumer protocol (KIP-848).
-async fn describe_consumer(
+/// Returns the coordinator's description of a group that uses the consumer protocol (KIP-848), which includes the epochs
+/// and the target assignment. Makes a single attempt.
+///
+/// # Errors
+/// The request fails, or the group has another type.
+pub async fn consumer_group(
     cluster: &Cluster,
     group: &str,
-) -> Result<GroupDescription, ClusterError> {
+) -> Result<consumer_group_describe::DescribedGroup, ClusterError> {
     let group_ids = vec![group.into()];
     let request = consumer_group_describe::Request { group_ids, ..Default::default() };
     let response =
@@ -213,14 +217,29 @@ async fn describe_consumer(
     let described = response.groups.into_iter().next().unwrap_or_default();
     check(described.error_code, described.error_message.as_deref())
         .map_err(|error| with_group_context(error, group))?;
+    Ok(described)
+}
+
+/// Returns the partitions of an assignment by topic.
+pub fn assigned_partitions(
+    assignment: &consumer_group_describe::Assignment,
+) -> BTreeMap<String, Vec<i32>> {
+    let topics = assignment.topic_partitions.iter();
+    topics.map(|topic| (topic.topic_name.to_string(), topic.partitions.clone())).collect_btree()
+}
+
+/// Describes a group that uses the consumer protocol (KIP-848).
+async fn describe_consumer(
+    cluster: &Cluster,
+    group: &str,
+) -> Result<GroupDescription, ClusterError> {
+    let described = consumer_group(cluster, group).await?;
     let member = |entry: consumer_group_describe::Member| MemberDescription {
         member: entry.member_id.to_string(),
         instance: entry.instance_id.map(|id| id.to_string()),
         client_id: entry.client_id.to_string(),
         host: host(&entry.client_host),
-        assigned: (entry.assignment.topic_partitions.into_iter())
-            .map(|topic| (topic.topic_name.to_string(), topic.partitions))
-            .collect_btree(),
+        assigned: assigned_partitions(&entry.assignment),
     };
     Ok(GroupDescription {
         group: group.to_owned(),

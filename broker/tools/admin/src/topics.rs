@@ -13,7 +13,7 @@ use broker_client::log_dirs;
 use broker_config::hint::nearest;
 use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
-use protocol_codec::{ErrorCode, TopicPartition};
+use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 use serde::Serialize;
 
 pub use self::changes::{CreatedTopic, NewTopic, add_partitions, create, delete, set_partitions};
@@ -30,6 +30,9 @@ use broker_records::offsets::{self, OffsetSpec};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TopicListing {
     pub name: String,
+    /// Zero for brokers before Kafka 2.8.
+    #[serde(skip)]
+    pub id: Uuid,
     pub partitions: usize,
     /// The replication factor of partition 0. Other partitions can differ after a reassignment.
     pub replication_factor: usize,
@@ -89,6 +92,7 @@ fn listing(topic: &MetadataResponseTopic) -> Option<TopicListing> {
     let first = topic.partitions.iter().find(|partition| partition.partition_index == 0);
     Some(TopicListing {
         name: topic.name.as_deref()?.to_owned(),
+        id: topic.topic_id,
         partitions: topic.partitions.len(),
         replication_factor: first.map_or(0, |partition| partition.replica_nodes.len()),
         is_internal: topic.is_internal,

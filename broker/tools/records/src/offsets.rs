@@ -70,6 +70,20 @@ pub async fn find_once(
         OffsetSpec::CommittedEnd => (LATEST, Isolation::ReadCommitted),
         OffsetSpec::Time(time) => (time.max(0), Isolation::ReadUncommitted),
     };
+    list_at(cluster, partitions, time, isolation).await
+}
+
+/// Makes one attempt with the `timestamp` field of ListOffsets, whose negative values are symbolic. The offset is -1 if
+/// there is none. Leaderless and unknown partitions are omitted.
+///
+/// # Errors
+/// A Metadata or ListOffsets request fails.
+pub async fn list_at(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    time: i64,
+    isolation: Isolation,
+) -> Result<Offsets, ClusterError> {
     let leaders = by_leader(cluster, partitions).await?.into_iter();
     let timed = |led: Vec<TopicPartition>| led.into_iter().map(|entry| (entry, time)).collect();
     let targets = leaders.map(|(leader, led)| (leader, timed(led))).collect_btree();

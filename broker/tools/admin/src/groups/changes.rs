@@ -155,37 +155,57 @@ pub async fn delete_offsets(
     let offsets = committed(cluster, group).await?;
     let kind = group.kind;
     let group = &*group.group;
-    let partitions: Vec<_> = (offsets.keys().filter(|entry| *entry.topic == *topic))
-        .map(|entry| OffsetDeleteRequestPartition { partition_index: entry.partition })
-        .collect();
+    let partitions: Vec<_> = offsets.into_keys().filter(|entry| *entry.topic == *topic).collect();
     if partitions.is_empty() {
         let message = Some(format!("group {group} has no offsets for topic {topic}"));
         return Err(ClusterError::Rejected { code: ErrorCode::UnknownTopicOrPartition, message });
     }
-    let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
     let mut codes = Vec::new();
     if kind == Some(GroupKind::Share) {
+        let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
         let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() }];
         let request = delete_share_group_offsets::Request { group_id: group.into(), topics };
         let response = cluster.send(coordinator, &request).await?;
         codes.push(response.error_code);
         codes.extend(response.responses.iter().map(|result| result.error_code));
     } else {
-        let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
-        let request = offset_delete::Request { group_id: group.into(), topics };
-        let response = cluster.send(coordinator, &request).await?;
-        codes.push(response.error_code);
-        codes.extend(
-            response
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .map(|result| result.error_code),
-        );
+        codes.extend(delete_partition_offsets(cluster, group, &partitions).await?.into_values());
     }
     codes.into_iter().try_for_each(|code| {
         let message = (code == ErrorCode::GroupSubscribedToTopic.code())
             .then(|| format!("members are subscribed to topic {topic}; stop them first"));
         check(code, message.as_deref()).map_err(|error| with_group_context(error, group))
     })
+}
+
+/// Deletes committed offsets of a consumer, classic or streams group, and returns the error code of each partition.
+///
+/// # Errors
+/// The OffsetDelete request fails as a whole, for example because the group does not exist.
+pub async fn delete_partition_offsets(
+    cluster: &Cluster,
+    group: &str,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, i16>, ClusterError> {
+    let partition = |partition_index| OffsetDeleteRequestPartition { partition_index };
+    let topic = |(name, numbers): (&str, Vec<i32>)| OffsetDeleteRequestTopic {
+        name: name.into(),
+        partitions: numbers.into_iter().map(partition).collect(),
+    };
+    let topics = by_topic(partitions).into_iter().map(topic).collect();
+    let request = offset_delete::Request { group_id: group.into(), topics };
+    let attempt = || async {
+        let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
+        let response = cluster.send(coordinator, &request).await?;
+        check(response.error_code, None).map_err(|error| with_group_context(error, group))?;
+        Ok(response.topics)
+    };
+    let mut codes = BTreeMap::new();
+    for topic in cluster.retry(attempt).await? {
+        for entry in &topic.partitions {
+            let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+            codes.insert(partition, entry.error_code);
+        }
+    }
+    Ok(codes)
 }
