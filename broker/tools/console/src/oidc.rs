@@ -154,7 +154,7 @@ impl SingleSignOn {
     async fn refresh(&self, grant: &mut Grant) -> Result<Identity, ApiError> {
         let _permit = self.refreshes.acquire().await;
         let result = blocking::allow(|| self.party.refresh(grant, self.broker.clock().wall_ms()));
-        *grant = result.map_err(|error| {
+        result.map_err(|error| {
             self.record(LoginOutcome::ReauthenticationFailure);
             tracing::info!("Cannot extend the console session of {:?}: {error}", grant.user.name);
             api_error(&error)

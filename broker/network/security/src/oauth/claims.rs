@@ -73,16 +73,22 @@ pub fn check(rules: &ClaimRules, claims: &JsonObject, now_ms: i64) -> Result<Bea
     check_audience(&rules.expected_audience, claims)?;
     check_issuer(rules.expected_issuer.as_deref(), claims)?;
     check_scope(rules, claims)?;
-    let name = claims.get(&rules.sub_claim_name).and_then(Value::as_str).unwrap_or_default();
+    let name = username(&rules.sub_claim_name, claims)?;
+    let groups = groups(rules.groups.as_ref(), claims)?;
+    Ok(Bearer { name: name.to_owned(), groups, expires_ms: expires.saturating_mul(1000) })
+}
+
+/// Returns the name of the user in `claim`.
+pub(super) fn username<'a>(claim: &str, claims: &'a JsonObject) -> Result<&'a str, ClaimError> {
+    let name = claims.get(claim).and_then(Value::as_str).unwrap_or_default();
     if name.is_empty() {
-        return Err(ClaimError::Missing(rules.sub_claim_name.clone()));
+        return Err(ClaimError::Missing(claim.to_owned()));
     }
     // Kafka trims the subject, which lets the identity provider's user "admin " act as "admin".
     if java_text::trim(name) != name {
-        return Err(ClaimError::PaddedSubject(rules.sub_claim_name.clone()));
+        return Err(ClaimError::PaddedSubject(claim.to_owned()));
     }
-    let groups = groups(rules.groups.as_ref(), claims)?;
-    Ok(Bearer { name: name.to_owned(), groups, expires_ms: expires.saturating_mul(1000) })
+    Ok(name)
 }
 
 /// Validates the claims as Strimzi does, which allows no clock skew and reads neither `iat` nor `nbf`.
@@ -132,6 +138,12 @@ pub(super) fn groups(
         (Some(value), _) => value.as_str().map(|name| vec![name]),
     };
     names.map(Groups::new).ok_or(ClaimError::Missing(name))
+}
+
+/// Returns whether the claims say anything about the groups, even that there are none.
+pub(super) fn has_groups(claim: Option<&GroupsClaim>, claims: &JsonObject) -> bool {
+    claim.is_some_and(|it| nested(claims, &it.path).is_some_and(|value| !value.is_null()))
+        || groups(claim, claims) != Ok(Groups::default())
 }
 
 fn nested<'a>(claims: &'a JsonObject, path: &[String]) -> Option<&'a Value> {

@@ -2,21 +2,28 @@
 //!
 //! The ID token identifies the user, so the cluster needs no OAUTHBEARER listener. The functions block while they wait
 //! for the provider. A node keeps no state for a login in progress.
+//!
+//! A claim that the tokens lack comes from the UserInfo endpoint (OIDC Core, section 5.4). If that request fails, so does
+//! the login or the refresh, because a group may have deny ACLs.
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use broker_config::ClaimRules;
 use broker_config::oauth::OidcConfig;
 use node_common::json;
+use node_common::principal::Groups;
 use oauth2::basic::{
     BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse,
     BasicTokenType,
 };
 use oauth2::{
-    AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, ExtraTokenFields,
+    AccessToken, AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken,
     HttpRequest, HttpResponse, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RefreshToken,
-    RequestTokenError, Scope, StandardRevocableToken, StandardTokenResponse, TokenResponse as _,
-    TokenUrl,
+    RequestTokenError, Scope, StandardRevocableToken, TokenResponse, TokenUrl,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -27,8 +34,8 @@ use super::TokenError;
 use super::claims::{self, Bearer};
 use super::jwks::Jwks;
 use super::jwt::{JsonObject, Jwt};
-use super::request::RESPONSE_BYTES_MAX;
-use crate::http_client::HttpClient;
+use super::request::{RESPONSE_BYTES_MAX, Seconds};
+use crate::http_client::{HttpClient, HttpError};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -44,7 +51,8 @@ const REFRESH_INTERVAL_MS_MAX: i64 = 300_000;
 /// The standard claims that are not unique, and that users can often edit (OIDC Core, section 5.7).
 const PROFILE_CLAIMS: &str = "preferred_username name nickname given_name middle_name family_name profile website phone_number";
 
-type Tokens = StandardTokenResponse<IdToken, BasicTokenType>;
+const GOOGLE_ISSUER: &str = "https://accounts.google.com";
+
 type TokenResult = Result<Tokens, RequestTokenError<OidcError, BasicErrorResponse>>;
 type Client = oauth2::Client<
     BasicErrorResponse,
@@ -54,12 +62,38 @@ type Client = oauth2::Client<
     BasicRevocationErrorResponse,
 >;
 
+/// A token response. The type of `oauth2` rejects a quoted `expires_in`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-struct IdToken {
+struct Tokens {
+    access_token: AccessToken,
     id_token: Option<String>,
+    refresh_token: Option<RefreshToken>,
+    expires_in: Option<Seconds>,
 }
 
-impl ExtraTokenFields for IdToken {}
+impl TokenResponse for Tokens {
+    type TokenType = BasicTokenType;
+
+    fn access_token(&self) -> &AccessToken {
+        &self.access_token
+    }
+
+    fn token_type(&self) -> &BasicTokenType {
+        &BasicTokenType::Bearer
+    }
+
+    fn expires_in(&self) -> Option<Duration> {
+        self.expires_in.as_ref()?.duration()
+    }
+
+    fn refresh_token(&self) -> Option<&RefreshToken> {
+        self.refresh_token.as_ref()
+    }
+
+    fn scopes(&self) -> Option<&Vec<Scope>> {
+        None
+    }
+}
 
 /// The provider's metadata (OIDC Discovery, section 3).
 #[derive(Debug, Deserialize)]
@@ -68,6 +102,7 @@ struct Discovery {
     authorization_endpoint: AuthUrl,
     token_endpoint: TokenUrl,
     jwks_uri: String,
+    userinfo_endpoint: Option<String>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
@@ -95,9 +130,25 @@ pub enum OidcError {
 #[derive(Clone, Debug)]
 pub struct Grant {
     pub user: Bearer,
-    /// The subject and the user of the latest ID token.
-    identified: (String, Bearer),
+    id_token: IdToken,
     refresh_token: Option<RefreshToken>,
+}
+
+/// What a session keeps of its latest ID token.
+#[derive(Clone, Debug)]
+struct IdToken {
+    subject: String,
+    expires_ms: i64,
+    /// `None` if the token has no groups claim.
+    groups: Option<Groups>,
+}
+
+/// Reads the claims about a user from one token response and, at most once, from UserInfo.
+struct Sources<'a> {
+    party: &'a RelyingParty,
+    provider: Arc<Provider>,
+    access_token: &'a str,
+    user_info: Option<JsonObject>,
 }
 
 /// The client of one OIDC provider.
@@ -125,15 +176,7 @@ impl RelyingParty {
     /// The provider is unavailable, or its metadata does not match the config.
     pub fn begin(&self) -> Result<(String, String), OidcError> {
         let provider = self.provider()?;
-        let client =
-            provider.client.clone().set_auth_uri(provider.discovery.authorization_endpoint.clone());
-        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
-        let (url, state) = client
-            .authorize_url(CsrfToken::new_random)
-            .add_scopes(self.config.scopes.iter().cloned().map(Scope::new))
-            .set_pkce_challenge(challenge)
-            .url();
-        Ok((url.into(), format!("{}.{}", state.secret(), verifier.secret())))
+        Ok(provider.login_page(&self.config.scopes))
     }
 
     /// Redeems an authorization code. `now_ms` is the Unix time.
@@ -148,15 +191,16 @@ impl RelyingParty {
             .exchange_code(AuthorizationCode::new(code.to_owned()))
             .set_pkce_verifier(PkceCodeVerifier::new(verifier.to_owned()))
             .request(&|request: HttpRequest| self.post(request));
-        self.grant(provider, result, None, now_ms)
+        let tokens = provider.tokens(result)?;
+        self.grant(provider, &tokens, None, now_ms)
     }
 
-    /// Returns the successor of `previous`, for the same user. The ID token is optional (OIDC Core, section 12.2).
+    /// Extends `grant` for the same user. The ID token is optional (OIDC Core, section 12.2).
     ///
     /// # Errors
-    /// As for [`Self::complete`], or the provider issued no refresh token.
-    pub fn refresh(&self, previous: &Grant, now_ms: i64) -> Result<Grant, OidcError> {
-        let Some(token) = &previous.refresh_token else {
+    /// As for [`Self::complete`], or the provider issued no refresh token. The grant then remains expired.
+    pub fn refresh(&self, grant: &mut Grant, now_ms: i64) -> Result<(), OidcError> {
+        let Some(token) = &grant.refresh_token else {
             return Err(invalid(
                 &"it has expired, and there is no refresh token; add offline_access to barnabas.http.oidc.scopes",
             ));
@@ -167,90 +211,51 @@ impl RelyingParty {
         let result = client
             .exchange_refresh_token(token)
             .request(&|request: HttpRequest| self.post(request));
-        self.grant(provider, result, Some(previous), now_ms)
+        let mut tokens = provider.tokens(result)?;
+        // The old refresh token may be spent, so the new one must outlast an outage during the remaining requests.
+        tokens.refresh_token = tokens.refresh_token.take().or(grant.refresh_token.take());
+        grant.refresh_token.clone_from(&tokens.refresh_token);
+        *grant = self.grant(provider, &tokens, Some(&*grant), now_ms)?;
+        Ok(())
     }
 
     fn grant(
         &self,
-        mut provider: Arc<Provider>,
-        result: TokenResult,
+        provider: Arc<Provider>,
+        tokens: &Tokens,
         previous: Option<&Grant>,
         now_ms: i64,
     ) -> Result<Grant, OidcError> {
-        let tokens = result.map_err(|error| match error {
-            RequestTokenError::Request(error) => error,
-            RequestTokenError::ServerResponse(response) => {
-                OidcError::Rejected(response.to_string())
-            }
-            // The details of a parse error could quote a token.
-            RequestTokenError::Parse(..) | RequestTokenError::Other(_) => unavailable(
-                &provider.discovery.token_endpoint,
-                &"its response is not a token response",
-            ),
-        })?;
-        let id_token = tokens.extra_fields().id_token.as_deref();
-        let (mut user, identified) = if let Some(id_token) = id_token {
-            if provider.verify(id_token).is_err() {
-                // The provider may have rotated its keys.
-                provider = self.discover()?;
-            }
-            let found = provider.verify(id_token).map_err(|error| invalid(&error))?;
-            let identified = self.identify(&found, now_ms)?;
-            (identified.1.clone(), identified)
+        let access_token = tokens.access_token.secret();
+        let mut sources = Sources { party: self, provider, access_token, user_info: None };
+        let (id_token, mut user) = if let Some(token) = &tokens.id_token {
+            let (id_token, name) = sources.identify(token, now_ms)?;
+            let groups = id_token.groups.clone().unwrap_or_default();
+            let user = Bearer { name, groups, expires_ms: id_token.expires_ms };
+            (id_token, user)
         } else {
             let previous = previous
                 .ok_or_else(|| invalid(&"the provider sent none; allow the scope openid"))?;
             let lifetime_ms = tokens.expires_in().and_then(|it| i64::try_from(it.as_millis()).ok());
             let expires_ms = now_ms + lifetime_ms.unwrap_or(i64::MAX).min(REFRESH_INTERVAL_MS_MAX);
-            (Bearer { expires_ms, ..previous.user.clone() }, previous.identified.clone())
+            (previous.id_token.clone(), Bearer { expires_ms, ..previous.user.clone() })
         };
-        let (subject, latest) = &identified;
-        if previous.is_some_and(|it| it.identified.0 != *subject || it.user.name != user.name) {
+        if previous
+            .is_some_and(|it| it.id_token.subject != id_token.subject || it.user.name != user.name)
+        {
             return Err(invalid(&"it names another user than the previous one"));
         }
-        // By default, Keycloak lists roles only in the access token, where the Kafka listeners read them.
-        let claim = self.config.rules.groups.as_ref();
-        if latest.groups.is_empty()
-            && let Ok(access) = provider.verify(tokens.access_token().secret())
+        if let Some(groups) = sources.other_groups(&id_token)? {
+            user.groups = groups;
+        } else if tokens.id_token.is_none()
+            && self.config.rules.groups.is_some()
+            && now_ms.saturating_sub(id_token.expires_ms) > STALE_GROUPS_MS_MAX
         {
-            user.groups = claims::groups(claim, &access).map_err(|error| invalid(&error))?;
-        }
-        let has_current_groups = id_token.is_some() || claim.is_none();
-        if !has_current_groups && now_ms.saturating_sub(latest.expires_ms) > STALE_GROUPS_MS_MAX {
             return Err(invalid(
                 &"it expired an hour ago, so its groups may be outdated; log in again",
             ));
         }
-        let refresh_token =
-            tokens.refresh_token().or(previous.and_then(|it| it.refresh_token.as_ref())).cloned();
-        Ok(Grant { user, identified, refresh_token })
-    }
-
-    /// Validates the claims of an ID token, and returns its subject and its user.
-    fn identify(&self, found: &JsonObject, now_ms: i64) -> Result<(String, Bearer), OidcError> {
-        let OidcConfig { rules, client_id, username_prefix, .. } = &self.config;
-        let mut user = claims::check(rules, found, now_ms).map_err(|error| invalid(&error))?;
-        if found.get("azp").is_some_and(|party| party.as_str() != Some(client_id.as_str())) {
-            return Err(invalid(&"it was issued to another client"));
-        }
-        let subject = found
-            .get("sub")
-            .and_then(Value::as_str)
-            .ok_or_else(|| invalid(&"it has no claim sub"))?;
-        // Microsoft Entra ID has its own claim, and omits both by default, even for unverified addresses.
-        let flag = found.get("email_verified").or(found.get("xms_edov"));
-        let is_verified =
-            flag.is_some_and(|it| it.as_bool() == Some(true) || it.as_str() == Some("true"));
-        if rules.sub_claim_name == "email" && !is_verified {
-            return Err(invalid(
-                &"its email address is not verified; the claim email_verified must be true",
-            ));
-        }
-        if PROFILE_CLAIMS.split(' ').any(|claim| claim == rules.sub_claim_name) {
-            user.name = format!("{}#{subject}", user.name);
-        }
-        user.name.insert_str(0, username_prefix);
-        Ok((subject.to_owned(), user))
+        Ok(Grant { user, id_token, refresh_token: tokens.refresh_token.clone() })
     }
 
     fn provider(&self) -> Result<Arc<Provider>, OidcError> {
@@ -312,7 +317,149 @@ impl RelyingParty {
     }
 }
 
+impl Sources<'_> {
+    /// Validates an ID token, and returns it with the name of its user.
+    fn identify(&mut self, token: &str, now_ms: i64) -> Result<(IdToken, String), OidcError> {
+        let OidcConfig { rules, client_id, .. } = &self.party.config;
+        let found = self.verify(token)?.map_err(|error| invalid(&error))?;
+        let by_subject = ClaimRules { sub_claim_name: "sub".to_owned(), ..rules.clone() };
+        let Bearer { name: subject, groups, expires_ms } =
+            claims::check(&by_subject, &found, now_ms).map_err(|error| invalid(&error))?;
+        if found.get("azp").is_some_and(|party| party.as_str() != Some(client_id.as_str())) {
+            return Err(invalid(&"it was issued to another client"));
+        }
+        let name = self.username(&found, &subject)?;
+        let groups = claims::has_groups(rules.groups.as_ref(), &found).then_some(groups);
+        Ok((IdToken { subject, expires_ms, groups }, name))
+    }
+
+    /// An address and its flag come from the same source, so that the flag cannot vouch for another address.
+    fn username(&mut self, id_token: &JsonObject, subject: &str) -> Result<String, OidcError> {
+        let OidcConfig { rules, username_prefix, .. } = &self.party.config;
+        let claim = rules.sub_claim_name.as_str();
+        let is_complete = id_token.get(claim).is_some_and(|it| !it.is_null())
+            && (claim != "email" || is_email_verified(id_token).is_some());
+        let user_info = if is_complete { None } else { self.user_info(subject)? };
+        let found = user_info.filter(|it| it.contains_key(claim)).unwrap_or(id_token);
+        let name = claims::username(claim, found).map_err(|error| invalid(&error))?;
+        if claim == "email" && is_email_verified(found) != Some(true) {
+            return Err(invalid(
+                &"its email address is not verified; the claim email_verified must be true",
+            ));
+        }
+        if PROFILE_CLAIMS.split(' ').any(|profile_claim| profile_claim == claim) {
+            return Ok(format!("{username_prefix}{name}#{subject}"));
+        }
+        Ok(format!("{username_prefix}{name}"))
+    }
+
+    /// Returns the current groups of a user whose ID token lists none, or `None` if no other source applies.
+    fn other_groups(&mut self, id_token: &IdToken) -> Result<Option<Groups>, OidcError> {
+        let claim = self.party.config.rules.groups.as_ref();
+        if claim.is_none() || id_token.groups.as_ref().is_some_and(|it| !it.is_empty()) {
+            return Ok(None);
+        }
+        let read = |found: &JsonObject| claims::groups(claim, found).map_err(|it| invalid(&it));
+        // By default, Keycloak lists roles only in the access token, where the Kafka listeners read them.
+        if let Ok(access) = self.verify(self.access_token)?
+            && claims::has_groups(claim, &access)
+        {
+            return read(&access).map(Some);
+        }
+        if id_token.groups.is_some() {
+            return Ok(None);
+        }
+        self.user_info(&id_token.subject)?.map(read).transpose()
+    }
+
+    /// Returns the claims of UserInfo, or `None` if the provider has no such endpoint.
+    fn user_info(&mut self, subject: &str) -> Result<Option<&JsonObject>, OidcError> {
+        if self.user_info.is_none()
+            && let Some(url) = self.provider.discovery.userinfo_endpoint.clone()
+        {
+            let found = self.fetch_user_info(&url)?;
+            // The access token could belong to someone else (OIDC Core, section 5.3.2).
+            if found.get("sub").and_then(Value::as_str) != Some(subject) {
+                return Err(invalid(&"the UserInfo endpoint describes another user"));
+            }
+            self.user_info = Some(found);
+        }
+        Ok(self.user_info.as_ref())
+    }
+
+    fn fetch_user_info(&mut self, url: &str) -> Result<JsonObject, OidcError> {
+        let authorization = format!("Bearer {}", self.access_token);
+        let response = self.party.http(url)?.get(url, Some(&authorization));
+        let body = response.map_err(|error| match error {
+            HttpError::Status(status @ (400 | 401 | 403)) => OidcError::Rejected(format!(
+                "the tokens lack the username or the groups, and {url} returned HTTP status {status}; \
+                 add these claims to the ID token, or allow the client to use that endpoint"
+            )),
+            error => unavailable(url, &error),
+        })?;
+        if let Ok(found) = json::from_slice::<JsonObject>(&body) {
+            return Ok(found);
+        }
+        // A client can be registered for signed responses.
+        self.verify(String::from_utf8_lossy(&body).trim())?.map_err(|_| {
+            unavailable(url, &"its response is neither a JSON object nor a JWT of this provider")
+        })
+    }
+
+    /// Returns the claims of a token that the provider has signed. The outer error is an outage of the provider.
+    fn verify(&mut self, token: &str) -> Result<Result<JsonObject, TokenError>, OidcError> {
+        let verified = self.provider.verify(token);
+        if verified.is_ok() || Jwt::parse(token).is_err() {
+            return Ok(verified);
+        }
+        // The provider may have rotated its keys.
+        self.provider = self.party.discover()?;
+        Ok(self.provider.verify(token))
+    }
+}
+
+/// Returns `None` if the claims do not say. Microsoft Entra ID has its own claim, which is at times `"1"`, and omits
+/// both by default, even for unverified addresses.
+fn is_email_verified(found: &JsonObject) -> Option<bool> {
+    let mut flags = ["email_verified", "xms_edov"].into_iter().filter_map(|name| found.get(name));
+    let flag = flags.find(|flag| !flag.is_null())?;
+    Some(flag.as_bool() == Some(true) || matches!(flag.as_str(), Some("true" | "1")))
+}
+
 impl Provider {
+    /// Returns the URL of a new login, and its secret.
+    fn login_page(&self, scopes: &[String]) -> (String, String) {
+        let client =
+            self.client.clone().set_auth_uri(self.discovery.authorization_endpoint.clone());
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let mut request = client.authorize_url(CsrfToken::new_random).set_pkce_challenge(challenge);
+        for scope in scopes {
+            // Google rejects this scope. Without the prompt, only a person's first login gets a refresh token.
+            request = if scope == "offline_access" && self.discovery.issuer == GOOGLE_ISSUER {
+                request
+                    .add_extra_param("access_type", "offline")
+                    .add_extra_param("prompt", "consent")
+            } else {
+                request.add_scope(Scope::new(scope.clone()))
+            };
+        }
+        let (url, state) = request.url();
+        (url.into(), format!("{}.{}", state.secret(), verifier.secret()))
+    }
+
+    fn tokens(&self, result: TokenResult) -> Result<Tokens, OidcError> {
+        result.map_err(|error| match error {
+            RequestTokenError::Request(error) => error,
+            RequestTokenError::ServerResponse(response) => {
+                OidcError::Rejected(response.to_string())
+            }
+            // The details of a parse error could quote a token.
+            RequestTokenError::Parse(..) | RequestTokenError::Other(_) => {
+                unavailable(&self.discovery.token_endpoint, &"its response is not a token response")
+            }
+        })
+    }
+
     /// Returns the claims of a token that this provider has signed.
     fn verify(&self, token: &str) -> Result<JsonObject, TokenError> {
         let jwt = Jwt::parse(token)?;

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use broker_config::oauth::{CredentialSource, OauthLogin, TokenOrigin};
 use node_common::clock::system_ms;
 use parking_lot::Mutex;
+use serde::Deserialize as _;
 use serde_json::Value;
 use storage_fs::isolate::catch_panic;
 use tokio::sync::watch;
@@ -223,6 +224,8 @@ fn fetch(login: &OauthLogin) -> Result<Token, NoToken> {
 fn parse_response(body: &[u8]) -> Option<(String, Option<Duration>)> {
     let response: Value = node_common::json::from_slice(body).ok()?;
     let token = response.get("access_token").or(response.get("id_token"))?.as_str()?;
-    let lifetime = response.get("expires_in").and_then(Value::as_u64).map(Duration::from_secs);
+    let lifetime = response
+        .get("expires_in")
+        .and_then(|it| request::Seconds::deserialize(it).ok()?.duration());
     (!token.is_empty()).then(|| (token.to_owned(), lifetime))
 }

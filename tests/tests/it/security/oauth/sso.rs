@@ -1,6 +1,7 @@
 //! Single sign-on for the web console, on clusters without an OAuth listener.
 
 mod ecosystem;
+mod user_info;
 
 use std::io::Read as _;
 use std::net::TcpStream;
@@ -50,6 +51,11 @@ struct Issuer {
     serial: u32,
     is_down: bool,
     sends_id_token: bool,
+    expires_in: Value,
+    /// The claims of the access token, which is opaque without them.
+    access_claims: Option<Value>,
+    /// The status and the body of the UserInfo endpoint.
+    user_info: (u16, Value),
 }
 
 impl Issuer {
@@ -63,8 +69,15 @@ impl Issuer {
                 200,
                 json!({
                     "issuer": url, "authorization_endpoint": url, "token_endpoint": url, "jwks_uri": self.keys_url,
+                    "userinfo_endpoint": format!("{url}/userinfo"),
                 }),
             );
+        }
+        if request.starts_with("GET /userinfo ") {
+            let token = header(request, "authorization").and_then(|it| it.strip_prefix("Bearer "));
+            let is_valid = token == Some(&*format!("opaque-{}", self.serial))
+                || (token.is_some() && self.access_claims.is_some());
+            return if is_valid { self.user_info.clone() } else { (401, Value::Null) };
         }
         let (name, expected) = match parameter(request, "code_verifier") {
             Some(verifier) => {
@@ -85,11 +98,15 @@ impl Issuer {
         });
         claims.as_object_mut().unwrap().extend(self.changes.as_object().unwrap().clone());
         self.serial += 1;
+        let access_token = match &self.access_claims {
+            Some(claims) => self.signer.sign(&claims.to_string()),
+            None => format!("opaque-{}", self.serial),
+        };
         (
             200,
             json!({
-                "token_type": "Bearer", "access_token": "opaque", "refresh_token": self.serial.to_string(),
-                "id_token": self.sends_id_token.then(|| self.signer.sign(&claims.to_string())), "expires_in": 0,
+                "token_type": "Bearer", "access_token": access_token, "refresh_token": self.serial.to_string(),
+                "id_token": self.sends_id_token.then(|| self.signer.sign(&claims.to_string())), "expires_in": self.expires_in,
             }),
         )
     }
@@ -105,15 +122,16 @@ fn start_issuer() -> (Secured, Arc<Mutex<Issuer>>) {
         serial: 0,
         is_down: false,
         sends_id_token: true,
+        expires_in: json!(0),
+        access_claims: None,
+        user_info: (200, json!({"sub": "7"})),
     };
     let issuer = Arc::new(Mutex::new(issuer));
     let shared = issuer.clone();
     let respond = move |request: &str| {
         let (status, body) = shared.lock().unwrap().respond(request);
-        format!(
-            "HTTP/1.1 {status} Status\r\nContent-Length: {}\r\n\r\n{body}",
-            body.to_string().len()
-        )
+        let body = body.as_str().map_or_else(|| body.to_string(), str::to_owned);
+        format!("HTTP/1.1 {status} Status\r\nContent-Length: {}\r\n\r\n{body}", body.len())
     };
     let url = serve(&secured, Arc::new(respond));
     let ca = secured.authority().pem().display().to_string();

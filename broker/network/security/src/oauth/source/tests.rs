@@ -171,3 +171,11 @@ async fn keeps_a_token_until_the_file_has_a_new_one() {
     let lifetime = Jwt::parse(&expired).unwrap().remaining_lifetime(1_700_000_000_000);
     assert_eq!(lifetime, Some(Duration::from_secs(100)));
 }
+
+#[test]
+fn the_lifetime_of_a_token_may_be_quoted() {
+    for (value, seconds) in [("60", Some(60)), (r#""60""#, Some(60)), (r#""soon""#, None)] {
+        let body = format!(r#"{{"access_token":"t","expires_in":{value}}}"#);
+        assert_eq!(parse_response(body.as_bytes()).unwrap().1, seconds.map(Duration::from_secs));
+    }
+}
