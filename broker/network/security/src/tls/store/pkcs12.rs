@@ -1,6 +1,10 @@
 //! Reads PKCS#12 (RFC 7292), as written by keytool since Java 9, `openssl pkcs12 -export` and Bouncy Castle. Legacy RC2
-//! and 3DES encryption is supported.
+//! and 3DES encryption is supported, and so is PBMAC1 (RFC 9579).
 
+use std::num::NonZeroU32;
+use std::ops::RangeInclusive;
+
+use aws_lc_rs::{hmac, pbkdf2};
 use p12_keystore::error::Error;
 use p12_keystore::{Pkcs12Archive, PrivateKeyBag};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -13,12 +17,27 @@ const VERSION: &[u8] = &[0x02, 1, 3];
 const DATA: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
 const SIGNED_DATA: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x02];
 
+/// The encoded identifiers of PBMAC1 and PBKDF2, and the start of those of the HMACs (RFC 8018, appendix C).
+const PBMAC1: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x05, 0x0e];
+const PBKDF2: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x05, 0x0c];
+const HMAC_WITH: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x02];
+
+/// The library's limit for the other MACs.
+const ITERATIONS_MAX: u32 = 1_000_000;
+
+/// The file chooses the length of the MAC's key, and a short one could be guessed without the password.
+const MAC_KEY_BYTES: RangeInclusive<u32> = 20..=128;
+
 pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, StoreError> {
     let password = passwords.store.or(passwords.key);
     let archive = decode(bytes, password.unwrap_or_default(), passwords.key);
     let archive = archive.map_err(|error| match error {
         _ if is_wrong_password(&error) && password.is_none() => StoreError::NoPassword,
         _ if is_wrong_password(&error) => StoreError::WrongPassword,
+        Error::UnsupportedMacAlgorithm => StoreError::Corrupt(
+            "its MAC has unsupported parameters; export it again with openssl pkcs12 -export"
+                .into(),
+        ),
         error => StoreError::Corrupt(error.to_string()),
     })?;
     let der = |cert: &p12_keystore::Certificate| CertificateDer::from(cert.as_der().to_vec());
@@ -47,10 +66,9 @@ fn decode(
         Err(error) if !matches!(error, Error::MacError(_)) => error,
         result => return result,
     };
-    let Some((mac, parts)) = split(bytes) else { return Err(error) };
-    match Pkcs12Archive::from_pkcs12(&mac, password) {
-        // The library checks the content type after it has verified the MAC.
-        Ok(_) | Err(Error::UnsupportedContentType) => {}
+    let Some((mac, safes, parts)) = split(bytes) else { return Err(error) };
+    match mac.map_or(Ok(()), |mac| verify_mac(&mac, &safes, password)) {
+        Ok(()) => {}
         // An empty password has two encodings, and its MAC authenticates nothing.
         Err(_) if password.is_empty() => {}
         Err(error) => return Err(error),
@@ -67,11 +85,62 @@ fn decode(
     Ok(archive)
 }
 
-/// Splits a BER archive into DER archives: one that has the MAC and the bytes that it covers, and one for each safe.
-fn split(bytes: &[u8]) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+fn verify_mac(mac: &Element, safes: &[u8], password: &str) -> Result<(), Error> {
+    if child(mac, &[0, 0, 0]).is_some_and(|algorithm| algorithm.to_der() == PBMAC1) {
+        let is_valid =
+            is_valid_pbmac1(mac, safes, password).ok_or(Error::UnsupportedMacAlgorithm)?;
+        return if is_valid { Ok(()) } else { Err(Error::MacError(Default::default())) };
+    }
+    let archive = tlv(0x30, &[VERSION, &content_info(SIGNED_DATA, safes), &mac.to_der()]);
+    match Pkcs12Archive::from_pkcs12(&archive, password) {
+        // The library checks the content type after it has verified the MAC.
+        Ok(_) | Err(Error::UnsupportedContentType) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Verifies the MAC that the library lacks. Returns `None` if its parameters are not supported.
+fn is_valid_pbmac1(mac: &Element, safes: &[u8], password: &str) -> Option<bool> {
+    let [derivation, scheme] = child(mac, &[0, 0, 1])?.children.as_slice() else { return None };
+    let [salt, iterations, length, function] = child(derivation, &[1])?.children.as_slice() else {
+        return None;
+    };
+    if child(derivation, &[0])?.to_der() != PBKDF2 {
+        return None;
+    }
+    let iterations = NonZeroU32::new(integer(iterations).filter(|it| *it <= ITERATIONS_MAX)?)?;
+    let mut key = vec![0; integer(length).filter(|it| MAC_KEY_BYTES.contains(it))? as usize];
+    pbkdf2::derive(hmac_of(function)?.0, iterations, &salt.octets(), password.as_bytes(), &mut key);
+    let key = hmac::Key::new(hmac_of(scheme)?.1, &key);
+    Some(hmac::verify(&key, safes, &child(mac, &[0, 1])?.octets()).is_ok())
+}
+
+fn hmac_of(algorithm: &Element) -> Option<(pbkdf2::Algorithm, hmac::Algorithm)> {
+    match child(algorithm, &[0])?.to_der().strip_prefix(HMAC_WITH)? {
+        [9] => Some((pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256)),
+        [10] => Some((pbkdf2::PBKDF2_HMAC_SHA384, hmac::HMAC_SHA384)),
+        [11] => Some((pbkdf2::PBKDF2_HMAC_SHA512, hmac::HMAC_SHA512)),
+        _ => None,
+    }
+}
+
+fn child<'a>(element: &'a Element, path: &[usize]) -> Option<&'a Element> {
+    path.iter().try_fold(element, |parent, index| parent.children.get(*index))
+}
+
+fn integer(element: &Element) -> Option<u32> {
+    let digits = element.octets();
+    digits.iter().try_fold(0_u32, |sum, digit| Some(sum.checked_mul(256)? | u32::from(*digit)))
+}
+
+/// The MAC of an archive, the bytes that it covers, and a DER archive for each safe.
+type Parts = (Option<Element>, Vec<u8>, Vec<Vec<u8>>);
+
+/// Splits a BER archive.
+fn split(bytes: &[u8]) -> Option<Parts> {
     let archive = Element::parse(bytes)?;
     let safes = archive.children.get(1)?.children.get(1)?.octets();
-    let mac = archive.children.get(2).map(Element::to_der).unwrap_or_default();
+    let mac = archive.children.into_iter().nth(2);
     let mut parts = Vec::new();
     for mut safe in Element::parse(&safes)?.children {
         let [content_type, content] = safe.children.as_mut_slice() else { return None };
@@ -85,7 +154,7 @@ fn split(bytes: &[u8]) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
         };
         parts.push(archive_of(&der));
     }
-    Some((tlv(0x30, &[VERSION, &content_info(SIGNED_DATA, &safes), &mac]), parts))
+    Some((mac, safes, parts))
 }
 
 fn content_info(content_type: &[u8], content: &[u8]) -> Vec<u8> {
