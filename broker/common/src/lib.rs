@@ -8,6 +8,7 @@ pub mod blocking;
 pub mod bounded_file;
 pub mod broker_epoch;
 pub mod callback;
+mod cgroup;
 pub mod client_load;
 pub mod clock;
 pub mod extensions;

@@ -5,9 +5,10 @@
 //! Files get the remaining quarter: up to [`segment_files_max`] for segments, and the rest for short-lived files.
 
 use std::os::fd::RawFd;
-use std::path::Path;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
+
+use crate::cgroup;
 
 /// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes. They grow with
 /// the limit, because the storage engine flushes more logs at once if it may open more segments.
@@ -92,22 +93,14 @@ fn segment_files_of(limit: u64) -> u64 {
 
 /// Returns the lowest limit on threads: `ulimit -u`, or `pids.max` of the process's cgroup or of a visible ancestor.
 pub fn threads_max() -> usize {
-    let read = |path: &Path| std::fs::read_to_string(path).ok();
-    let cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let limits = cgroup_threads_max(&cgroups, &read).into_iter();
+    let limits = cgroup_threads_max(&cgroup::read).into_iter();
     let lowest = limits.chain(getrlimit(Resource::Nproc).current).min();
     lowest.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
 }
 
-/// Returns the lowest `pids.max` for the contents of `/proc/self/cgroup`, whose format is in `man 7 cgroups`.
-fn cgroup_threads_max(cgroups: &str, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
-    let limit_of = |line: &str| {
-        let (controller, path) = line.split_once(':')?.1.split_once(":/")?;
-        let root = matches!(controller, "" | "pids").then_some(Path::new("/sys/fs/cgroup"))?;
-        let limit = |dir: &Path| read(&dir.join("pids.max"))?.trim().parse().ok();
-        root.join(controller).join(path).ancestors().filter_map(limit).min()
-    };
-    cgroups.lines().filter_map(limit_of).min()
+fn cgroup_threads_max(read: cgroup::Read<'_>) -> Option<u64> {
+    let directories = cgroup::directories("pids", read);
+    directories.iter().filter_map(|dir| cgroup::limit(&dir.join("pids.max"), read)).min()
 }
 
 /// The limits on the connections of one HTTP listener.
@@ -138,6 +131,8 @@ fn is_beyond(descriptor: RawFd, first_kept: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     #[test]
@@ -161,13 +156,15 @@ mod tests {
 
     #[test]
     fn the_lowest_cgroup_limits_the_threads() {
-        let read = |path: &Path| match path.to_str()? {
+        let read = |cgroups: &str, path: &Path| match path.to_str()? {
+            "/proc/self/cgroup" => Some(cgroups.to_owned()),
             "/sys/fs/cgroup/a/pids.max" | "/sys/fs/cgroup/pids/pids.max" => Some("100\n".into()),
             "/sys/fs/cgroup/a/b/pids.max" => Some("max\n".into()),
             _ => None,
         };
         let cgroups = ["0::/a/b\n", "4:memory:/a\n8:pids:/c\n", "4:memory:/a\n0::/\n"];
-        assert_eq!(cgroups.map(|it| cgroup_threads_max(it, &read)), [Some(100), Some(100), None]);
+        let limits = cgroups.map(|it| cgroup_threads_max(&|path| read(it, path)));
+        assert_eq!(limits, [Some(100), Some(100), None]);
     }
 
     #[test]
