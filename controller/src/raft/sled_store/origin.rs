@@ -2,7 +2,7 @@
 //!
 //! It holds the creation time of the file `durable`, or its inode number on file systems that keep no
 //! creation time. No backup tool can restore either. A snapshot of a whole volume keeps both and is not
-//! detected here.
+//! detected here. If a newer kernel starts to report creation times, the time replaces the inode number.
 //!
 //! Its first byte is the format of the whole folder, including `durable`, which has no version of its own. It can be
 //! checked without opening sled, which always writes. The file ends with a checksum in all formats.
@@ -56,9 +56,20 @@ pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
 /// failure has lost its content, the store counts as the original. The file is therefore created without an fsync.
 pub(super) fn read(dir: &Path) -> Result<StoreOrigin, StoreError> {
     let path = dir.join(ORIGIN);
-    match fs::read(&path) {
-        Ok(stored) if stored == content(dir, Original)? => Ok(Original),
-        Ok(stored) if stored == content(dir, RolledBack)? => Ok(RolledBack),
+    let stored = fs::read(&path);
+    if let Ok(stored) = &stored {
+        let (identity, inode) = identities(dir)?;
+        for origin in [Original, RolledBack] {
+            if *stored == content(identity, origin) {
+                return Ok(origin);
+            }
+            // A copy can reuse the inode number, so it must not remain valid.
+            if *stored == content(inode, origin) {
+                return write(dir, origin).map(|()| origin);
+            }
+        }
+    }
+    match stored {
         // The previous process may have written this only to the page cache.
         Ok(stored) if stored.iter().any(|byte| *byte != 0) => rewrite(&path).map(|()| Restored),
         Err(error) if is_bad_block(&error) => {
@@ -67,7 +78,7 @@ pub(super) fn read(dir: &Path) -> Result<StoreOrigin, StoreError> {
         }
         Err(error) if error.kind() != ErrorKind::NotFound => Err(io("read", &path)(error)),
         Ok(_) | Err(_) => {
-            fs::write(&path, content(dir, Original)?).map_err(io("write", &path))?;
+            fs::write(&path, content(identities(dir)?.0, Original)).map_err(io("write", &path))?;
             Ok(Original)
         }
     }
@@ -77,7 +88,8 @@ pub(super) fn read(dir: &Path) -> Result<StoreOrigin, StoreError> {
 /// on a full disk, and a torn write reads as restored.
 pub(super) fn write(dir: &Path, origin: StoreOrigin) -> Result<(), StoreError> {
     let path = dir.join(ORIGIN);
-    let content = content(dir, origin)?;
+    let identity = if origin == Restored { RESTORED } else { identities(dir)?.0 };
+    let content = content(identity, origin);
     let file = File::options().write(true).create(true).truncate(false).open(&path);
     file.and_then(|file| {
         file.write_all_at(&content, 0)?;
@@ -87,21 +99,43 @@ pub(super) fn write(dir: &Path, origin: StoreOrigin) -> Result<(), StoreError> {
     .map_err(io("write", &path))
 }
 
-fn content(dir: &Path, origin: StoreOrigin) -> Result<Vec<u8>, StoreError> {
+fn content(identity: u128, origin: StoreOrigin) -> Vec<u8> {
     let identity = match origin {
-        Original => identity(dir)?,
+        Original => identity,
         Restored => RESTORED,
-        RolledBack => identity(dir)? | ROLLED_BACK,
+        RolledBack => identity | ROLLED_BACK,
     };
     let mut bytes: Vec<u8> = std::iter::once(FORMAT).chain(identity.to_le_bytes()).collect();
     bytes.extend(checksum(&bytes).to_le_bytes());
-    Ok(bytes)
+    bytes
 }
 
-fn identity(dir: &Path) -> Result<u128, StoreError> {
+/// Returns the identity of the store, and the one that it had if the kernel reported no creation times.
+fn identities(dir: &Path) -> Result<(u128, u128), StoreError> {
     let path = dir.join(DURABLE_MARK);
     let metadata = fs::metadata(&path).map_err(io("stat", &path))?;
     let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let created = created.filter(|since_epoch| !since_epoch.is_zero());
-    Ok(created.map_or(u128::from(metadata.ino()), |since_epoch| since_epoch.as_nanos()))
+    let inode = u128::from(metadata.ino());
+    Ok((created.map_or(inode, |since_epoch| since_epoch.as_nanos()), inode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kernel_that_starts_to_report_creation_times_does_not_make_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        fs::write(dir.join(DURABLE_MARK), "").unwrap();
+        let (identity, inode) = identities(dir).unwrap();
+        for origin in [Original, RolledBack] {
+            fs::write(dir.join(ORIGIN), content(inode, origin)).unwrap();
+            assert_eq!(read(dir).unwrap(), origin);
+            assert_eq!(fs::read(dir.join(ORIGIN)).unwrap(), content(identity, origin));
+            fs::write(dir.join(ORIGIN), content(inode + 1, origin)).unwrap();
+            assert_eq!(read(dir).unwrap(), Restored);
+        }
+    }
 }
