@@ -37,7 +37,7 @@ const KEYS: [(&str, &str); 14] = [
 /// `remote.log.storage.system.enable` is true or, here, `barnabas.tier.url` is set.
 ///
 /// # Errors
-/// The plugin's client-side encryption is enabled.
+/// The plugin's client-side encryption is enabled, or its credentials come from an unsupported source.
 pub(super) fn translate(settings: &mut Settings) -> Result<(), ConfigError> {
     if is_true(settings, "remote.log.storage.system.enable")
         && !settings.contains_key(URL)
@@ -53,6 +53,7 @@ pub(super) fn translate(settings: &mut Settings) -> Result<(), ConfigError> {
         );
         return Err(ConfigError::Rejected { at: settings.get(ENCRYPTION).into(), message });
     }
+    check_provider(settings)?;
     for (theirs, ours) in KEYS.into_iter().filter(|(_, ours)| bucket::applies_to(ours, &url)) {
         let Some(setting) = settings.remove(&format!("{STORAGE}{theirs}")) else { continue };
         let values = match theirs {
@@ -65,6 +66,26 @@ pub(super) fn translate(settings: &mut Settings) -> Result<(), ConfigError> {
         }
     }
     Ok(())
+}
+
+/// Fails unless the plugin's class for AWS credentials reads a source that the node reads too.
+fn check_provider(settings: &Settings) -> Result<(), ConfigError> {
+    const SUPPORTED: [&str; 6] = [
+        "",
+        "Default",
+        "EnvironmentVariable",
+        "WebIdentityTokenFile",
+        "Container",
+        "InstanceProfile",
+    ];
+    let key = format!("{STORAGE}aws.credentials.provider.class");
+    let class = settings.get(&key).and_then(|it| it.value.trim().rsplit('.').next());
+    if class.is_none_or(|it| SUPPORTED.contains(&it.trim_end_matches("CredentialsProvider"))) {
+        return Ok(());
+    }
+    let reason = "Java classes cannot be loaded; remove this config, and set \
+                  barnabas.tier.s3.access.key.id or use a cloud identity";
+    Err(ConfigError::rejected(&key, settings.get(&key), reason))
 }
 
 fn is_true(settings: &Settings, key: &str) -> bool {
@@ -104,4 +125,25 @@ fn split_connection_string(text: &str) -> Vec<(&'static str, String)> {
         (bucket::ENDPOINT, endpoint),
     ];
     configs.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Origin;
+
+    #[test]
+    fn rejects_a_source_of_credentials_that_the_node_would_replace() {
+        let check = |name: &str| {
+            let value =
+                format!("software.amazon.awssdk.auth.credentials.{name}CredentialsProvider");
+            let setting = Setting { value, origin: Origin::Override };
+            check_provider(&Settings::from([(
+                format!("{STORAGE}aws.credentials.provider.class"),
+                setting,
+            )]))
+        };
+        assert!(check("Default").is_ok());
+        assert!(check("Profile").unwrap_err().to_string().contains("use a cloud identity"));
+    }
 }

@@ -100,6 +100,11 @@ impl Bucket {
         &self.url
     }
 
+    #[cfg(test)]
+    pub(crate) fn backend(&self) -> &dyn Backend {
+        &*self.backend
+    }
+
     /// Returns the totals since the bucket was opened.
     pub fn stats(&self) -> BucketStats {
         *self.stats.lock()

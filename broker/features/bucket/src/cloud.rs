@@ -3,6 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::task::Context;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -10,6 +11,7 @@ use node_common::blocking;
 use object_store::aws::AmazonS3;
 use object_store::azure::MicrosoftAzure;
 use object_store::gcp::GoogleCloudStorage;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore, PutOptions};
 
@@ -34,11 +36,17 @@ pub(crate) enum Client {
     Azure(MicrosoftAzure),
 }
 
+trait Store: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> Store for T {}
+
 pub(crate) struct Cloud {
     pub(crate) client: Client,
     /// Empty, or ends with `/`.
     pub(crate) prefix: String,
     pub(crate) diagnosis: Diagnosis,
+    /// The time after which a request for temporary credentials fails.
+    pub(crate) token_timeout: Duration,
 }
 
 /// Omits the client, which holds credentials.
@@ -51,8 +59,13 @@ impl fmt::Debug for Cloud {
 impl Cloud {
     /// Returns the store once it has valid credentials, which it caches. Fetching them separately keeps the failure of
     /// a token service from being reported as a response of the store.
-    async fn store(&self) -> Result<&dyn ObjectStore, BucketError> {
-        let (store, fetched): (&dyn ObjectStore, _) = match &self.client {
+    async fn store(&self) -> Result<&dyn Store, BucketError> {
+        let fetched = tokio::time::timeout(self.token_timeout, self.fetch_credentials()).await;
+        fetched.unwrap_or_else(|_| Err(self.diagnosis.of_token_timeout(self.token_timeout)))
+    }
+
+    async fn fetch_credentials(&self) -> Result<&dyn Store, BucketError> {
+        let (store, fetched): (&dyn Store, _) = match &self.client {
             Client::S3(store) => (store, store.credentials().get_credential().await.map(drop)),
             Client::Gcs(store) => (store, store.credentials().get_credential().await.map(drop)),
             Client::Azure(store) => (store, store.credentials().get_credential().await.map(drop)),
@@ -110,20 +123,31 @@ impl Backend for Cloud {
 
     fn list<'a>(&'a self, directory: &'a str, progress: Progress) -> Response<'a, Vec<ObjectInfo>> {
         Box::pin(async move {
-            let path = self.path(directory)?;
-            let mut listing = self.store().await?.list(Some(&path));
+            let prefix = Some(format!("{}{directory}", self.prefix)).filter(|it| !it.is_empty());
             let mut objects = Vec::new();
-            while let Some(object) = listing.next().await {
-                let object = object.map_err(|error| self.diagnosis.of_request(&error))?;
-                progress.report();
-                let location: &str = object.location.as_ref();
-                // Web consoles create an empty object for each folder, which has the name of the directory itself.
-                let key =
-                    location.strip_prefix(&self.prefix).filter(|key| key.starts_with(directory));
-                objects
-                    .extend(key.map(|key| ObjectInfo { key: key.to_owned(), size: object.size }));
+            let mut page_token = None;
+            loop {
+                let options =
+                    PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
+                let page = self.store().await?.list_paginated(prefix.as_deref(), options).await;
+                let page = page.map_err(|error| self.diagnosis.of_request(&error))?;
+                for object in page.result.objects {
+                    let location: &str = object.location.as_ref();
+                    // Web consoles create an empty object for each folder, which has the name of the directory itself.
+                    let key =
+                        location.strip_prefix(&self.prefix).filter(|it| it.starts_with(directory));
+                    objects
+                        .extend(key.map(|it| ObjectInfo { key: it.to_owned(), size: object.size }));
+                }
+                // An empty page counts too, because a store returns many while it skips delete markers.
+                if page.page_token != page_token {
+                    progress.report();
+                }
+                page_token = page.page_token.filter(|token| !token.is_empty());
+                if page_token.is_none() {
+                    return Ok(objects);
+                }
             }
-            Ok(objects)
         })
     }
 

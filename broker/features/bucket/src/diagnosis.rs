@@ -1,17 +1,15 @@
 //! Turns the errors of `object_store` into a cause and a fix.
 //!
 //! The original message is not passed on. It can contain the request's URL with a SAS token, and the response body, in
-//! which S3 repeats the signed headers with the session token. The crate's type for failed responses is private, so the
-//! status and the body are parsed from its text.
+//! which S3 repeats the signed headers with the session token.
 
 use std::error::Error;
+use std::time::Duration;
 
 use broker_config::secret::Secret;
+use object_store::RetryError;
 
 use crate::error::{BucketError, ErrorKind};
-
-/// The start of the crate's message for a failed response. The status, a colon and the body follow.
-const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
 
 /// The maximum length of the text that is quoted from a server.
 const MAX_QUOTED_CHARS: usize = 240;
@@ -26,6 +24,8 @@ pub(crate) struct Diagnosis {
     pub(crate) endpoint: String,
     /// Where credentials are configured for this provider.
     pub(crate) credential_sources: &'static str,
+    /// The most common reason why a node lacks its cloud identity, with a leading space. It may be empty.
+    pub(crate) identity_hint: &'static str,
     /// The permissions that the provider requires.
     pub(crate) permissions: &'static str,
     /// The region, for S3.
@@ -51,22 +51,20 @@ struct Failure {
 
 impl Failure {
     fn new(error: &(dyn Error + 'static)) -> Self {
-        let innermost = std::iter::successors(Some(error), |&error| error.source()).last();
-        let text = innermost.map(ToString::to_string).unwrap_or_default();
-        let Some((_, response)) = text.split_once(STATUS_PREFIX) else {
-            // A bulk deletion reports the error of each object as `... (code: AccessDenied)`.
-            let code =
-                text.rsplit_once("(code: ").map_or("", |(_, code)| code.trim_end_matches(')'));
-            return Self { code: code.to_owned(), text, ..Self::default() };
+        let causes = || std::iter::successors(Some(error), |&error| error.source());
+        let response = causes().find_map(|cause| cause.downcast_ref::<RetryError>());
+        let Some((status, body)) = response.and_then(|it| Some((it.status()?, it.body()))) else {
+            let text = causes().last().map(ToString::to_string).unwrap_or_default();
+            return Self { code: deletion_code(error, &text).to_owned(), text, ..Self::default() };
         };
-        let (status, body) = response.split_once(':').unwrap_or((response, ""));
+        let body = body.unwrap_or_default();
         let code = element(body, "Code");
         let message = element(body, "Message").and_then(|message| message.lines().next());
         Self {
-            status: status.get(..3).and_then(|status| status.parse().ok()).unwrap_or(0),
+            status: status.as_u16(),
             code: code.unwrap_or_default().to_owned(),
             region: element(body, "Region").map(str::to_owned),
-            text: [Some(status), code, message]
+            text: [Some(status.to_string().as_str()), code, message]
                 .into_iter()
                 .flatten()
                 .collect::<Vec<_>>()
@@ -77,6 +75,7 @@ impl Failure {
     fn kind(&self) -> ErrorKind {
         let mentions = |text: &str| self.text.contains(text);
         match (self.status, self.code.as_str()) {
+            (0, "404") if mentions("bucket does not exist") => ErrorKind::NoBucket,
             (_, "NoSuchKey" | "BlobNotFound") | (0, "404") => ErrorKind::NotFound,
             (_, "NoSuchBucket" | "ContainerNotFound") => ErrorKind::NoBucket,
             (416, _) => ErrorKind::TooShort,
@@ -96,7 +95,8 @@ impl Failure {
                 | "ExpiredToken"
                 | "AuthenticationFailed"
                 | "AuthorizationHeaderMalformed"
-                | "RequestTimeTooSkewed",
+                | "RequestTimeTooSkewed"
+                | "401",
             )
             | (401, _) => ErrorKind::Credentials,
             (_, "SecondLevelDomainForbidden" | "PathStyleDomainForbidden") => ErrorKind::Config,
@@ -106,6 +106,17 @@ impl Failure {
             (0, "") if mentions("certificate") => ErrorKind::Certificate,
             _ => ErrorKind::Unavailable,
         }
+    }
+}
+
+/// Returns the code with which a bulk deletion has failed for one object, or an empty string. Such an error has no response.
+fn deletion_code<'a>(error: &(dyn Error + 'static), text: &'a str) -> &'a str {
+    match error.downcast_ref::<object_store::Error>() {
+        Some(object_store::Error::NotFound { .. }) => "404",
+        Some(object_store::Error::PermissionDenied { .. }) => "403",
+        Some(object_store::Error::Unauthenticated { .. }) => "401",
+        // For S3 and Azure, only the text has the code, as in `... (code: AccessDenied)`.
+        _ => text.rsplit_once("(code: ").map_or("", |(_, code)| code.trim_end_matches(')')),
     }
 }
 
@@ -147,7 +158,7 @@ impl Diagnosis {
                 "the server's TLS certificate is not trusted",
                 format!(
                     "it must be valid for {endpoint}, and barnabas.tier.ca.file must contain its \
-                     certificate authority if that is a private one{}",
+                     certificate authority if that is a private one, or the certificate if it is self-signed{}",
                     self.style_hint()
                 ),
             ),
@@ -168,11 +179,20 @@ impl Diagnosis {
 
     /// Explains a failed request for temporary credentials.
     pub(crate) fn of_token_request(&self, error: &(dyn Error + 'static)) -> BucketError {
+        self.without_token(&self.quote(&Failure::new(error).text))
+    }
+
+    /// Explains a request for temporary credentials that got no response.
+    pub(crate) fn of_token_timeout(&self, timeout: Duration) -> BucketError {
+        let millis = timeout.as_millis();
+        self.without_token(&format!("the token service did not respond within {millis} ms"))
+    }
+
+    fn without_token(&self, cause: &str) -> BucketError {
+        let Self { identity_hint, credential_sources, .. } = self;
         let message = format!(
-            "no static credentials are set, and the request for temporary ones failed ({}); check the \
-             node's cloud identity, or set {}",
-            self.quote(&Failure::new(error).text),
-            self.credential_sources
+            "no static credentials are set, and the request for temporary ones failed ({cause}); check the \
+             node's cloud identity{identity_hint}, or set {credential_sources}"
         );
         BucketError::new(ErrorKind::Credentials, message)
     }

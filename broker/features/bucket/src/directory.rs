@@ -80,7 +80,7 @@ impl Backend for Directory {
         _: Progress,
     ) -> Response<'a, Bytes> {
         let key = key.to_owned();
-        self.run(move |root| get(&path_of(root, &key)?, range.unwrap_or(0..u64::MAX)))
+        self.run(move |root| get(root, &path_of(root, &key)?, range.unwrap_or(0..u64::MAX)))
     }
 
     fn list<'a>(&'a self, directory: &'a str, progress: Progress) -> Response<'a, Vec<ObjectInfo>> {
@@ -114,6 +114,19 @@ fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Runs `operation` on `path`, and again if a cache may have hidden that path.
+///
+/// An NFS client remembers for up to a minute that a name does not exist, although another node has created it. Opening
+/// a directory makes it check the directory for changes (close-to-open consistency in `man 5 nfs`).
+fn uncached<T>(root: &Path, path: &Path, operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    if let Some(result) = if_exists(operation())? {
+        return Ok(result);
+    }
+    let parents: Vec<&Path> = path.ancestors().skip(1).filter(|it| it.starts_with(root)).collect();
+    parents.into_iter().rev().try_for_each(|parent| File::open(parent).map(drop))?;
+    operation()
+}
+
 fn create_parents(root: &Path, path: &Path) -> io::Result<()> {
     let parents: Vec<&Path> = parents(root, path).collect();
     for parent in parents.into_iter().rev() {
@@ -129,8 +142,9 @@ fn put(root: &Path, path: &Path, data: &[u8]) -> io::Result<()> {
     let name = format!("{:016x}", RandomState::new().hash_one(path));
     let incomplete = root.join(INCOMPLETE).join(name);
     create_parents(root, &incomplete)?;
-    let mut file =
-        OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&incomplete)?;
+    let create =
+        || OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&incomplete);
+    let mut file = uncached(root, &incomplete, create)?;
     let written = file.write_all(data).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| rename(root, &incomplete, path)) {
         drop(fs::remove_file(&incomplete));
@@ -142,15 +156,16 @@ fn put(root: &Path, path: &Path, data: &[u8]) -> io::Result<()> {
 
 fn rename(root: &Path, from: &Path, to: &Path) -> io::Result<()> {
     for _ in 0..MAX_RENAME_ATTEMPTS {
-        if if_exists(create_parents(root, to).and_then(|()| fs::rename(from, to)))?.is_some() {
+        let attempt = || create_parents(root, to).and_then(|()| fs::rename(from, to));
+        if if_exists(uncached(root, to, attempt))?.is_some() {
             return Ok(());
         }
     }
     Err(io::Error::other("its directory was deleted during the write"))
 }
 
-fn get(path: &Path, range: Range<u64>) -> io::Result<Bytes> {
-    let mut file = File::open(path)?;
+fn get(root: &Path, path: &Path, range: Range<u64>) -> io::Result<Bytes> {
+    let mut file = uncached(root, path, || File::open(path))?;
     let length = range.end.min(file.metadata()?.len()).saturating_sub(range.start);
     let mut data = Vec::new();
     if length > 0 {
@@ -165,7 +180,9 @@ fn list(root: &Path, directory: String, progress: &Progress) -> io::Result<Vec<O
     let mut objects = Vec::new();
     let mut pending = vec![directory];
     while let Some(directory) = pending.pop() {
-        for entry in if_exists(fs::read_dir(root.join(&directory)))?.into_iter().flatten() {
+        let path = root.join(&directory);
+        for entry in if_exists(uncached(root, &path, || fs::read_dir(&path)))?.into_iter().flatten()
+        {
             let Some(entry) = if_exists(entry)? else { break };
             progress.report();
             let name = entry.file_name();
@@ -190,7 +207,7 @@ fn delete(root: &Path, keys: &[String], progress: &Progress) -> io::Result<()> {
     let mut changed = BTreeSet::new();
     for key in keys {
         let path = path_of(root, key)?;
-        if_exists(fs::remove_file(&path))?;
+        if_exists(uncached(root, &path, || fs::remove_file(&path)))?;
         changed.extend(parents(root, &path).map(Path::to_owned));
         progress.report();
     }
@@ -234,4 +251,28 @@ fn explain(root: &Path, error: &io::Error) -> BucketError {
         _ => (ErrorKind::Unavailable, error.to_string()),
     };
     BucketError::new(kind, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn only_a_missing_name_is_looked_up_again() {
+        use io::ErrorKind::{NotFound, PermissionDenied};
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("a")).unwrap();
+        for (key, first, expected) in [
+            ("a/b", NotFound, Ok(())),
+            ("missing/b", NotFound, Err(NotFound)),
+            ("a/b", PermissionDenied, Err(PermissionDenied)),
+        ] {
+            let cached = Cell::new(Some(first));
+            let look_up = || cached.take().map_or(Ok(()), |kind| Err(kind.into()));
+            let result = uncached(root.path(), &root.path().join(key), look_up);
+            assert_eq!(result.map_err(|error| error.kind()), expected, "{key}");
+        }
+    }
 }

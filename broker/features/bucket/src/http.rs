@@ -18,7 +18,8 @@ use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{LOCATION, RANGE};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Method, Proxy};
+use reqwest::{Client, Method, Proxy};
+use rustls::ClientConfig;
 use url::Url;
 
 /// The limit that ends a redirect loop. It is also the default of `reqwest`.
@@ -37,8 +38,8 @@ pub(crate) struct DownloadLimit(pub(crate) usize);
 /// timeout.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    /// The CAs of the configured file.
-    pub(crate) certificates: Vec<Certificate>,
+    /// `None` if no CA file is configured.
+    pub(crate) tls: Option<ClientConfig>,
     pub(crate) trusts_system_cas: bool,
 }
 
@@ -64,11 +65,10 @@ impl HttpConnector for Connector {
                 jvm.proxy_for("https", url.host_str()?).filter(|_| url.scheme() == "https")
             }));
         }
-        let certificates = self.certificates.clone();
-        let builder = if self.trusts_system_cas {
-            builder.tls_certs_merge(certificates)
-        } else {
-            builder.tls_certs_only(certificates)
+        let builder = match &self.tls {
+            Some(tls) => builder.tls_backend_preconfigured(tls.clone()),
+            None if self.trusts_system_cas => builder,
+            None => builder.tls_certs_only([]),
         };
         Ok(HttpClient::new(Service(builder.build().map_err(setup_error)?)))
     }

@@ -4,6 +4,7 @@
 mod backend;
 mod bucket;
 mod cloud;
+mod credentials;
 mod diagnosis;
 mod directory;
 mod error;
@@ -12,6 +13,7 @@ mod open;
 mod probe;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod tls;
 
 // The dependency only selects a version; see Cargo.toml.
 use idna_adapter as _;

@@ -1,6 +1,5 @@
 //! Creates the backend for a URL. A config takes precedence over the provider's environment variables.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +13,16 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{BackoffConfig, ClientOptions, RetryConfig};
-use reqwest::Certificate;
 use url::Url;
 
 use crate::bucket::Bucket;
 use crate::cloud::{Client, Cloud};
+use crate::credentials::{self, Environment, is_enabled};
 use crate::diagnosis::Diagnosis;
 use crate::directory::Directory;
 use crate::error::{BucketError, ErrorKind};
 use crate::http::Connector;
-
-/// Environment variables by name. None has an empty value.
-pub(crate) type Environment = BTreeMap<String, String>;
+use crate::tls;
 
 /// A few quick retries hide a closed idle connection or a single 503 response. Callers handle longer outages, so that
 /// the cause becomes visible in the status.
@@ -43,7 +40,8 @@ impl Bucket {
     /// Opens the configured object store. It reads the CA and credential files, but sends no request.
     ///
     /// # Errors
-    /// A config or an environment variable is invalid, or such a file cannot be read.
+    /// A config or an environment variable is invalid, such a file cannot be read, or the environment selects
+    /// credentials that are not supported.
     pub fn open(config: &BucketConfig) -> Result<Self, BucketError> {
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.to_str()?.trim().to_owned()))
@@ -65,7 +63,9 @@ impl Bucket {
             BucketError::new(ErrorKind::Config, reason).during(format_args!("open {}", config.url))
         })?;
         let separator = if config.prefix.is_empty() { "" } else { "/" };
-        let cloud = Cloud { client, prefix: format!("{}{separator}", config.prefix), diagnosis };
+        let prefix = format!("{}{separator}", config.prefix);
+        // The token request must time out first, or the store would be blamed.
+        let cloud = Cloud { client, prefix, diagnosis, token_timeout: config.timeout / 2 };
         Ok(Self::new(&config.url, Arc::new(cloud)).with_timeout(config.timeout))
     }
 }
@@ -95,15 +95,24 @@ fn custom_endpoint(
     parsed.map_err(|reason| format!("{} is not valid: {reason}", names.join(" or ")))
 }
 
-/// Returns the URL to pass to the builder. With path style, the builder appends the bucket itself.
-fn s3_endpoint(
-    bucket: &str,
-    custom: Option<String>,
-    region: &str,
-    path_style: bool,
-) -> Result<String, String> {
+/// Returns the URL of one of Amazon's services. The builder's own defaults are wrong in China.
+fn amazon_endpoint(service: &str, region: &str) -> String {
     let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    let endpoint = custom.unwrap_or_else(|| format!("https://s3.{region}.{domain}"));
+    format!("https://{service}.{region}.{domain}")
+}
+
+/// Returns the start of the hostname of Amazon's server for `bucket`.
+fn s3_service(bucket: &str, env: &Environment) -> String {
+    let dualstack = if is_enabled(env, "AWS_USE_DUALSTACK_ENDPOINT") { ".dualstack" } else { "" };
+    // The name of a directory bucket is NAME--ZONE--x-s3.
+    match bucket.rsplit("--").nth(1).filter(|_| is_enabled(env, "AWS_S3_EXPRESS")) {
+        Some(zone) => format!("s3express-{zone}{dualstack}"),
+        None => format!("s3{dualstack}"),
+    }
+}
+
+/// Returns the URL to pass to the builder. With path style, the builder appends the bucket itself.
+fn s3_endpoint(bucket: &str, endpoint: String, path_style: bool) -> Result<String, String> {
     if path_style {
         return Ok(endpoint);
     }
@@ -121,6 +130,20 @@ fn open_s3(
     s3: &S3Config,
     env: &Environment,
 ) -> Result<(Client, Diagnosis), String> {
+    let (builder, diagnosis) = s3_builder(config, s3, env)?;
+    credentials::check_aws(&builder, env)?;
+    let ca_file = config.ca_file.as_deref().or_else(|| env.get("AWS_CA_BUNDLE").map(Path::new));
+    let store = build(&diagnosis.endpoint, ca_file, |options, http| {
+        builder.clone().with_client_options(options).with_http_connector(http).build()
+    })?;
+    Ok((Client::S3(store), diagnosis))
+}
+
+pub(crate) fn s3_builder(
+    config: &BucketConfig,
+    s3: &S3Config,
+    env: &Environment,
+) -> Result<(AmazonS3Builder, Diagnosis), String> {
     let region =
         s3.region.as_deref().or_else(|| first_of(env, &["AWS_REGION", "AWS_DEFAULT_REGION"]));
     let region = region.unwrap_or("us-east-1");
@@ -128,8 +151,14 @@ fn open_s3(
     let is_custom = custom.is_some();
     // Amazon's wildcard certificate does not cover a bucket name with a dot.
     let path_style = s3.path_style.unwrap_or(is_custom || config.name.contains('.'));
-    let endpoint = s3_endpoint(&config.name, custom, region, path_style)?;
-    let mut builder = AmazonS3Builder::new();
+    let server = custom.unwrap_or_else(|| amazon_endpoint(&s3_service(&config.name, env), region));
+    let endpoint = s3_endpoint(&config.name, server, path_style)?;
+    let mut builder = AmazonS3Builder::new()
+        .with_config(AmazonS3ConfigKey::StsEndpoint, amazon_endpoint("sts", region));
+    // The crate knows this variable of AWS's SDKs only under another name.
+    if let Some(url) = env.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+        builder = builder.with_metadata_endpoint(url.trim_end_matches('/'));
+    }
     for (key, value) in options::<AmazonS3ConfigKey>(env, "AWS_") {
         // A session token is valid only with its own access key.
         if key != AmazonS3ConfigKey::Token || s3.access_key.is_none() {
@@ -167,20 +196,16 @@ fn open_s3(
         .with_config(AmazonS3ConfigKey::S3Endpoint, &endpoint)
         .with_virtual_hosted_style_request(!path_style)
         .with_retry(RETRIES);
-    let ca_file = config.ca_file.as_deref().or_else(|| env.get("AWS_CA_BUNDLE").map(Path::new));
-    let store = build(&endpoint, ca_file, |options, http| {
-        builder.clone().with_client_options(options).with_http_connector(http).build()
-    })?;
     let diagnosis = Diagnosis {
         endpoint,
-        credential_sources: "barnabas.tier.s3.access.key.id and barnabas.tier.s3.secret.access.key, \
-                             or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        credential_sources: credentials::AWS_SOURCES,
+        identity_hint: " (a container on EC2 needs a metadata hop limit of 2)",
         permissions: "s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket",
         region: Some(region.to_owned()),
         is_virtual_hosted: is_custom && !path_style,
         secrets: secrets.into_iter().map(Secret::new).collect(),
     };
-    Ok((Client::S3(store), diagnosis))
+    Ok((builder, diagnosis))
 }
 
 fn open_gcs(
@@ -205,7 +230,9 @@ fn open_gcs(
     let ca_file = config.ca_file.as_deref();
     let store = build(&endpoint, ca_file, |options, http| {
         builder.clone().with_client_options(options).with_http_connector(http).build()
-    })?;
+    });
+    let store =
+        store.map_err(|reason| credentials::explain_google(&builder, env).unwrap_or(reason))?;
     let diagnosis = Diagnosis {
         endpoint,
         credential_sources: "barnabas.tier.gcs.credentials.file or GOOGLE_APPLICATION_CREDENTIALS",
@@ -241,6 +268,7 @@ fn open_azure(
         (_, Some(token)) => builder.with_config(AzureConfigKey::SasKey, token.reveal()),
         _ => variables.fold(builder, |it, (key, value)| it.with_config(key, value)),
     };
+    credentials::check_azure(&builder, env)?;
     let builder = builder
         .with_account(account)
         .with_container_name(&config.name)
@@ -253,7 +281,8 @@ fn open_azure(
     let keys = [AzureConfigKey::AccessKey, AzureConfigKey::SasKey, AzureConfigKey::ClientSecret];
     let diagnosis = Diagnosis {
         endpoint,
-        credential_sources: "barnabas.tier.azure.account.key or barnabas.tier.azure.sas.token",
+        credential_sources: credentials::AZURE_SOURCES,
+        identity_hint: " (a pod on AKS needs the label azure.workload.identity/use=true)",
         permissions: "the role Storage Blob Data Contributor",
         secrets: keys
             .iter()
@@ -278,8 +307,8 @@ fn build<T>(
     }
     let is_http = endpoint.starts_with("http://");
     let options = ClientOptions::new().with_allow_http(is_http);
-    let certificates = ca_file.map(read_certificates).transpose()?.unwrap_or_default();
-    let connector = Connector { certificates, trusts_system_cas: true };
+    let tls = ca_file.map(tls::client_config).transpose()?;
+    let connector = Connector { tls, trusts_system_cas: true };
     let lacks_system_certificates = |error: &object_store::Error| {
         format!("{error:?}").contains("No CA certificates were loaded")
     };
@@ -300,13 +329,4 @@ fn build<T>(
         let cause = text.split(['"', '`']).next().unwrap_or_default();
         format!("the credentials or the CA file are not valid: {}", cause.trim_end())
     })
-}
-
-fn read_certificates(file: &Path) -> Result<Vec<Certificate>, String> {
-    let shown = file.display();
-    let pem = bounded_file::read_text(file)
-        .map_err(|error| format!("cannot read the CA file {shown}: {error}"))?;
-    let certificates =
-        Certificate::from_pem_bundle(&pem.into_bytes()).ok().filter(|found| !found.is_empty());
-    certificates.ok_or_else(|| format!("the CA file {shown} contains no certificate in PEM format"))
 }

@@ -1,7 +1,9 @@
 //! Tests of the behaviour that all backends share, and of the directory backend.
 
 mod configs;
+mod credentials;
 mod http;
+mod tls;
 
 use std::fs;
 use std::path::Path;

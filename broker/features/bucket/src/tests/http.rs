@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::open;
@@ -18,8 +18,8 @@ const KEYS: &str = ".s3.access.key.id=config-id .s3.secret.access.key=config-sec
 /// The status that makes the server send the first half of the body and then stall.
 const STALL: u16 = 0;
 
-/// Serves requests without a body. `respond` maps the request line and the headers to a status and a body. Returns the
-/// server's URL. The body of a redirect is also its location.
+/// Starts a server and returns its URL. `respond` maps the request line and the headers to a status and a body. The body
+/// of a redirect is also its location, and a body that starts with `--b` has several parts.
 async fn serve(mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -28,12 +28,20 @@ async fn serve(mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static) 
             let mut socket = BufReader::new(listener.accept().await.unwrap().0);
             let mut request = String::new();
             while socket.read_line(&mut request).await.unwrap() > 2 {}
+            let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
+            socket
+                .read_exact(&mut vec![0; length.map_or(0, |it| it.parse().unwrap())])
+                .await
+                .unwrap();
             let (status, body) = respond(&request);
             let (sent, length) =
                 if status == STALL { (200, 2 * body.len()) } else { (status, body.len()) };
             let header = match status {
                 206 => format!("content-range: bytes 0-{}/1000\r\n", length - 1),
                 302..=308 => format!("location: {body}\r\n"),
+                _ if body.starts_with("--b") => {
+                    "content-type: multipart/mixed; boundary=b\r\n".into()
+                }
                 _ => String::new(),
             };
             let response = format!(
@@ -157,6 +165,70 @@ async fn errors_state_the_cause_and_the_fix_without_credentials() {
     assert!(error.contains("access is denied") && !error.contains("hunter2"), "{error}");
     let error = std::io::Error::other("cannot connect to https://host/c?sig=hunter2");
     assert!(!Diagnosis::default().of_request(&error).to_string().contains("hunter2"));
+}
+
+#[tokio::test]
+async fn a_gcs_deletion_ignores_only_missing_objects() {
+    let key = r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
+    for (status, message, expected) in [
+        (404, "No such object: b/k", None),
+        (404, "The specified bucket does not exist.", Some(ErrorKind::NoBucket)),
+        (
+            403,
+            "The caller does not have storage.objects.delete access.",
+            Some(ErrorKind::Permission),
+        ),
+        (401, "Invalid Credentials", Some(ErrorKind::Credentials)),
+        (503, "Backend Error", Some(ErrorKind::Unavailable)),
+    ] {
+        let body = format!(
+            "--b\r\nContent-Type: application/http\r\nContent-ID: <response-x+0>\r\n\r\n\
+             HTTP/1.1 {status} X\r\n\r\n{{\"error\":{{\"message\":\"{message}\"}}}}\r\n--b--\r\n"
+        );
+        let url = serve(move |_| (200, body.clone())).await;
+        let configs = format!(".url=gs://b .endpoint={url} .gcs.credentials.json={key}");
+        let error = open(&configs, &[]).unwrap().delete(&["k".to_owned()]).await.err();
+        assert_eq!(error.as_ref().map(crate::BucketError::kind), expected, "{error:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_silent_token_service_is_not_reported_as_a_silent_store() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let configs = format!(".url=s3://b .endpoint={url} .timeout.ms=200");
+    let bucket = open(&configs, &[("AWS_METADATA_ENDPOINT", &url)]).unwrap();
+    let error = bucket.get("k").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Credentials, "{error}");
+    for part in ["the token service did not respond", "hop limit"] {
+        assert!(error.to_string().contains(part), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn an_empty_page_of_a_listing_is_progress_unless_it_repeats() {
+    let progress = Progress::default();
+    let reported = progress.clone();
+    // The token in each request, whether the previous page was progress, and the token in the response.
+    let mut pages =
+        [("", false, "a"), ("a", true, "b"), ("b", true, "b"), ("b", false, "")].into_iter();
+    let url = serve(move |request| {
+        let (token, is_progress, next) = pages.next().unwrap();
+        assert!(request.contains("prefix=p%2Fd%2F"), "{request}");
+        assert_eq!(request.contains(&format!("continuation-token={token}")), !token.is_empty());
+        assert_eq!(reported.take(), is_progress);
+        let page = match next {
+            "" => "<Contents><Key>p/d/k</Key><Size>1</Size>\
+                   <LastModified>2020-01-01T00:00:00Z</LastModified></Contents>"
+                .to_owned(),
+            next => format!("<NextContinuationToken>{next}</NextContinuationToken>"),
+        };
+        (200, format!("<ListBucketResult>{page}</ListBucketResult>"))
+    })
+    .await;
+    let bucket = open(&format!(".url=s3://b/p .endpoint={url} {KEYS}"), &[]).unwrap();
+    let listed = bucket.backend().list("d/", progress).await.unwrap();
+    assert_eq!(listed, [ObjectInfo { key: "d/k".to_owned(), size: 1 }]);
 }
 
 #[tokio::test]
