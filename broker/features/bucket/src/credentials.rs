@@ -45,7 +45,10 @@ pub(crate) fn check_aws(builder: &AmazonS3Builder, env: &Environment) -> Result<
     let refuse = |source: &str, alternative: &str| {
         Err(format!("{source} is not supported; set {AWS_SOURCES}, or {alternative}"))
     };
-    if has(AmazonS3ConfigKey::AccessKeyId) || has(AmazonS3ConfigKey::SecretAccessKey) {
+    if has(AmazonS3ConfigKey::AccessKeyId)
+        || has(AmazonS3ConfigKey::SecretAccessKey)
+        || is_enabled(env, "AWS_SKIP_SIGNATURE")
+    {
         return Ok(());
     }
     match (has(AmazonS3ConfigKey::WebIdentityTokenFile), has(AmazonS3ConfigKey::RoleArn)) {

@@ -28,6 +28,7 @@ fn variables_that_would_be_ignored_are_refused() {
         (s3, "", ""),
         (s3, "AWS_PROFILE=p", "AWS_PROFILE is not supported"),
         (s3, "AWS_PROFILE=default", ""),
+        (s3, "AWS_PROFILE=p AWS_SKIP_SIGNATURE=true", ""),
         (s3, "AWS_PROFILE=p AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b", ""),
         (&format!("{s3} .s3.access.key.id=a .s3.secret.access.key=b"), "AWS_PROFILE=p", ""),
         (s3, "AWS_ROLE_ARN=r", "add AWS_WEB_IDENTITY_TOKEN_FILE"),
