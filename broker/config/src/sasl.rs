@@ -71,6 +71,14 @@ pub struct EnabledMechanism {
     pub max_reauth: Option<Duration>,
 }
 
+impl EnabledMechanism {
+    fn is_plain_without_users(&self) -> bool {
+        self.mechanism == SaslMechanism::Plain
+            && !self.accepts_scram_users
+            && self.jaas.plain_users().next().is_none()
+    }
+}
+
 /// The credentials for an outgoing SASL connection.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaslIdentity {
@@ -111,12 +119,18 @@ impl SaslConfig {
         mechanisms.filter_map(|entry| entry.oauth.as_ref())
     }
 
-    /// Returns startup warnings about token checks that are disabled.
+    /// Returns startup warnings about token checks that are disabled, and about PLAIN without users.
     pub(super) fn warnings(&self) -> Vec<String> {
         let listeners = self.listeners.iter().flat_map(|(name, listener)| {
             listener.mechanisms.iter().filter_map(move |entry| Some((name, entry.oauth.as_ref()?)))
         });
-        listeners.flat_map(|(name, oauth)| oauth.warnings(name)).collect()
+        let without_users = self.listeners.iter().filter(|(_, listener)| {
+            listener.mechanisms.iter().any(EnabledMechanism::is_plain_without_users)
+        });
+        let without_users = without_users.map(|(name, _)| {
+            format!("PLAIN on listener {name} has no users, so clients need another mechanism")
+        });
+        listeners.flat_map(|(name, oauth)| oauth.warnings(name)).chain(without_users).collect()
     }
 
     /// Returns the names and the Kerberos configs of all GSSAPI listeners.
@@ -195,6 +209,12 @@ impl SaslConfig {
             {
                 return Err(read.node_mechanism_disabled(name, nodes.mechanism));
             }
+            // As in Kafka, PLAIN may have no users, but then clients and nodes must have another mechanism.
+            let needs_plain = mechanisms.len() == 1
+                || nodes.as_ref().is_some_and(|nodes| nodes.mechanism == SaslMechanism::Plain);
+            if needs_plain && mechanisms.iter().any(EnabledMechanism::is_plain_without_users) {
+                return Err(read.no_plain_users(name));
+            }
             let keys = ListenerKeys { layers, listener: name, mechanism: None };
             let max_receive_size = keys.number("sasl.server.max.receive.size")? as usize;
             let listener = SaslListener { mechanisms, node_identity: nodes, max_receive_size };
@@ -250,9 +270,6 @@ impl SaslReader<'_> {
             let jaas = Arc::new(self.jaas(listener, mechanism)?);
             let is_plain = mechanism == SaslMechanism::Plain;
             let accepts_scram_users = is_plain && keys.flag("barnabas.sasl.plain.scram.users")?;
-            if is_plain && !accepts_scram_users && jaas.plain_users().next().is_none() {
-                return Err(self.no_plain_users(listener));
-            }
             let oauth = (mechanism == SaslMechanism::OauthBearer)
                 .then(|| OauthConfig::for_listener(self.layers, listener, &jaas))
                 .transpose()?;

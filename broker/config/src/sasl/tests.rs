@@ -93,6 +93,16 @@ fn each_invalid_config_has_a_specific_error() {
 }
 
 #[test]
+fn plain_needs_no_users_if_clients_and_nodes_have_another_mechanism() {
+    const BOTH: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512";
+    assert!(load(&[LISTENER, INTER_BROKER, BOTH]).is_ok());
+    let no_users = USERS.split(" user_").next().unwrap().to_owned() + ";";
+    let message = load(&[LISTENER, INTER_BROKER, BOTH, BROKER_PLAIN, &no_users]).unwrap_err();
+    assert!(message.contains("has no users"), "{message}");
+    assert!(load(&[LISTENER, INTER_BROKER, PLAIN]).unwrap_err().contains("has no users"));
+}
+
+#[test]
 fn reads_kerberos_login_and_rules() {
     let read = |options: &str, other: &str| {
         let jaas = format!(
