@@ -2,18 +2,22 @@
 //!
 //! `KAFKA_LOG_DIRS` sets `log.dirs`: the prefix is removed, the rest is lowercased, `_` becomes `.`, `__` becomes `_`
 //! and `___` becomes `-`. `KAFKA_CFG_*` (Bitnami images) and `BARNABAS_*` follow the same rule. `jvm.rs` reads the
-//! variables with JVM options.
+//! variables with JVM options, and `bitnami.rs` the other variables of Bitnami's image.
+
+pub(super) mod escapes;
 
 use std::path::PathBuf;
 
+use super::error::ConfigError;
 use super::initial_topics;
 use super::jvm::SystemProperties;
+use super::listeners::Endpoint;
 use super::quorum::{SERVERS, VOTERS};
 use super::reader::ADD_SCRAM;
-use super::settings::{Origin, Setting, Settings};
+use super::settings::{Origin, Setting, Settings, broker_key};
 
 /// The configuration read from environment variables.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub struct Environment {
     pub settings: Settings,
     pub cluster_id: Option<String>,
@@ -23,10 +27,17 @@ pub struct Environment {
     pub notes: Vec<String>,
     /// The path where the Docker image looks for a mounted `server.properties`.
     pub mounted: Option<PathBuf>,
+    /// Whether the image's `kafka-server-start.sh` has started the node. Kafka's script reads only its file.
+    pub is_file_only: bool,
+    /// The error of the first variable whose value is malformed.
+    pub error: Option<ConfigError>,
 }
 
 /// Only the Dockerfile sets this variable, so it also indicates that the process runs in the image.
-const MOUNTED: &str = "BARNABAS_MOUNTED_CONFIG";
+pub(super) const MOUNTED: &str = "BARNABAS_MOUNTED_CONFIG";
+
+/// Only the image's `kafka-server-start.sh` sets this variable.
+const FILE_ONLY: &str = "BARNABAS_FILE_ONLY";
 
 /// The variable with the default bootstrap servers for CLI commands.
 pub const BOOTSTRAP_VARIABLE: &str = "BARNABAS_BOOTSTRAP";
@@ -92,6 +103,8 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
     for (name, value) in &variables {
         if name == MOUNTED {
             parsed.mounted = Some(value.into());
+        } else if name == FILE_ONLY {
+            parsed.is_file_only = true;
         } else if CLUSTER_ID.contains(&name.as_str()) {
             if !value.is_empty() && parsed.cluster_id.is_none() {
                 parsed.cluster_id = Some(value.clone());
@@ -112,7 +125,7 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
         } else if is_service_link(name, value) {
             parsed.notes.push(format!("{name} is a Kubernetes service variable: ignored"));
         } else if let Some(key) = key_of(name) {
-            parsed.set(&key, value, name);
+            parsed.add_config(&key, value, name);
         }
     }
     let jvm = SystemProperties::parse(&variables);
@@ -140,9 +153,18 @@ fn key_of(variable: &str) -> Option<String> {
     } else {
         ("barnabas.", variable.strip_prefix("BARNABAS_")?)
     };
-    // The image's script takes the prefix out wherever it stands.
-    let dotted = rest.replace("KAFKA_", "").to_lowercase().replace('_', ".");
-    let key = dotted.replace("...", "-").replace("..", "_");
+    // Some releases of Kafka's image remove the prefix everywhere, which would cut it out of a listener's name.
+    let is_for_listener = rest.starts_with("LISTENER_NAME_");
+    let rest = if is_for_listener { rest.to_owned() } else { rest.replace("KAFKA_", "") };
+    let key = rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    if is_for_listener && variable.starts_with("KAFKA_CFG_") {
+        // Bitnami keeps the underscore in these two listener names.
+        let kept =
+            key.replace("sasl.ssl.", "sasl_ssl.").replace("sasl.plaintext.", "sasl_plaintext.");
+        if broker_key(&kept).is_some() {
+            return Some(kept);
+        }
+    }
     (!key.is_empty()).then(|| format!("{prefix}{key}"))
 }
 
@@ -174,6 +196,17 @@ impl Environment {
     fn set(&mut self, key: &str, value: &str, variable: &str) {
         let origin = Origin::Env(variable.to_owned());
         self.settings.insert(key.to_owned(), Setting { value: value.to_owned(), origin });
+    }
+
+    /// Sets a config. No other image reads the `BARNABAS_*` variables, so their values have no escapes.
+    fn add_config(&mut self, key: &str, value: &str, variable: &str) {
+        if !variable.starts_with("KAFKA_") {
+            return self.set(key, value, variable);
+        }
+        match escapes::configs(key, value, &Origin::Env(variable.to_owned())) {
+            Ok(configs) => self.settings.extend(configs),
+            Err(error) => self.error = self.error.take().or(Some(error)),
+        }
     }
 
     /// Extracts the initial voters (`--initial-controllers ID@HOST:PORT:DIRECTORY-ID,...`) and the bootstrap users
@@ -216,16 +249,21 @@ impl Environment {
     }
 
     /// Derives `listeners` from `advertised.listeners`, as Kafka's image does: the same ports on the wildcard address.
-    /// This does not apply to controller-only nodes.
+    /// Outside the image, where no port is published, a loopback address stays. This does not apply to controller-only nodes.
     fn derive_listeners(&mut self) {
         let controller_only =
             self.settings.get("process.roles").is_some_and(|roles| roles.value == "controller");
-        if self.settings.contains_key("listeners") || controller_only {
+        let is_set = self.settings.get("listeners").is_some_and(|given| !given.value.is_empty());
+        if is_set || controller_only {
             return;
         }
         let Some(advertised) = self.settings.get("advertised.listeners") else { return };
-        let wildcard_listeners: Vec<String> = advertised.value.split(',').map(any_host).collect();
-        let value = wildcard_listeners.join(",");
+        let bound = |text: &str| {
+            let is_local =
+                Endpoint::parse(text.trim()).is_ok_and(|endpoint| endpoint.is_loopback());
+            if is_local && self.mounted.is_none() { text.to_owned() } else { any_host(text) }
+        };
+        let value = advertised.value.split(',').map(bound).collect::<Vec<_>>().join(",");
         self.notes.push(format!("listeners={value}, taken from {}", advertised.origin));
         let origin = advertised.origin.clone();
         self.settings.insert("listeners".to_owned(), Setting { value, origin });
@@ -266,7 +304,13 @@ mod tests {
                 "listener.name.my-host.ssl.client.auth",
             ),
             ("KAFKA_KAFKA_METRICS_REPORTERS", "metrics.reporters"),
+            ("KAFKA_LISTENER_NAME_KAFKA_SSL_CLIENT_AUTH", "listener.name.kafka.ssl.client.auth"),
             ("KAFKA_CFG_NUM_PARTITIONS", "num.partitions"),
+            ("KAFKA_CFG_LISTENER_NAME_SASL_SSL_CLIENT_AUTH", "listener.name.sasl.ssl.client.auth"),
+            (
+                "KAFKA_CFG_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH",
+                "listener.name.sasl_ssl.ssl.client.auth",
+            ),
             ("BARNABAS_HTTP_LISTENERS", "barnabas.http.listeners"),
         ] {
             let parsed = environment(&[(variable, "x")]);
@@ -303,6 +347,16 @@ mod tests {
     }
 
     #[test]
+    fn only_the_variables_of_kafkas_images_have_escapes() {
+        let parsed =
+            environment(&[("KAFKA_A", r"\\w"), ("KAFKA_CFG_B", r"\\w"), ("BARNABAS_C", r"\u")]);
+        let values = ["a", "b", "barnabas.c"].map(|key| value(&parsed, key).unwrap());
+        assert_eq!(values, [r"\w", r"\w", r"\u"]);
+        let error = environment(&[("KAFKA_A", r"\u")]).error.unwrap().to_string();
+        assert!(error.starts_with("environment variable KAFKA_A: four hexadecimal"), "{error}");
+    }
+
+    #[test]
     fn reads_jaas_file_from_kafka_opts() {
         let options = "-Xmx1G -Djava.security.auth.login.config=/etc/kafka/jaas.conf";
         let parsed = environment(&[("KAFKA_OPTS", options)]);
@@ -328,6 +382,8 @@ mod tests {
     fn derives_listeners_from_advertised_listeners() {
         let advertised = ("KAFKA_ADVERTISED_LISTENERS", "A://my.host:9092,B://[::1]:29092");
         let parsed = environment(&[advertised]);
+        assert_eq!(value(&parsed, "listeners"), Some("A://0.0.0.0:9092,B://[::1]:29092"));
+        let parsed = environment(&[advertised, (MOUNTED, "/missing")]);
         assert_eq!(value(&parsed, "listeners"), Some("A://0.0.0.0:9092,B://0.0.0.0:29092"));
         let parsed = environment(&[advertised, ("KAFKA_LISTENERS", "A://:1")]);
         assert_eq!(value(&parsed, "listeners"), Some("A://:1"));

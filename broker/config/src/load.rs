@@ -1,5 +1,6 @@
 //! Merges the config sources. In order of precedence: command line, environment, file, built-in values.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,12 +9,15 @@ use node_common::java_text;
 use node_common::logging::LogFormat;
 
 use super::aiven;
+use super::bitnami::{Bitnami, may_exist};
 use super::env::{self, Environment};
 use super::error::ConfigError;
 use super::properties;
+use super::protections::{self, text};
 use super::providers;
 use super::secrets;
 use super::settings::{Layers, Origin, Setting, Settings};
+use super::table::OWN_PREFIX;
 use super::zookeeper;
 
 /// The sources of the static configuration.
@@ -100,10 +104,40 @@ const IMAGE: &[(&str, &str)] = &[
 const VOLUMES: &[(&str, &str)] =
     &[("/var/lib/kafka/data", "/var/lib/kafka/data"), ("/bitnami/kafka", "/bitnami/kafka/data")];
 
+/// More such paths. Release 0.1.0 did not use them, so they apply only if [`IMAGE_LOG_DIR`] has no data.
+const MORE_VOLUMES: &[(&str, &str)] = &[
+    ("/bitnami/kafka/data", "/bitnami/kafka/data"),
+    ("/bitnami", "/bitnami/kafka/data"),
+    (KAFKA_LOG_DIR, KAFKA_LOG_DIR),
+    ("/tmp/kraft-combined-logs", "/tmp/kraft-combined-logs"),
+];
+
+const FILE_NAME: &str = "server.properties";
+
+/// The files that the Confluent and Bitnami images generate from the variables. Start scripts pass them to Kafka's tools.
+const GENERATED_FILES: [&str; 2] =
+    ["/etc/kafka/kafka.properties", "/opt/bitnami/kafka/config/server.properties"];
+
+/// The paths at which other images have a config file that they read only for some commands or in some releases.
+const OTHER_FILES: [&str; 7] = [
+    "/opt/kafka/config/server.properties",
+    "/opt/kafka/config/kraft/server.properties",
+    "/etc/kafka/server.properties",
+    "/etc/kafka/kraft/server.properties",
+    "/etc/kafka/kafka.properties",
+    "/etc/kafka/docker/server.properties",
+    "/etc/confluent/docker/kafka.properties.template",
+];
+
 /// Returns the default `log.dirs` if a volume is mounted at the path that another Kafka image uses.
 fn log_dirs_of_another_image(is_mounted: impl Fn(&Path) -> bool) -> Option<&'static str> {
-    let volume = VOLUMES.iter().find(|(volume, _)| is_mounted(Path::new(volume)));
+    let more = if has_data(IMAGE_LOG_DIR) { &[] } else { MORE_VOLUMES };
+    let volume = VOLUMES.iter().chain(more).find(|(volume, _)| is_mounted(Path::new(volume)));
     volume.map(|(_, log_dirs)| *log_dirs)
+}
+
+fn has_data(log_dir: &str) -> bool {
+    Path::new(log_dir.trim()).join("meta.properties").exists()
 }
 
 /// Returns the default log directory of a node with a config file. Other images use [`KAFKA_LOG_DIR`] for such a file, so a
@@ -142,13 +176,35 @@ impl Sources {
 
     /// Returns all configs that could be read, and the first error.
     fn gather(&self) -> (Merged, Result<(), ConfigError>) {
-        let mut merged = Merged::default();
-        let Environment { settings, cluster_id, format_args, notes, mounted } =
-            env::read(self.environment.clone());
-        merged.in_image = mounted.is_some();
-        let file = self.file.clone().or(mounted.filter(|path| path.exists()));
-        let mut result = file.as_ref().map_or(Ok(()), |path| merged.add_file(path));
+        let in_image = self.environment.iter().any(|(name, _)| name == env::MOUNTED);
+        let mut merged = Merged { in_image, ..Merged::default() };
+        let mut variables = self.environment.clone();
+        let mut bitnami = Bitnami::default();
+        let mut result = bitnami.read(&mut variables, in_image);
+        let Environment {
+            mut settings,
+            cluster_id,
+            format_args,
+            notes,
+            mounted,
+            is_file_only,
+            error,
+        } = env::read(variables);
+        let appended = self.appended_file(in_image && !is_file_only, &bitnami);
+        let file = self.choose_file(mounted.as_deref(), &bitnami, appended.as_deref());
+        result = result.and(file.as_ref().map_or(Ok(()), |path| merged.add_file(path)));
+        result = result.and(error.map_or(Ok(()), Err));
+        let is_bitnamis = self.file.is_none() && file == bitnami.file(FILE_NAME);
+        let only_file = file.as_ref().filter(|_| is_file_only || is_bitnamis);
+        let is_ignored = |key: &String, setting: &mut Setting| {
+            let is_kafkas = matches!(&setting.origin, Origin::Env(it) if it.starts_with("KAFKA_"));
+            only_file.is_some() && is_kafkas && !key.starts_with(OWN_PREFIX)
+        };
+        let ignored: Settings = settings.extract_if(.., is_ignored).collect();
         merged.settings.extend(settings);
+        if let Some(path) = &appended {
+            result = result.and(merged.append_file(path));
+        }
         merged.cluster_id = cluster_id;
         merged.format_args = format_args;
         merged.notes.extend(notes);
@@ -157,29 +213,45 @@ impl Sources {
         }
         merged.remove_trailing_commas();
         result = result.and(zookeeper::translate(&mut merged.settings));
-        merged.add_built_in(NODE);
-        merged.add_heartbeat_timing();
-        if file.is_none() {
-            if merged.in_image {
-                let log_dirs = log_dirs_of_another_image(is_mounted);
-                merged.add_built_in(log_dirs.map(|dirs| ("log.dirs", dirs)).as_slice());
-                merged.add_built_in(IMAGE);
-            }
-            merged.add_built_in(ZERO_CONFIG);
-            if !CLUSTER_KEYS.iter().any(|key| merged.settings.contains_key(*key)) {
-                merged.add_built_in(SINGLE_NODE);
-                if !merged.in_image {
-                    merged.add_built_in(LOCAL_NODE);
-                }
-            }
-        } else {
-            merged.add_built_in(&[("log.dir", log_dir_with_file(merged.in_image, is_mounted))]);
-        }
+        merged.add_defaults(file.is_some());
         result = result
             .and_then(|()| secrets::resolve(&mut merged.settings, Path::new(secrets::DIRECTORY)))
             .and_then(|()| providers::resolve(&mut merged.settings, &self.environment))
             .and_then(|()| aiven::translate(&mut merged.settings));
+        bitnami.locate_files(&mut merged.settings);
+        result = result.and_then(|()| merged.apply_images(&bitnami, only_file, ignored));
+        // Variables may override the file of Kafka's image, so that file is checked only if another one replaces it.
+        let displaced = mounted.filter(|path| file.as_ref() != Some(path));
+        result = result.and_then(|()| merged.check_unused_files(&bitnami, displaced));
         (merged, result)
+    }
+
+    /// Returns the file with the lines that a start script has appended to one of the [`GENERATED_FILES`].
+    fn appended_file(&self, may_be_generated: bool, bitnami: &Bitnami) -> Option<PathBuf> {
+        let [confluent, of_bitnami] = GENERATED_FILES.map(PathBuf::from);
+        let is_confluents = self.file.as_ref() == Some(&confluent);
+        let path = if is_confluents {
+            confluent
+        } else {
+            bitnami.has_run_setup().then_some(of_bitnami)?
+        };
+        Some(path).filter(|path| may_be_generated && may_exist(path))
+    }
+
+    /// Returns the file of the command line, or else the one that is mounted for Kafka's or Bitnami's image.
+    fn choose_file(
+        &self,
+        mounted: Option<&Path>,
+        bitnami: &Bitnami,
+        appended: Option<&Path>,
+    ) -> Option<PathBuf> {
+        let is_whole = |path: &PathBuf| {
+            let is_generated = mounted.is_some() && GENERATED_FILES.iter().any(|it| path == *it);
+            Some(&**path) != appended && (!is_generated || may_exist(path))
+        };
+        let of_kafka = mounted.filter(|path| may_exist(path)).map(Path::to_owned);
+        let given = self.file.clone().filter(is_whole);
+        given.or(of_kafka).or_else(|| bitnami.file(FILE_NAME).filter(is_whole))
     }
 }
 
@@ -223,6 +295,90 @@ impl Merged {
             }
         }
         Ok(())
+    }
+
+    /// Adds the lines of a file after the variables, as if they were at the end of a file that has the variables.
+    fn append_file(&mut self, path: &Path) -> Result<(), ConfigError> {
+        let variables = self.settings.clone();
+        self.add_file(path)?;
+        let reason =
+            format!("{} overrides them; remove its lines or the variables", path.display());
+        protections::check_ignored(&self.settings, variables, "the KAFKA_* variables", &reason)
+    }
+
+    fn add_defaults(&mut self, has_file: bool) {
+        self.add_built_in(NODE);
+        self.add_heartbeat_timing();
+        if has_file {
+            return self.add_built_in(&[("log.dir", log_dir_with_file(self.in_image, is_mounted))]);
+        }
+        if self.in_image {
+            let log_dirs = log_dirs_of_another_image(is_mounted);
+            self.add_built_in(log_dirs.map(|dirs| ("log.dirs", dirs)).as_slice());
+            self.add_built_in(IMAGE);
+        }
+        self.add_built_in(ZERO_CONFIG);
+        if !CLUSTER_KEYS.iter().any(|key| self.settings.contains_key(*key)) {
+            self.add_built_in(SINGLE_NODE);
+            if !self.in_image {
+                self.add_built_in(LOCAL_NODE);
+            }
+        }
+    }
+
+    /// Derives what Bitnami's image derives, or checks that no `ignored` variable would make the node more secure.
+    /// `only_file` is the file that replaces the variables, if there is one.
+    fn apply_images(
+        &mut self,
+        bitnami: &Bitnami,
+        only_file: Option<&PathBuf>,
+        mut ignored: Settings,
+    ) -> Result<(), ConfigError> {
+        let log_dirs = ["log.dirs", "log.dir"].map(|key| text(&self.settings, key)).join(",");
+        let is_new = !log_dirs.split(',').any(|dir| !dir.is_empty() && has_data(dir));
+        self.cluster_id = self.cluster_id.take().or(bitnami.cluster_id().filter(|_| is_new));
+        let Some(file) = only_file.map(|file| file.display()) else {
+            return bitnami.derive_configs(&mut self.settings, is_new, &mut self.warnings);
+        };
+        let name = |setting: &Setting| match &setting.origin {
+            Origin::Env(name) => Some(name.clone()),
+            _ => None,
+        };
+        let names: BTreeSet<_> =
+            ignored.values().chain(bitnami.inputs()).filter_map(name).collect();
+        if !names.is_empty() {
+            let names = Vec::from_iter(names).join(", ");
+            self.warnings.push(format!("{file} replaces the variables {names}"));
+        }
+        ignored.extend(bitnami.client_auth());
+        let reason = format!(
+            "{file} replaces them, as in Kafka's images; add those configs to the file, or remove \
+             the variables"
+        );
+        protections::check_ignored(&self.settings, ignored, "the KAFKA_* variables", &reason)
+    }
+
+    /// Checks that no config file at a path of another image would make the node more secure.
+    fn check_unused_files(
+        &self,
+        bitnami: &Bitnami,
+        other: Option<PathBuf>,
+    ) -> Result<(), ConfigError> {
+        let mut files = [FILE_NAME, "kraft/server.properties"].map(|it| bitnami.paths(it)).concat();
+        files.extend(OTHER_FILES.iter().filter(|_| self.in_image).map(PathBuf::from).chain(other));
+        let mut present = files.iter().filter(|path| may_exist(path) && !path.is_dir());
+        present.try_for_each(|path| self.check_unused_file(path))
+    }
+
+    fn check_unused_file(&self, path: &Path) -> Result<(), ConfigError> {
+        let mut unused = Self::default();
+        unused.add_file(path)?;
+        let path = path.display().to_string();
+        let reason = format!(
+            "the node does not use these configs; remove the file, or use the command \
+             `kafka-server-start.sh {path}`"
+        );
+        protections::check_ignored(&self.settings, unused.settings, &path, &reason)
     }
 
     fn add_override(&mut self, given: &str) -> Result<(), ConfigError> {
@@ -318,6 +474,21 @@ mod tests {
     }
 
     #[test]
+    fn an_unused_file_must_be_readable_and_add_no_security() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let merge = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            let environment = vec![(env::MOUNTED.to_owned(), file.path().display().to_string())];
+            let sources =
+                Sources { file: Some("/dev/null".into()), environment, overrides: vec![] };
+            sources.merge().map_err(|error| error.to_string())
+        };
+        assert!(merge("listeners=PLAINTEXT://:1").is_ok());
+        assert!(merge("listeners=SSL://:1").unwrap_err().contains("would enable TLS"));
+        assert!(merge("listeners=SSL://:1\n\\u").unwrap_err().contains("malformed"));
+    }
+
+    #[test]
     fn a_container_with_a_file_stores_its_data_in_a_volume() {
         let log_dir = |in_image, mounted: &str| {
             log_dir_with_file(in_image, |path| path == Path::new(mounted))
@@ -333,6 +504,7 @@ mod tests {
         let log_dirs = |mounted: &str| log_dirs_of_another_image(|path| path == Path::new(mounted));
         assert_eq!(log_dirs("/var/lib/kafka/data"), Some("/var/lib/kafka/data"));
         assert_eq!(log_dirs("/bitnami/kafka"), Some("/bitnami/kafka/data"));
+        assert_eq!(log_dirs("/bitnami"), Some("/bitnami/kafka/data"));
         assert_eq!(log_dirs("/var/lib/barnabas"), None);
         assert!(is_mounted(Path::new("/dev")));
         assert!(!is_mounted(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")));

@@ -1,11 +1,14 @@
 //! `KAFKA_SSL_KEYSTORE_FILENAME` and related variables of the `apache/kafka` image, which name files in the secrets
 //! directory. Stores are used in place, and passwords are read from their files.
 //!
-//! As in the image, they apply only if a listener uses TLS, and they override the corresponding configs.
+//! They apply only if a listener uses TLS. The image recognizes that by `SSL` in a listener's name, so only then do they
+//! override the corresponding configs.
 
 use std::path::Path;
 
+use super::env::escapes;
 use super::error::ConfigError;
+use super::protections::protocols;
 use super::settings::{Origin, Setting, Settings};
 
 /// The directory where the image expects the secrets.
@@ -28,22 +31,25 @@ const PASSWORDS: [(&str, &str); 3] = [
 /// A password file cannot be read.
 pub(super) fn resolve(settings: &mut Settings, directory: &Path) -> Result<(), ConfigError> {
     let listeners = ["listeners", "advertised.listeners"].map(|key| settings.get(key));
-    if !listeners.into_iter().flatten().any(|given| given.value.contains("SSL")) {
+    let overrides = listeners.into_iter().flatten().any(|given| given.value.contains("SSL"));
+    if !overrides && !protocols(settings).iter().any(|(_, protocol)| protocol.has_tls()) {
         return Ok(());
     }
+    let take = |settings: &mut Settings, variable: &str, key: &str| {
+        take(settings, variable).filter(|_| overrides || !settings.contains_key(key))
+    };
     for (variable, key) in STORES {
-        if let Some(Setting { value, origin }) = take(settings, variable) {
+        if let Some(Setting { value, origin }) = take(settings, variable, key) {
             let value = directory.join(value).display().to_string();
             settings.insert(key.to_owned(), Setting { value, origin });
         }
     }
     for (variable, key) in PASSWORDS {
-        if let Some(Setting { value, origin }) = take(settings, variable) {
+        if let Some(Setting { value, origin }) = take(settings, variable, key) {
             let path = directory.join(value);
             let password = node_common::bounded_file::read_to_string(&path);
             let password = password.map_err(|source| ConfigError::Unreadable { path, source })?;
-            let value = password.trim_end_matches(['\r', '\n']).to_owned();
-            settings.insert(key.to_owned(), Setting { value, origin });
+            settings.insert(key.to_owned(), escapes::password(&password, &origin)?);
         }
     }
     Ok(())
@@ -67,6 +73,7 @@ mod tests {
         let resolved = |listeners: &str, credentials: &str| {
             let variables = [
                 ("KAFKA_LISTENERS", listeners),
+                ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "OUTSIDE:SSL"),
                 ("KAFKA_SSL_KEYSTORE_FILENAME", "kafka.jks"),
                 ("KAFKA_SSL_KEYSTORE_CREDENTIALS", credentials),
             ];
@@ -78,6 +85,7 @@ mod tests {
         };
         let store = directory.path().join("kafka.jks").display().to_string();
         let found = resolved("SSL://:9093", "secret").unwrap();
+        assert_eq!(found, resolved("OUTSIDE://:9093", "secret").unwrap());
         assert_eq!(found, [Some(store), Some("pass word".to_owned())]);
         assert_eq!(resolved("PLAINTEXT://:9092", "missing").unwrap(), [None, None]);
         let missing = resolved("SSL://:9093", "missing").unwrap_err().to_string();

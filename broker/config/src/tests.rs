@@ -131,7 +131,7 @@ fn errors_name_origin_key_value_and_allowed_values() {
              CONTROLLER:SASL_SSL",
         ),
         (
-            "process.roles=broker\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=h:1\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT",
+            "process.roles=broker\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=h:1\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT\nlisteners=PLAINTEXT://:1",
             "server.properties:2: controller.listener.names=C: listener.security.protocol.map has \
              no entry for listener C; add C:PLAINTEXT, C:SSL, C:SASL_PLAINTEXT or C:SASL_SSL",
         ),
@@ -203,7 +203,7 @@ fn validates_listeners_and_voters_against_roles() {
              the controllers: set controller.quorum.bootstrap.servers",
         ),
         (
-            "process.roles=broker\ncontroller.quorum.voters=1@h:9093",
+            "process.roles=broker\ncontroller.quorum.voters=1@h:9093\nlisteners=PLAINTEXT://:1",
             "server.properties:2: controller.quorum.voters=1@h:9093: if process.roles contains just the 'broker' role, the node id 1 must not be included in the set of voters",
         ),
     ] {

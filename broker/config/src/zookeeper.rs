@@ -7,7 +7,7 @@
 use super::error::ConfigError;
 use super::quorum::{SERVERS, VOTERS};
 use super::settings::{Origin, Setting, Settings};
-use super::{BrokerConfig, Endpoint, SecurityProtocol};
+use super::{BrokerConfig, Endpoint};
 
 const CONNECT: &str = "zookeeper.connect";
 
@@ -157,9 +157,16 @@ fn cluster_configs(config: &BrokerConfig, connect: &Setting) -> Vec<String> {
     let is_free = |port: &u16| listeners.bound.iter().all(|bound| bound.port != *port);
     let port = (CONTROLLER_PORT..u16::MAX).find(is_free).unwrap_or(CONTROLLER_PORT);
     let controller = Endpoint { name: "CONTROLLER".to_owned(), host: String::new(), port };
-    let all: Vec<&Endpoint> = listeners.bound.iter().chain([&controller]).collect();
+    let mut bound = listeners.bound.clone();
+    // The built-in listener may bind only the loopback address, which other brokers cannot reach.
+    if config.layers.get("listeners").is_some_and(|setting| setting.origin == Origin::BuiltIn) {
+        bound.iter_mut().for_each(|endpoint| endpoint.host.clear());
+    }
+    let all: Vec<&Endpoint> = bound.iter().chain([&controller]).collect();
+    // Whoever can use the controller listener controls the cluster, so it is as secure as the inter-broker listener.
+    let of_nodes = listeners.protocol(&listeners.inter_broker);
     let protocol = |endpoint: &&Endpoint| match &*endpoint.name {
-        "CONTROLLER" => format!("CONTROLLER:{}", SecurityProtocol::Plaintext),
+        "CONTROLLER" => format!("CONTROLLER:{of_nodes}"),
         name => format!("{name}:{}", listeners.protocol(name)),
     };
     let mut configs = vec![
@@ -168,6 +175,9 @@ fn cluster_configs(config: &BrokerConfig, connect: &Setting) -> Vec<String> {
         ("controller.listener.names", controller.name.clone()),
         (VOTERS, format!("ID@HOST:{port},ID@HOST:{port},...")),
     ];
+    if let Some(login) = &config.sasl.to_brokers {
+        configs.push(("sasl.mechanism.controller.protocol", login.mechanism.to_string()));
+    }
     // Setting `listeners` disables the built-in advertised listener.
     let advertised = config.layers.get("advertised.listeners");
     if advertised.is_some_and(|setting| setting.origin == Origin::BuiltIn) {

@@ -1,5 +1,7 @@
 //! The environment variables and commands of Compose files that were written for other Kafka images, without Docker.
 
+mod security;
+
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
