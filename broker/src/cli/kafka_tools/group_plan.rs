@@ -47,6 +47,9 @@ fn parse(text: &str, only_group: Option<&str>) -> Result<Plan, String> {
         let offset = offset.parse().ok().filter(|offset| *offset >= 0).ok_or_else(invalid)?;
         plan.entry(group.to_owned()).or_default().insert(partition, offset);
     }
+    if plan.is_empty() {
+        return Err("there are no offsets; write the file with --export".to_owned());
+    }
     Ok(plan)
 }
 
@@ -89,6 +92,7 @@ mod tests {
             let error = parse(&format!("t,0,1\r\n,,\r\n{row}"), Some("g")).unwrap_err();
             assert!(error.starts_with("row 3: expected") && error.ends_with(row), "{error}");
         }
+        assert!(parse("\n", None).unwrap_err().contains("no offsets"));
         assert!(parse("t,0,1", None).unwrap_err().contains("exactly one --group"));
     }
 }

@@ -12,7 +12,7 @@ use jiff::{Span, SpanRelativeTo, Timestamp};
 use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 
-use super::group_plan::{self, Plan};
+use super::group_plan::Plan;
 use crate::cli::zone::now_ms;
 
 /// The position to reset to.
@@ -63,16 +63,14 @@ fn duration(text: &str) -> Result<i64, String> {
 
 /// Computes the new offsets and commits them if `execute` is set. Returns them, and the errors about omitted groups.
 ///
-/// `only_group` is the group of the rows of a file that name none.
+/// `file` has the contents of `--from-file`.
 pub(super) async fn reset(
     cluster: &Cluster,
-    (names, only_group): (&[String], Option<&str>),
+    (names, file): (&[String], Option<&Plan>),
     topics: &[String],
     target: &ResetTarget,
     execute: bool,
 ) -> Result<(Plan, String), ClusterError> {
-    let file = target.from_file.as_deref().map(|file| group_plan::read(file, only_group));
-    let file = file.transpose().map_err(rejected)?;
     let mut errors = String::new();
     let mut plan = Plan::new();
     for name in names {
@@ -85,10 +83,10 @@ pub(super) async fn reset(
             );
             continue;
         }
-        let offsets = match file.as_ref().map(|file| file.get(name)) {
+        let offsets = match file.map(|file| file.get(name)) {
             Some(Some(requested)) => within_logs(cluster, requested).await?,
             Some(None) => {
-                errors += &format!("\nError: No reset plan for group {name} found\n");
+                errors += &format!("\nError: No reset plan for group {name} found.\n");
                 continue;
             }
             None => {

@@ -10,10 +10,11 @@ use clap::{ArgGroup, Parser};
 use node_common::pattern::Pattern;
 use protocol_codec::messages::find_coordinator;
 
+use super::group_plan::{self, Plan};
 use super::group_reset::{self, ResetTarget};
 use super::group_tables::{self as tables, Details};
 use super::nodes::{ConnectionArgs, DEFAULT_TIMEOUT};
-use super::{ToolOptions, group_delete, group_plan, print};
+use super::{ToolOptions, group_delete, print};
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 
@@ -96,6 +97,10 @@ impl ToolOptions for Groups {
             return print(&validate_regex(text));
         }
         self.check_options()?;
+        // Unlike in Kafka, an invalid file sets the exit code, so that a script does not go on without its offsets.
+        let file = self.target.from_file.as_deref();
+        let file = file.map(|file| group_plan::read(file, self.only_group()));
+        let file = file.transpose().map_err(Failure::new)?;
         let timeout = self.timeout.map_or(DEFAULT_TIMEOUT, |ms| Duration::from_millis(ms.into()));
         let output = self.nodes.run_within(timeout, async |cluster| {
             let mut groups = Vec::new();
@@ -117,7 +122,7 @@ impl ToolOptions for Groups {
                     group_delete::delete_offsets(&cluster, group, &self.topic).await
                 }
                 _ if self.delete => Ok(group_delete::delete(&cluster, &names).await),
-                _ if self.reset_offsets => self.reset(&cluster, &names).await,
+                _ if self.reset_offsets => self.reset(&cluster, &names, file.as_ref()).await,
                 _ => self.describe(&cluster, &names).await,
             };
             Ok(done.unwrap_or_else(|error| {
@@ -176,11 +181,16 @@ impl Groups {
         Ok(())
     }
 
-    async fn reset(&self, cluster: &Cluster, names: &[String]) -> Result<String, ClusterError> {
+    async fn reset(
+        &self,
+        cluster: &Cluster,
+        names: &[String],
+        file: Option<&Plan>,
+    ) -> Result<String, ClusterError> {
         if !self.execute && !self.dry_run {
             print_stderr("this is a dry run; add --execute to reset the offsets");
         }
-        let groups = (names, self.only_group());
+        let groups = (names, file);
         let (plan, errors) =
             group_reset::reset(cluster, groups, &self.topic, &self.target, self.execute).await?;
         Ok(errors
