@@ -1,5 +1,7 @@
 //! The built-in `kafka-*.sh` tools must match Kafka's own for the calls in Compose files, health checks and scripts.
 
+mod options;
+
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -98,8 +100,87 @@ const CALLS: &[&str] = &[
     "kafka-storage info -c @F",
 ];
 
+/// More calls for a new node, with the less common options. `@A` is its address, and `@D` is a directory with [`PLANS`].
+const RARE_CALLS: &[&str] = &[
+    "? kafka-cluster cluster-id -b @A",
+    "? kafka-cluster cluster-i --bootstrap-s @A",
+    "kafka-cluster list-endpoints -b @A --include-fenced-brokers",
+    "? kafka-cluster api-versions -b @A",
+    "kafka-cluster unregister -b @A --id 99",
+    "kafka-cluster unregister-controller -b @A -i 99",
+    "kafka-topics -bootstrap-server PLAINTEXT://@A -create -topic=a -replica-assignment 1,1",
+    "kafka-topics @B --create --topic b.has.a.name.of.many.characters --partitions 1",
+    "kafka-topics @B --create --topic c --replica-assignment 1 --partitions 1",
+    "kafka-topics @B --create --topic c --replica-assignment 7",
+    "kafka-topics @B --alter --topic a --partitions 3 --replica-assignment 1,1,1",
+    "? kafka-topics @B --alter --topic a --partitions 4 --replica-assignment 1",
+    "kafka-topics @B --alter --topic a --partitions 4 --config retention.ms=1",
+    "kafka-topics @B --describe --topic a --partition-size-limit-per-response 1",
+    "kafka-topics @B --describe --topic-id 5L6g3nShT-eMCtK--X86sw",
+    "kafka-topics @B --describe --topic-id 5L6g3nShT-eMCtK--X86sw --if-exists",
+    "kafka-topics @B --list --topic a,b.* --delete-config retention.ms",
+    "kafka-console-producer @B --topic a --sync --property parse.key=true --line-reader org.apache.kafka.tools.LineMessageReader <<< k\t1\nk\t2\nk\t3\n",
+    "kafka-console-producer @B --topic b.has.a.name.of.many.characters --message-send-max-retries 5 --retry-backoff-ms 50 --request-timeout-ms 20000 --metadata-expiry-ms 1000 --max-block-ms 20000 --max-memory-bytes 100000 --max-partition-memory-bytes 1000 --socket-buffer-size 65536 --timeout 1 <<< 4\n",
+    "kafka-console-producer @B --topic a --line-reader com.example.Reader",
+    "kafka-get-offsets @B --topic a,b.*",
+    "kafka-get-offsets @B --topic b.* --time max-timestamp",
+    "kafka-get-offsets @B --topic b.* --time -4",
+    "kafka-get-offsets @B --topic b.* --time latest-tiered",
+    "kafka-get-offsets @B --topic b.* --time earliest-pending-upload",
+    "kafka-get-offsets @B --topic a --time 1",
+    "kafka-get-offsets @B --topic a --time 99999999999999",
+    "~ kafka-console-consumer @B --include a{1,2}|b.* --group g --from-beginning --max-messages 4 --skip-message-on-error --formatter org.apache.kafka.tools.consumer.DefaultMessageFormatter",
+    "kafka-console-consumer @B --include a --topic a",
+    "kafka-console-consumer @B --topic a --formatter com.example.Formatter",
+    "kafka-consumer-groups --validate-regex a.*",
+    "? kafka-consumer-groups --validate-regex a(",
+    "kafka-consumer-groups @B --list --type",
+    "kafka-consumer-groups @B --list --type classic --state empty,stable",
+    "kafka-consumer-groups @B --list --type consumer",
+    "kafka-consumer-groups @B --list --type other",
+    "kafka-consumer-groups @B --list --state other",
+    "~ kafka-consumer-groups @B --reset-offsets --group g --all-topics --to-earliest --export --execute",
+    "~ kafka-consumer-groups @B --reset-offsets --group g --group h,i --topic a:0 --to-latest --export --dry-run",
+    "~ kafka-consumer-groups @B --reset-offsets --group g --from-file @D/one.csv --execute",
+    "~ kafka-consumer-groups @B --reset-offsets --group g --group h,i --from-file @D/two.csv --execute",
+    "kafka-consumer-groups @B --reset-offsets --group other --from-file @D/two.csv --export --dry-run",
+    "~ kafka-consumer-groups @B --describe --group g --verbose --timeout 20000",
+    "kafka-consumer-groups @B --describe --group g --verbose --members",
+    "kafka-consumer-groups @B --describe --group g --verbose --state",
+    "kafka-consumer-groups @B --delete --group g --topic a",
+    "kafka-consumer-groups @B --delete-offsets --group g",
+    "kafka-consumer-groups @B --delete-offsets --group g --topic a:0,9 --topic missing",
+    "kafka-consumer-groups @B --delete-offsets --group nobody --topic a:0",
+    "kafka-consumer-groups @B --delete-offsets --group g --topic a",
+    "kafka-consumer-groups @B --describe --group g",
+    "kafka-configs @B --alter --topic=a --add-config retention.ms=100000000",
+    "kafka-configs @B --describe --topic a --broker 1",
+    "kafka-configs @B --describe --topic a --add-config retention.ms=1",
+    "kafka-configs @B --alter --user u --client c --add-config producer_byte_rate=1024",
+    "kafka-configs @B --describe --client-metrics m",
+    "kafka-configs @B --alter --client-metrics m --add-config interval.ms=60000,metrics=[a,b]",
+    "kafka-configs @B --describe --entity-type client-metrics",
+    "kafka-configs @B --describe --group new",
+    "kafka-configs @B --alter --group new --add-config consumer.session.timeout.ms=50000",
+    "kafka-configs @B --describe --group new",
+    "~ kafka-configs @B --describe --entity-type groups",
+    "kafka-configs @B --alter --broker-logger 1 --add-config root=WARN",
+    "kafka-configs @B --alter --broker-logger 1 --add-config no.such.logger=WARN",
+    "kafka-configs @B --describe --broker-logger 99",
+    "kafka-configs @B --describe --entity-type broker-loggers",
+    // These come last, because Kafka's consumer leaves a group with a random name behind.
+    "kafka-console-consumer @B --include b.* --from-beginning --max-messages 1 --enable-systest-events --formatter org.apache.kafka.tools.consumer.NoOpMessageFormatter",
+    "kafka-console-consumer @B --include none --timeout-ms 200",
+];
+
+/// The files for `--from-file`.
+const PLANS: [(&str, &str); 2] = [
+    ("one.csv", "a,0,99\n\"b.has.a.name.of.many.characters\",0,1\n\n"),
+    ("two.csv", "g,a,1,0\n\"h,i\",a,2,1\n"),
+];
+
 /// Warnings that Kafka's console tools write between records.
-const DEPRECATED: &str = "--property is deprecated";
+const DEPRECATED: &str = " is deprecated and will be removed";
 
 /// Kafka's console consumer generates a group with this prefix if none is given.
 const UNNAMED_GROUP: &str = "console-consumer-";
@@ -116,26 +197,33 @@ fn storage_file(node: &Node) -> PathBuf {
     file
 }
 
-/// Expands the placeholders in [`CALLS`] for `node`.
-fn calls(node: &Node) -> Vec<Vec<String>> {
+/// Expands the placeholders in `lines` for `node`.
+fn calls(node: &Node, lines: &[&str]) -> Vec<Vec<String>> {
     let bootstrap = node.bootstrap();
     let file = storage_file(node);
+    for (name, text) in PLANS {
+        std::fs::write(node.scratch().join(name), text).unwrap();
+    }
     let read = |call: &&str| {
         let call = call.trim_start_matches(['~', '?', ' ']);
         let (line, input) = call.split_once(" <<< ").unwrap_or((call, ""));
         let line = line.replace("@B", &format!("--bootstrap-server {bootstrap}"));
         let line = line.replace("@F", &file.display().to_string());
+        let line = line.replace("@A", &bootstrap);
+        let line = line.replace("@D", &node.scratch().display().to_string());
         line.split(' ').chain([input]).map(str::to_owned).collect()
     };
-    CALLS.iter().map(read).collect()
+    lines.iter().map(read).collect()
 }
 
 /// Builds the normalized transcript that must be equal for both nodes.
-fn transcript(node: &Node, outputs: &[ToolOutput]) -> String {
-    assert_eq!(outputs.len(), CALLS.len(), "{outputs:?}");
+fn transcript(node: &Node, calls: &[&str], outputs: &[ToolOutput]) -> String {
+    assert_eq!(outputs.len(), calls.len(), "{outputs:?}");
+    let padded_port = format!("{:11}", node.bootstrap().rsplit_once(':').unwrap().1);
     let mut text = String::new();
-    for (call, ToolOutput { stdout, success, .. }) in CALLS.iter().zip(outputs) {
+    for (call, ToolOutput { stdout, success, .. }) in calls.iter().zip(outputs) {
         let stdout = stdout.replace(&node.bootstrap(), "BOOTSTRAP");
+        let stdout = stdout.replace(&padded_port, "PORT       ");
         let stdout = stdout.replace(&node.scratch().display().to_string(), "SCRATCH");
         let is_compared = |line: &&str| !line.contains(DEPRECATED) && !line.contains(UNNAMED_GROUP);
         let mut lines: Vec<String> = stdout.lines().filter(is_compared).map(without_ids).collect();
@@ -179,25 +267,34 @@ fn node() -> Node {
 
 #[test]
 fn builtin_tools_match_kafkas_tools() {
+    compare(CALLS);
+}
+
+#[test]
+fn rare_options_match_kafkas_tools() {
+    compare(RARE_CALLS);
+}
+
+fn compare(lines: &[&str]) {
     let ours = node();
     let broker = ours.start();
     let links = tempfile::tempdir().unwrap();
     let outputs: Vec<ToolOutput> =
-        calls(&ours).iter().map(|args| call(links.path(), args)).collect();
+        calls(&ours, lines).iter().map(|args| call(links.path(), args)).collect();
     broker.stop();
-    assert_matches_kafka(&transcript(&ours, &outputs), run_kafkas_tools);
+    assert_matches_kafka(&transcript(&ours, lines, &outputs), || run_kafkas_tools(lines));
 }
 
 /// Runs the calls with Kafka's own tools against a new Barnabas node, and returns the transcript.
-fn run_kafkas_tools() -> String {
+fn run_kafkas_tools(lines: &[&str]) -> String {
     let node = node();
     let broker = node.start();
-    let calls = calls(&node);
+    let calls = calls(&node, lines);
     let calls: Vec<Vec<&str>> =
         calls.iter().map(|args| args.iter().map(String::as_str).collect()).collect();
     let outputs = run_each(&calls);
     broker.stop();
-    transcript(&node, &outputs)
+    transcript(&node, lines, &outputs)
 }
 
 #[test]
