@@ -1,6 +1,6 @@
 # Builds Barnabas into a small Debian image that can replace the Apache, Confluent and Bitnami Kafka images.
 # See docs/operate/containers.md. packaging/container/build builds the same image from an existing binary.
-ARG BASE=debian:12.13-slim
+ARG BASE=debian:12-slim
 
 FROM rust:1.100.1-bookworm AS build
 ARG PROFILE=dist
@@ -11,7 +11,7 @@ RUN cargo build --locked --profile "$PROFILE" --no-default-features --bin barnab
 
 # Preparing these files on the build machine's architecture leaves nothing to run in the last stage, so an image for
 # another architecture needs no emulator.
-FROM --platform=${BUILDPLATFORM:-linux} debian:12.13-slim AS files
+FROM --platform=${BUILDPLATFORM:-linux} debian:12-slim AS files
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 ARG TARGETARCH
 COPY packaging/container/add-programs /add-programs

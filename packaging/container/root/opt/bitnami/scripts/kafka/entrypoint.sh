@@ -1,0 +1,3 @@
+#!/bin/bash
+# Bitnami's image runs its command through a script at this path.
+exec "$@"
