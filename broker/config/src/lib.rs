@@ -14,6 +14,7 @@ mod bitnami;
 pub mod bucket;
 mod check;
 mod coordinators;
+mod default_listener;
 pub mod describe;
 pub mod env;
 mod error;

@@ -10,6 +10,7 @@ use node_common::logging::LogFormat;
 
 use super::aiven;
 use super::bitnami::{Bitnami, may_exist};
+use super::default_listener;
 use super::env::{self, Environment};
 use super::error::ConfigError;
 use super::properties;
@@ -223,6 +224,9 @@ impl Sources {
         // Variables may override the file of Kafka's image, so that file is checked only if another one replaces it.
         let displaced = mounted.filter(|path| file.as_ref() != Some(path));
         result = result.and_then(|()| merged.check_unused_files(&bitnami, displaced));
+        if !merged.in_image {
+            result = result.and_then(|()| default_listener::add(&mut merged.settings));
+        }
         (merged, result)
     }
 
