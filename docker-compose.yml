@@ -4,7 +4,8 @@
 # A broker advertises a separate address for each listener, so clients need two listeners. HOST is for
 # clients on this host (localhost:9092, 9093 and 9094). DOCKER is for other containers in this file
 # (barnabas-1:19092, barnabas-2:19092, ...) and for traffic between brokers. The CONTROLLER listener
-# serves the metadata quorum, and clients do not use it.
+# serves the metadata quorum, and clients do not use it. No listener authenticates, so the ports are
+# published only on the loopback address.
 #
 # The web console is at http://localhost:9644. The other two nodes serve it on ports 9645 and 9646.
 # The schema registry is at http://localhost:8081, and on ports 8082 and 8083.
@@ -35,7 +36,7 @@ services:
     <<: *node
     build: .
     ports:
-      - "${BARNABAS_PORT:-9092}:9092"
+      - "127.0.0.1:${BARNABAS_PORT:-9092}:9092"
       - "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"
       - "127.0.0.1:${BARNABAS_SCHEMA_PORT:-8081}:8081"
     environment:
@@ -47,7 +48,7 @@ services:
   barnabas-2:
     <<: *node
     ports:
-      - "${BARNABAS_PORT_2:-9093}:9092"
+      - "127.0.0.1:${BARNABAS_PORT_2:-9093}:9092"
       - "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9644"
       - "127.0.0.1:${BARNABAS_SCHEMA_PORT_2:-8082}:8081"
     environment:
@@ -59,7 +60,7 @@ services:
   barnabas-3:
     <<: *node
     ports:
-      - "${BARNABAS_PORT_3:-9094}:9092"
+      - "127.0.0.1:${BARNABAS_PORT_3:-9094}:9092"
       - "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9644"
       - "127.0.0.1:${BARNABAS_SCHEMA_PORT_3:-8083}:8081"
     environment:

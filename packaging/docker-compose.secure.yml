@@ -98,7 +98,7 @@ services:
   barnabas-1:
     <<: *node
     ports:
-      - "${BARNABAS_PORT:-9092}:9092"
+      - "127.0.0.1:${BARNABAS_PORT:-9092}:9092"
       - "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"
       - "127.0.0.1:${BARNABAS_SCHEMA_PORT:-8081}:8081"
     environment:
@@ -111,7 +111,7 @@ services:
   barnabas-2:
     <<: *node
     ports:
-      - "${BARNABAS_PORT_2:-9093}:9092"
+      - "127.0.0.1:${BARNABAS_PORT_2:-9093}:9092"
       - "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9645"
       - "127.0.0.1:${BARNABAS_SCHEMA_PORT_2:-8082}:8081"
     environment:
@@ -124,7 +124,7 @@ services:
   barnabas-3:
     <<: *node
     ports:
-      - "${BARNABAS_PORT_3:-9094}:9092"
+      - "127.0.0.1:${BARNABAS_PORT_3:-9094}:9092"
       - "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9646"
       - "127.0.0.1:${BARNABAS_SCHEMA_PORT_3:-8083}:8081"
     environment:
