@@ -12,6 +12,7 @@ use super::confirm::ConfirmArgs;
 use super::failure::Failure;
 use super::output::print_stderr;
 use super::session::{OutputArgs, Printable};
+use super::style::escape_cell;
 
 #[derive(Debug, Serialize)]
 struct Warnings(Vec<String>);
@@ -66,6 +67,6 @@ pub(super) async fn print_notices(cluster: &Cluster, set: &[(String, String)]) {
 
 impl Printable for Warnings {
     fn text(&self) -> String {
-        self.0.join("\n") + "\n"
+        self.0.iter().map(|line| escape_cell(line) + "\n").collect()
     }
 }

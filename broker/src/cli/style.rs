@@ -76,7 +76,7 @@ pub(super) fn escape_lines(text: &str) -> String {
     terminal::escape_except(text, &['\n', '\t'], is_enabled())
 }
 
-/// Escapes the control characters in a table cell, except for styles.
+/// Escapes the control characters in a table cell or a line, except for styles.
 pub(super) fn escape_cell(text: &str) -> String {
     terminal::escape_except(text, &[], is_enabled())
 }
@@ -105,7 +105,7 @@ pub(super) fn print_dry_run() {
 
 fn print_line(style: Style, sentence: &str) {
     // There is nowhere to report a failure to write to stderr.
-    let _ = writeln!(io::stderr(), "{}", style.paint_stderr(escape_lines(sentence)));
+    let _ = writeln!(io::stderr(), "{}", style.paint_stderr(escape_cell(sentence)));
 }
 
 /// Formats a count as `1 partition` or `3 partitions`.

@@ -12,7 +12,7 @@ use super::change::{Change, PasswordReason};
 use super::file::Problem;
 use crate::cli::failure::Failure;
 use crate::cli::session::Printable;
-use crate::cli::style::Style;
+use crate::cli::style::{Style, escape_cell};
 
 #[derive(Default, Serialize)]
 pub(super) struct Plan {
@@ -100,7 +100,7 @@ impl Printable for Plan {
             .iter()
             .flat_map(Change::lines)
             .chain(warnings)
-            .map(|line| line + "\n")
+            .map(|line| escape_cell(&line) + "\n")
             .collect()
     }
 }

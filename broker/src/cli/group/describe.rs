@@ -14,7 +14,7 @@ use super::lag::{at_least, number, time_lag};
 use super::no_such_group;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
-use crate::cli::style::Style;
+use crate::cli::style::{Style, escape_cell};
 use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
@@ -91,7 +91,7 @@ impl Printable for GroupDetails {
         let _ = writeln!(
             out,
             "Group {}: {}, lag {}",
-            self.group.group,
+            escape_cell(&self.group.group),
             self.group.state,
             at_least(self.lag, self.topics.iter().flat_map(groups::TopicLag::leaderless))
         );
@@ -117,9 +117,20 @@ impl Printable for GroupDetails {
             table(&mut out, &self.partitions());
         }
         for cause in &self.causes {
-            let _ = writeln!(out, "\n{} ({}): {}.", cause.scope(), name(cause), cause.message);
+            let _ = writeln!(
+                out,
+                "\n{} ({}): {}.",
+                cause.scope(),
+                name(cause),
+                escape_cell(&cause.message)
+            );
             for step in &cause.steps {
-                let _ = writeln!(out, "  # {}\n  {}", step.purpose, step.command);
+                let _ = writeln!(
+                    out,
+                    "  # {}\n  {}",
+                    escape_cell(&step.purpose),
+                    escape_cell(&step.command)
+                );
             }
         }
         out

@@ -15,7 +15,7 @@ use super::{format_sizes, sum_of_sizes};
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::{Failure, collect_results};
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
-use crate::cli::style::print_done;
+use crate::cli::style::{escape_cell, print_done};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
@@ -176,7 +176,9 @@ impl Printable for Vec<TopicToDelete> {
             ]
         }));
         table(&mut out, &rows);
-        out.extend(self.iter().flat_map(|topic| &topic.warnings).flat_map(|line| [line, "\n"]));
+        out.extend(
+            self.iter().flat_map(|topic| &topic.warnings).map(|line| escape_cell(line) + "\n"),
+        );
         out
     }
 }

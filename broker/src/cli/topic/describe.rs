@@ -10,7 +10,7 @@ use super::{counted, format_sizes, sum_of_sizes};
 use crate::cli::failure::Failure;
 use crate::cli::output::{byte_rate, rate, size};
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
-use crate::cli::style::Style;
+use crate::cli::style::{Style, escape_cell};
 use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
@@ -53,7 +53,8 @@ fn describe(topic: &TopicDescription, out: &mut String) {
         None => out.push_str("Not authorized to describe the topic's configs.\n"),
         Some(configs) => {
             for (key, value) in configs {
-                let _ = writeln!(out, "  {key}={}", value.as_deref().unwrap_or_default());
+                let _ =
+                    writeln!(out, "  {key}={}", escape_cell(value.as_deref().unwrap_or_default()));
             }
         }
     }

@@ -153,7 +153,9 @@ impl Printer {
             let schema = parts[1].schema.as_ref().filter(|_| self.options.format.has_schema());
             let schema = schema.and_then(|schema| self.selector.describe(schema, topic));
             delivery.print(position, |out| {
+                let start = out.len();
                 self.write(out, topic, &record, &parts, schema.as_deref());
+                self.escape_json(out, start);
             });
             if delivery.waiting() > BUFFER_BYTES || self.printed.is_multiple_of(BUFFER_RECORDS) {
                 delivery.write().await?;
@@ -164,6 +166,16 @@ impl Printer {
             self.selector.report_conditions();
         }
         Ok(())
+    }
+
+    /// Escapes the controls that JSON allows in a string, from `start` on, if the output is JSON for a terminal.
+    fn escape_json(&self, out: &mut Vec<u8>, start: usize) {
+        if self.options.bytes == ByteEncoding::Escaped && self.options.format == RecordFormat::Json
+        {
+            let line = out.split_off(start);
+            let line = String::from_utf8_lossy(&line);
+            out.extend(node_common::terminal::escape_except(&line, &['\n', '\t'], false).bytes());
+        }
     }
 
     /// Returns the position to commit once all records before `offset` are consumed.

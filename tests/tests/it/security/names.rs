@@ -42,3 +42,33 @@ fn a_group_id_cannot_inject_commands_or_control_the_terminal() {
         assert!(deleted.success && deleted.stderr.contains("Deleted group"), "{deleted:?}");
     }
 }
+
+#[test]
+fn a_name_cannot_forge_a_line_of_a_plan() {
+    let node = Node::new();
+    let broker = node.start();
+    let file =
+        "quotas:\n  - {client_id: \"a\\n+ topic forged\", limits: {producer_byte_rate: 1}}\n";
+    let mut apply = Command::new(barnabas_binary());
+    let plan =
+        output_of(apply.args(["apply", "-", "--dry-run", "-b", &broker.bootstrap()]), file).ok();
+    assert!(plan.contains(r"a\n+ topic forged") && plan.lines().count() == 1, "{plan}");
+}
+
+#[test]
+#[ignore = "needs script; run ./test full"]
+fn a_record_cannot_control_the_terminal() {
+    let node = Node::new();
+    let broker = node.start();
+    let at = broker.bootstrap();
+    let _ =
+        output_of(Command::new(barnabas_binary()).args(["produce", "t", "-b", &at]), "ü\u{9b}2J\n")
+            .ok();
+    for options in ["", "--json"] {
+        let line = format!("{} consume t -b {at} {options}", barnabas_binary().display());
+        let mut script = Command::new("script");
+        let shown =
+            output_of(script.args(["-qec", &line, "/dev/null"]).env("SHELL", "/bin/sh"), "").ok();
+        assert!(shown.contains(r"ü\u009b2J"), "{shown:?}");
+    }
+}

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use node_common::terminal;
+
 /// Formats bytes on one line, escaping control characters and invalid UTF-8 as `\xNN`.
 #[must_use]
 pub fn escaped(bytes: &[u8]) -> String {
@@ -13,7 +15,7 @@ pub fn escaped(bytes: &[u8]) -> String {
                 '\n' => out.push_str("\\n"),
                 '\r' => out.push_str("\\r"),
                 '\t' => out.push_str("\\t"),
-                control if control.is_control() => {
+                control if terminal::is_control(control) => {
                     let mut buffer = [0; 4];
                     hex(control.encode_utf8(&mut buffer).as_bytes(), &mut out);
                 }

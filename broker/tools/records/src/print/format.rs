@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use node_common::terminal;
 
 use crate::consumer::ConsumerRecord;
 use crate::formats::DataFormat;
@@ -166,16 +167,15 @@ impl ByteEncoding {
     }
 
     fn write(self, out: &mut Vec<u8>, bytes: &[u8]) -> io::Result<()> {
-        let needs_escape = |byte: &u8| byte.is_ascii_control() && !matches!(byte, b'\n' | b'\t');
         match self {
             Self::Raw => out.write_all(bytes)?,
             Self::Escaped => {
-                for byte in bytes {
-                    if needs_escape(byte) {
-                        write!(out, "\\x{byte:02x}")?;
-                    } else {
-                        out.push(*byte);
-                    }
+                for chunk in bytes.utf8_chunks() {
+                    out.write_all(
+                        terminal::escape_except(chunk.valid(), &['\n', '\t'], false).as_bytes(),
+                    )?;
+                    // A terminal that is not set to UTF-8 takes the bytes 0x80 to 0x9f as controls.
+                    write!(out, "{}", chunk.invalid().escape_ascii())?;
                 }
             }
             Self::Hex => {
@@ -278,6 +278,9 @@ mod tests {
     #[test]
     fn escapes_control_characters_and_prints_hex() {
         assert_eq!(render("%v", ByteEncoding::Escaped), r"\x1b!");
+        let mut out = Vec::new();
+        ByteEncoding::Escaped.write(&mut out, b"\xc2\x9b\x9b\xe2\x80\xae\xc3\xbc\n").unwrap();
+        assert_eq!(String::from_utf8(out).unwrap(), "\\u009b\\x9b\\u202e\u{fc}\n");
         assert_eq!(render("%k %v", ByteEncoding::Hex), "6b 1b21");
     }
 }
