@@ -16,6 +16,7 @@ mod operations;
 pub(crate) mod records;
 mod subscriptions;
 mod system;
+mod text_files;
 mod topic;
 mod workers;
 

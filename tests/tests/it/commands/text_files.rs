@@ -1,0 +1,87 @@
+//! Files as editors save them give the same result as clean ones.
+
+use std::path::Path;
+use std::process::Command;
+
+use tests::barnabas::Node;
+use tests::environment::barnabas_binary;
+use tests::tool::output_of;
+
+use super::run_cli;
+
+/// Returns `text` unchanged, with a byte order mark and CRLF, and as UTF-16.
+fn as_saved(text: &str) -> [Vec<u8>; 3] {
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    [text.into(), windows.into_bytes(), utf16]
+}
+
+fn save(directory: &Path, name: &str, bytes: &[u8]) -> String {
+    std::fs::write(directory.join(name), bytes).unwrap();
+    directory.join(name).display().to_string()
+}
+
+#[test]
+fn produce_writes_the_same_records_for_every_form_of_a_file() {
+    let node = Node::new();
+    let broker = node.start();
+    let run = |args: &str| run_cli(&broker.bootstrap(), args).ok();
+    let json = "{\"key\":\"a\",\"value\":\"Grüße\"}\n\n{\"key\":\"b\",\"value\":null}\n\n";
+    for (topic, text, options) in
+        [("keyed", "a:Grüße\nb:\n\n", "-K : -Z"), ("json", json, "--from-json")]
+    {
+        run(&format!("topic create {topic} --partitions 1"));
+        for bytes in as_saved(text) {
+            run(&format!("produce {topic} {options} {}", save(node.scratch(), "input", &bytes)));
+        }
+        assert_eq!(
+            run(&format!("consume {topic} --format %k=%v/%S;")),
+            "a=Grüße/7;b=/-1;".repeat(3)
+        );
+    }
+    run(&format!("produce whole --whole {}", save(node.scratch(), "input", b"\xff\xfea\r\n")));
+    assert_eq!(run("consume whole --hex"), "fffe610d0a\n");
+}
+
+#[test]
+fn a_password_with_umlauts_works_as_with_kafkas_tools() {
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let node = Node::new();
+    let at = node.bootstrap();
+    let node = node
+        .with("listeners", &format!("SASL_PLAINTEXT://{at}"))
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with(
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config",
+            &format!("{module} user_k=\"Grüße\";"),
+        );
+    let _broker = node.start();
+    let client = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+         sasl.jaas.config={module} username=\"k\" password=\"Grüße\";\n"
+    );
+    let with_latin1_comment = [b"# Gr\xfc\xdfe\n", client.as_bytes()].concat();
+    for bytes in as_saved(&client).into_iter().chain([with_latin1_comment]) {
+        let file = save(node.scratch(), "client.properties", &bytes);
+        let _ = run_cli(&at, &format!("topic list -F {file}")).ok();
+        let args = ["kafka-topics", "--list", "--bootstrap-server", &at, "--command-config", &file];
+        let _ = output_of(Command::new(barnabas_binary()).args(args), "").ok();
+    }
+}
+
+#[test]
+fn json_and_yaml_files_may_have_a_byte_order_mark() {
+    let node = Node::new();
+    let broker = node.start();
+    let run = |args: &str| run_cli(&broker.bootstrap(), args);
+    for bytes in as_saved("topics:\n  - name: t\n    partitions: 1\n") {
+        let _ = run(&format!("apply {} --yes", save(node.scratch(), "a.yaml", &bytes))).ok();
+    }
+    let plan = "{\"partitions\":[{\"topic\":\"t\",\"partition\":0,\"replicas\":[1]}]}\n";
+    for bytes in as_saved(plan) {
+        let file = save(node.scratch(), "plan.json", &bytes);
+        let _ = run(&format!("cluster reassign --file {file} --yes")).ok();
+    }
+    let file = save(node.scratch(), "a.yaml", b"topics:\n  - name: t # Gr\xfc\xdfe\n");
+    assert!(run(&format!("apply {file} --yes")).failed().contains("line 2 is not UTF-8 text"));
+}
