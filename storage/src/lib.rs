@@ -128,7 +128,7 @@ pub use storage_fs::ensure_invariant;
 pub use storage_fs::invariant::Violation;
 use storage_fs::{clock_reading, isolate};
 
-pub use storage_fs::{fs, platform};
+pub use storage_fs::{fs, platform, privacy};
 pub use storage_types::{
     AbortedTxn, CleanerConfig, CleanupPolicy, Compaction, CompactionFilter, CompressionType,
     Durability, IsObsolete, LogConfig, Opaque, TimestampType,

@@ -33,6 +33,11 @@ pub trait Host: Debug + Send + Sync {
         false
     }
 
+    /// See [`storage::privacy::close_to_others`]. A host without real files has no other users.
+    fn close_to_others(&self, _dir: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Returns the bucket of tiered storage, without sending a request.
     ///
     /// # Errors
@@ -64,6 +69,10 @@ impl Host for RealHost {
 
     fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError> {
         SledStore::set_aside(metadata_dir)
+    }
+
+    fn close_to_others(&self, dir: &Path) -> io::Result<()> {
+        storage::privacy::close_to_others(dir)
     }
 
     fn is_restored(&self, metadata_dir: &Path, log_dirs: &[PathBuf]) -> bool {

@@ -240,6 +240,7 @@ pub(super) async fn start(
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
     let is_restored = host.is_restored(&metadata_dir, &log_dirs);
     let opening = move || (logs::open_logs(&config, data_dirs, is_restored, fs, clock), config);
+    logs::close_to_others(&config, &*host);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
     let is_intact =

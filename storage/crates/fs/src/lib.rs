@@ -19,3 +19,4 @@ pub mod fs;
 pub mod invariant;
 pub mod isolate;
 pub mod platform;
+pub mod privacy;

@@ -58,6 +58,18 @@ pub fn check_former_default(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), St
     Err(StartError::DataInFormerDefault(dir.to_owned()))
 }
 
+/// Closes the log directories to other users. Some file systems have no modes, so a failure does not stop the node.
+pub(super) fn close_to_others(config: &BrokerConfig, host: &dyn Host) {
+    for dir in &config.storage.log_dirs {
+        if let Err(error) = host.close_to_others(dir) {
+            let dir = dir.display();
+            tracing::warn!(
+                "Other users may be able to read {dir}: {error}. Run chmod o= on it as its owner"
+            );
+        }
+    }
+}
+
 fn import_error(error: ImportError) -> StartError {
     match error {
         ImportError::Unreadable { dir, source } => DataDirsError::Unusable { dir, source }.into(),

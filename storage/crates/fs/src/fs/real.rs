@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,6 +13,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WritebackMode};
 use crate::platform;
+use crate::privacy::{DIRECTORY_MODE, FILE_MODE};
 
 /// The real file system, accessed through `std::fs` and `rustix`.
 #[derive(Debug, Default, Clone, Copy)]
@@ -35,7 +36,7 @@ fn fsync_if_enabled(fsync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
 impl Fs for RealFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut options = OpenOptions::new();
-        options.read(true).mode(if mode == OpenMode::CreatePrivate { 0o600 } else { 0o644 });
+        options.read(true).mode(if mode == OpenMode::CreatePrivate { 0o600 } else { FILE_MODE });
         match mode {
             OpenMode::Read => {}
             OpenMode::ReadWrite => {
@@ -52,7 +53,7 @@ impl Fs for RealFs {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        fs::DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
