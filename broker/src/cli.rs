@@ -36,6 +36,7 @@ mod manual;
 mod mirror;
 mod output;
 mod partition_selector;
+mod pattern_list;
 mod position;
 mod produce;
 mod profile;

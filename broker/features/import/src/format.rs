@@ -3,7 +3,7 @@
 //! They have three sources, in order of precedence: a line that the built-in tool adds to `meta.properties`, the
 //! snapshot that Kafka's tool writes, and the variable `STORAGE_FORMAT_ARGS`.
 
-mod features;
+pub mod features;
 
 use std::collections::BTreeSet;
 use std::io;

@@ -21,8 +21,10 @@ use node_common::address::Address;
 use node_common::backoff::Backoff;
 use node_common::task::TaskSet;
 use parking_lot::Mutex;
-use protocol_codec::codes::coordinator_type;
-use protocol_codec::messages::{Request, api_versions, find_coordinator, metadata};
+use protocol_codec::codes::{coordinator_type, endpoint};
+use protocol_codec::messages::{
+    Request, api_versions, describe_cluster, find_coordinator, metadata,
+};
 use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -61,6 +63,9 @@ pub enum Route {
     ViaBootstrap,
     /// Overrides the listed advertised addresses and leaves the others unchanged.
     Mapped(HashMap<Address, Address>),
+    /// The bootstrap addresses are those of controllers (KIP-919), which then take the place of the brokers. They serve
+    /// only some admin APIs.
+    Controllers,
 }
 
 /// The broker that a request is sent to.
@@ -272,6 +277,10 @@ impl Cluster {
             let id = match to {
                 SendTo::Any => None,
                 SendTo::Controller => self.0.cache.lock().controller,
+                // Any controller can change the configs of a broker.
+                SendTo::Broker(id) if self.0.route == Route::Controllers => {
+                    self.0.cache.lock().address(id).map(|_| id)
+                }
                 SendTo::Broker(id) => Some(id),
                 SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
             };
@@ -327,9 +336,35 @@ impl Cluster {
         topics: Option<&'a [&'a str]>,
     ) -> ClusterFuture<'a, metadata::Response> {
         Box::pin(async move {
-            let response = self.send(to, &metadata_request(topics)).await?;
+            let response = match (&self.0.route, topics) {
+                (Route::Controllers, Some([])) => self.describe_controllers(to).await?,
+                _ => self.send(to, &metadata_request(topics)).await?,
+            };
             self.0.cache.lock().update(&response);
             Ok(response)
+        })
+    }
+
+    /// Lists the controllers in the form of a Metadata response, which they do not serve.
+    async fn describe_controllers(
+        &self,
+        to: SendTo<'_>,
+    ) -> Result<metadata::Response, ClusterError> {
+        let endpoint_type = endpoint::CONTROLLER;
+        let request = describe_cluster::Request { endpoint_type, ..Default::default() };
+        let response = self.send(to, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        let node = |it: describe_cluster::DescribeClusterBroker| metadata::MetadataResponseBroker {
+            node_id: it.broker_id,
+            host: it.host,
+            port: it.port,
+            rack: it.rack,
+        };
+        Ok(metadata::Response {
+            brokers: response.brokers.into_iter().map(node).collect(),
+            cluster_id: Some(response.cluster_id),
+            controller_id: response.controller_id,
+            ..Default::default()
         })
     }
 
@@ -438,7 +473,7 @@ impl Cluster {
 
     fn route(&self, advertised: Address) -> Address {
         match &self.0.route {
-            Route::Advertised => advertised,
+            Route::Advertised | Route::Controllers => advertised,
             Route::ViaBootstrap => self.0.seed.clone(),
             Route::Mapped(map) => map.get(&advertised).cloned().unwrap_or(advertised),
         }

@@ -1,9 +1,8 @@
 //! `barnabas cluster unregister`: removes a decommissioned broker or controller from the cluster metadata.
 
-use broker_admin::{placement, quorum};
-use broker_client::cluster::{Cluster, SendTo, check};
+use broker_admin::{brokers, placement, quorum};
+use broker_client::cluster::Cluster;
 use clap::Args;
-use protocol_codec::messages::unregister_broker::Request;
 
 use crate::cli::failure::Failure;
 use crate::cli::session::ClusterArgs;
@@ -43,12 +42,7 @@ impl UnregisterArgs {
                      cluster drain {broker} first"
                 )));
             }
-            let request = Request { broker_id: broker };
-            let attempt = || async {
-                let response = cluster.send(SendTo::Controller, &request).await?;
-                check(response.error_code, response.error_message.as_deref())
-            };
-            cluster.retry(attempt).await?;
+            brokers::unregister(&cluster, broker).await?;
             print_done(&format!("Unregistered broker {broker}."));
             Ok(())
         })

@@ -101,14 +101,11 @@ impl AnyNodeArgs {
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let properties = ClientProperties::read(self.command_config.as_deref(), &[])?;
-        if self.has_controllers() {
-            return Err(Failure::new(
-                "--bootstrap-controller is not supported; use --bootstrap-server with the address \
-                 of a broker, or Kafka's own tool",
-            ));
-        }
-        let seeds = properties.seeds(&self.bootstrap_server)?;
-        run(&seeds, Route::Advertised, DEFAULT_TIMEOUT.into(), work)
+        let (addresses, route) = match self.has_controllers() {
+            true => (&self.bootstrap_controller, Route::Controllers),
+            false => (&self.bootstrap_server, Route::Advertised),
+        };
+        run(&properties.seeds(addresses)?, route, DEFAULT_TIMEOUT.into(), work)
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use broker_config::bootstrap_users::{self, ParseError};
 use broker_config::{BrokerConfig, Sources};
-use broker_import::format::{self, FormatOptions};
+use broker_import::format::{self, FormatError, FormatOptions, features};
 use broker_server::run::settings;
 use clap::{Args, Parser, Subcommand};
 use node_common::sort::OrderBy as _;
@@ -32,6 +32,16 @@ enum Action {
     RandomUuid,
     /// Format a node's log directories with a cluster ID.
     Format(Format),
+    /// Show the feature levels of a Kafka release.
+    VersionMapping {
+        #[arg(short, long, value_name = "VERSION")]
+        release_version: Option<String>,
+    },
+    /// Show the levels of other features that a feature level requires.
+    FeatureDependencies {
+        #[arg(short, long, required = true, value_name = "NAME=LEVEL")]
+        feature: Vec<String>,
+    },
     /// Show the cluster and node IDs of the log directories.
     Info {
         /// The server.properties file of the node.
@@ -72,7 +82,16 @@ struct Format {
 
 impl ToolOptions for Storage {
     fn run(self) -> Result<(), Failure> {
+        let show = |text: Result<String, FormatError>| {
+            print(&text.map_err(|error| Failure::new(error.to_string()))?)
+        };
         match self.action {
+            Action::VersionMapping { release_version } => {
+                show(features::version_mapping(release_version.as_deref()))
+            }
+            Action::FeatureDependencies { feature } => {
+                feature.iter().try_for_each(|text| show(features::dependencies(text)))
+            }
             Action::RandomUuid => print(&format!("{}\n", random_uuid()?)),
             Action::Format(format) => format.run(),
             Action::Info { config } => info(config),

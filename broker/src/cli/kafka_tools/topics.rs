@@ -14,6 +14,7 @@ use super::topics_describe::DescribeFilter;
 use super::{ToolOptions, print, topics_describe, without_subject};
 use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::output::print_stderr;
+use crate::cli::pattern_list::split_lists;
 use crate::cli::topic::assignment::{ReplicaAssignment, parse_assignment};
 
 const COLLISION: &str = "\
@@ -232,10 +233,7 @@ impl Topics {
 
 /// Parses a comma-separated list of regular expressions, as Kafka's tools do. The comma in `a{1,2}` is no separator.
 pub(super) fn include_list(text: &str) -> Result<Pattern, String> {
-    let alternatives =
-        |part: &str| if part.ends_with('}') { part.to_owned() } else { part.replace(',', "|") };
-    let expression: String = text.split_inclusive(['{', '}']).map(alternatives).collect();
-    let expression = expression.replace(' ', "");
+    let expression = split_lists(&[text.replace(' ', "")]).join("|");
     let expression = expression.trim_matches(['\'', '"']);
     Pattern::new(expression).map_err(|error| format!("invalid regular expression {text}: {error}"))
 }

@@ -6,6 +6,7 @@ use clap::Args;
 use node_common::pattern::Pattern;
 
 use crate::cli::failure::Failure;
+use crate::cli::pattern_list::split_lists;
 use crate::cli::session::parse_config;
 
 #[derive(Debug, Args)]
@@ -48,29 +49,6 @@ pub(super) struct SettingsArgs {
 fn parse_rate(text: &str) -> Result<u64, String> {
     let plain = units::to_plain("mirror.bytes.per.second", text);
     plain.parse().map_err(|_| "expected bytes per second, such as 500000, 50MB or 1GiB".to_owned())
-}
-
-/// Splits MirrorMaker's comma-separated lists into patterns. A comma that is escaped or in brackets belongs to its pattern.
-fn split_lists(lists: &[String]) -> Vec<String> {
-    let split = |list: &String| {
-        let mut depth = 0_u32;
-        let mut is_in_class = false;
-        let mut is_escaped = false;
-        let is_separator = |character: char| {
-            match character {
-                _ if std::mem::take(&mut is_escaped) => {}
-                '\\' => is_escaped = true,
-                '[' | ']' => is_in_class = character == '[',
-                _ if is_in_class => {}
-                '(' | '{' => depth += 1,
-                ')' | '}' => depth = depth.saturating_sub(1),
-                _ => return character == ',' && depth == 0,
-            }
-            false
-        };
-        list.split(is_separator).map(|pattern| pattern.trim().to_owned()).collect::<Vec<_>>()
-    };
-    lists.iter().flat_map(split).collect()
 }
 
 /// Returns a function that tests whether a name is selected.
@@ -129,13 +107,6 @@ mod tests {
     struct Line {
         #[command(flatten)]
         args: SettingsArgs,
-    }
-
-    #[test]
-    fn a_comma_separates_patterns_unless_it_belongs_to_one() {
-        let list = r".*-internal, .*\.replica,a{1,2},[,x],(b|c,d),e\,f".to_owned();
-        let patterns = [".*-internal", r".*\.replica", "a{1,2}", "[,x]", "(b|c,d)", r"e\,f"];
-        assert_eq!(split_lists(&[list]), patterns);
     }
 
     #[test]

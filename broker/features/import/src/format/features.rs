@@ -13,6 +13,7 @@ use controller::state::features::{
 use super::FormatError;
 
 pub(super) const KRAFT_VERSION: &str = "kraft.version";
+const ELR_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The names of the `metadata.version` levels, starting with [`METADATA_VERSION_MIN`].
 const RELEASES: [&str; 27] = [
@@ -23,9 +24,11 @@ const RELEASES: [&str; 27] = [
 ];
 
 /// Each entry is a feature, a level, and the first `metadata.version` that has this level by default.
-const DEFAULTS: [(&str, i16, i16); 5] = [
+const DEFAULTS: [(&str, i16, i16); 7] = [
+    (KRAFT_VERSION, 1, 21),
     (GROUP_VERSION, 1, 22),
     (TRANSACTION_VERSION, 2, 24),
+    (ELR_VERSION, 1, 26),
     (SHARE_VERSION, 1, 28),
     (STREAMS_VERSION, 1, 29),
     (SHARE_VERSION, 2, 31),
@@ -56,6 +59,48 @@ fn parse_release(text: &str) -> Result<i16, FormatError> {
         option: "--release-version",
         value: text.to_owned(),
         expected: "a Kafka release from 3.3 to 4.4",
+    })
+}
+
+fn release_name(level: i16) -> &'static str {
+    let found = (METADATA_VERSION_MIN..).zip(RELEASES).find(|(known, _)| *known == level);
+    found.map_or("", |(_, name)| name)
+}
+
+/// Returns the output of `kafka-storage version-mapping`.
+///
+/// # Errors
+/// The release is unknown.
+pub fn version_mapping(release: Option<&str>) -> Result<String, FormatError> {
+    let release = release.unwrap_or(release_name(METADATA_VERSION_LATEST));
+    let version = parse_release(release)?;
+    let mut text = format!("{METADATA_VERSION}={version} ({release})\n");
+    let names = [
+        KRAFT_VERSION,
+        TRANSACTION_VERSION,
+        GROUP_VERSION,
+        ELR_VERSION,
+        SHARE_VERSION,
+        STREAMS_VERSION,
+    ];
+    for name in names {
+        let defaults = DEFAULTS.iter().filter(|(it, _, since)| *it == name && *since <= version);
+        text += &format!("{name}={}\n", defaults.map(|(_, level, _)| *level).max().unwrap_or(0));
+    }
+    Ok(text)
+}
+
+/// Returns the output of `kafka-storage feature-dependencies` for one `NAME=LEVEL`.
+///
+/// # Errors
+/// The feature or the level is unknown.
+pub fn dependencies(feature: &str) -> Result<String, FormatError> {
+    Ok(match parse_level(feature)? {
+        (ELR_VERSION, 1) => format!("{feature} requires:\n    {METADATA_VERSION}=23 (4.0-IV1)\n"),
+        (METADATA_VERSION, level) => {
+            format!("{feature} ({}) has no dependencies.\n", release_name(level))
+        }
+        _ => format!("{feature} has no dependencies.\n"),
     })
 }
 

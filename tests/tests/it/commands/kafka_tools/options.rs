@@ -5,7 +5,7 @@ use std::process::Command;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use tests::barnabas::Node;
-use tests::cluster::wait_until;
+use tests::cluster::{Cluster, wait_until};
 use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::tool::{ToolOutput, output_of};
@@ -167,4 +167,52 @@ fn the_producer_obeys_its_limits() {
     producer.write_line("d\t2");
     wait_until("the second record", || (ends() == "sync:0:11\nsync:1:1\n").then_some(()));
     broker.stop();
+}
+
+#[test]
+fn connects_to_a_controller() {
+    let cluster = Cluster::start(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+    ]);
+    let tool = |line: &str, option: &str, address: &str| {
+        let mut command = Command::new(barnabas_binary());
+        output_of(command.args(line.split(' ')).args([option, address]), "")
+    };
+    let controller = |line| tool(line, "--bootstrap-controller", cluster.controller_of(1)).ok();
+    let broker = |line| tool(line, "--bootstrap-server", &cluster.bootstrap_of(1)).ok();
+    assert_eq!(controller("kafka-cluster cluster-id"), broker("kafka-cluster cluster-id"));
+    assert_eq!(controller("kafka-cluster list-endpoints").matches(" controller").count(), 3);
+    controller("kafka-acls --add --allow-principal User:bob --topic t");
+    controller("kafka-configs --alter --broker 2 --add-config num.replica.fetchers=2");
+    wait_until("the changes", || {
+        (broker("kafka-acls --list").contains("User:bob")
+            && broker("kafka-configs --describe --broker 2").contains("num.replica.fetchers=2"))
+        .then_some(())
+    });
+    let line = "kafka-cluster cluster-id";
+    let error = tool(line, "-C", &cluster.bootstrap_of(1)).failed();
+    assert!(error.contains("endpoint of type BROKER"), "{error}");
+}
+
+/// The expected output is that of Kafka 4.4.0.
+#[test]
+fn shows_the_features_of_a_release_and_their_dependencies() {
+    let storage = |line: &str| {
+        let mut command = Command::new(barnabas_binary());
+        output_of(command.arg("kafka-storage").args(line.split(' ')), "").ok()
+    };
+    assert!(storage("version-mapping").starts_with("metadata.version=33 (4.4-IV2)\n"));
+    assert_eq!(
+        storage("version-mapping -r 3.9"),
+        "metadata.version=21 (3.9)\nkraft.version=1\ntransaction.version=0\ngroup.version=0\n\
+         eligible.leader.replicas.version=0\nshare.version=0\nstreams.version=0\n"
+    );
+    assert_eq!(
+        storage(
+            "feature-dependencies -f metadata.version=20 -f eligible.leader.replicas.version=1"
+        ),
+        "metadata.version=20 (3.8-IV0) has no dependencies.\n\
+         eligible.leader.replicas.version=1 requires:\n    metadata.version=23 (4.0-IV1)\n"
+    );
 }
