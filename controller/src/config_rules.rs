@@ -130,6 +130,11 @@ pub trait ConfigRules: Send + Sync {
         ControllerOverrides::default()
     }
 
+    /// Returns whether the allow ACLs of `user` remain when its last SCRAM credential is deleted.
+    fn keeps_acls_of(&self, _user: &str) -> bool {
+        false
+    }
+
     /// Returns the configuration of periodic partition maintenance.
     fn leader_balance(&self) -> LeaderBalance;
 

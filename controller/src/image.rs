@@ -17,6 +17,7 @@ pub mod configs;
 pub mod controllers;
 pub mod features;
 pub mod leader_racks;
+pub mod restrictions;
 pub mod security;
 pub mod topics;
 pub mod voters;

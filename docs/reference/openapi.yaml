@@ -1292,7 +1292,7 @@ paths:
       operationId: deleteUser
       tags: [Security]
       summary: Delete a SCRAM user
-      description: "Its ACLs and quotas remain. Permission: Describe and Alter on the cluster."
+      description: "Its allow ACLs are deleted too, unless barnabas.acl.keep.for.deleted.users is true. Permission: Describe and Alter on the cluster."
       requestBody:
         required: true
         content:

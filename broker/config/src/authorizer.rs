@@ -5,15 +5,20 @@ use std::collections::HashSet;
 use node_common::java_text;
 use node_common::principal::Principal;
 
+use super::BrokerConfig;
 use super::error::ConfigError;
 use super::listeners::Listeners;
 use super::settings::Layers;
-use super::value::split_list;
+use super::value::{Value, split_list};
 
 const AUTHORIZER: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const EARLY: &str = "early.start.listeners";
+const KEEP_ACLS: &str = "barnabas.acl.keep.for.deleted.users";
+
+/// The key with which a broker may be less protected than its cluster.
+pub const WEAKER_SECURITY: &str = "barnabas.allow.weaker.security";
 
 /// The class name of Kafka's `StandardAuthorizer`, the only supported authorizer.
 const CLASS_NAME: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -31,6 +36,24 @@ pub struct AuthorizerConfig {
     pub everyone_if_no_acl_found: bool,
 }
 
+impl BrokerConfig {
+    /// Returns the value of [`WEAKER_SECURITY`].
+    pub fn allows_weaker_security(&self) -> bool {
+        is_enabled(&self.layers, WEAKER_SECURITY)
+    }
+
+    /// Returns whether the ACLs of `user` outlive its SCRAM credentials, as far as this node's configs decide that.
+    pub(super) fn keeps_acls_of(&self, user: &str) -> bool {
+        is_enabled(&self.layers, KEEP_ACLS)
+            || self.sasl.has_jaas_user(user)
+            || self.authorizer.as_ref().is_some_and(|it| it.everyone_if_no_acl_found)
+    }
+}
+
+fn is_enabled(layers: &Layers, key: &str) -> bool {
+    matches!(layers.value(key), Ok(Some(Value::Boolean(true))))
+}
+
 /// Builds the authorizer configuration. Returns `None` if no authorizer is configured.
 pub(super) fn build(
     layers: &Layers,
@@ -38,6 +61,11 @@ pub(super) fn build(
     warnings: &mut Vec<String>,
 ) -> Result<Option<AuthorizerConfig>, ConfigError> {
     check_early_listeners(layers, listeners)?;
+    if is_enabled(layers, WEAKER_SECURITY) {
+        warnings.push(format!(
+            "{WEAKER_SECURITY} lets this broker start with less security than its cluster; remove it once all brokers have restarted"
+        ));
+    }
     let given = layers.get(AUTHORIZER);
     let class = given.map_or("", |setting| java_text::trim(&setting.value));
     if class.is_empty() {

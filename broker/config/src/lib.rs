@@ -66,7 +66,7 @@ use storage_types::CleanerConfig;
 use self::bootstrap_users::BootstrapUser;
 use self::quorum::{ConfiguredController, QuorumKind};
 use self::quota::Windows;
-pub use authorizer::{AuthorizerConfig, listed_principals};
+pub use authorizer::{AuthorizerConfig, WEAKER_SECURITY, listed_principals};
 pub use balancer::BalancerConfig;
 pub use bucket::BucketConfig;
 use controller::command::NewTopic;

@@ -130,6 +130,10 @@ impl ConfigRules for LiveConfig {
         self.load().election(configs, topic)
     }
 
+    fn keeps_acls_of(&self, user: &str) -> bool {
+        self.load().keeps_acls_of(user)
+    }
+
     fn overrides(&self) -> ControllerOverrides {
         let config = self.load();
         let tokens = &config.sasl.delegation_tokens;

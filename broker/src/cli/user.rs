@@ -4,16 +4,18 @@ mod password;
 
 use std::num::NonZeroU32;
 
-use broker_admin::users;
 use broker_admin::users::User;
+use broker_admin::{acls, users};
 use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand, ValueEnum};
+use controller::acl::{ALLOW, AclBindingFilter};
 use node_common::scram::ScramMechanism;
 use node_common::shell;
 
 use self::password::PasswordArgs;
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
+use super::output::print_stderr;
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::style::print_done;
 use super::table::{heading, table};
@@ -29,7 +31,7 @@ pub(super) enum UserCommand {
     /// Change a user's password.
     #[command(after_help = "Example:\n  barnabas user password alice --password-file new.txt")]
     Password(ChangeArgs),
-    /// Delete users' SCRAM credentials. Their ACLs and quotas are kept.
+    /// Delete SCRAM users and their allow ACLs. Their deny ACLs and quotas are kept.
     #[command(after_help = "Example:\n  barnabas user delete alice --yes")]
     Delete(DeleteArgs),
 }
@@ -174,15 +176,29 @@ impl DeleteArgs {
             if self.consent.confirm(
                 &to_delete,
                 &self.output,
-                "Delete the credentials of these users?",
+                "Delete these users, with their allow ACLs and delegation tokens?",
             )? {
                 for user in &to_delete {
                     users::remove(&cluster, user).await?;
                     print_done(&format!("Deleted user {}.", user.name));
+                    warn_of_kept_acls(&cluster, &user.name).await;
                 }
             }
             Ok(())
         })
+    }
+}
+
+/// A cluster without an authorizer lists no ACLs, so an error is no reason for a warning.
+async fn warn_of_kept_acls(cluster: &Cluster, name: &str) {
+    let principal = Some(format!("User:{name}").into());
+    let filter = AclBindingFilter { principal, permission_type: ALLOW, ..acls::any() };
+    if acls::find(cluster, &filter).await.is_ok_and(|kept| !kept.is_empty()) {
+        print_stderr(&format!(
+            "the cluster has kept allow ACLs of {name}, which the next user with that name gets; delete \
+             them with barnabas acl delete {}",
+            shell::option("--principal", &format!("User:{name}"))
+        ));
     }
 }
 

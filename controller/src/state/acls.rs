@@ -16,6 +16,7 @@ use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::features::METADATA_VERSION;
 use crate::image::record::MetadataRecord;
+use crate::image::restrictions::Restriction;
 use crate::image::security::AccessControlEntry;
 
 /// 4.4-IV1, the first `metadata.version` that supports CIDR ranges in ACL hosts.
@@ -137,6 +138,30 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
     HostPattern::range(host)
         .map(drop)
         .map_err(|reason| ApiError::new(ErrorCode::InvalidRequest, invalid(reason)))
+}
+
+/// Removes the permissions of deleted users, so that no new user inherits them. Deny ACLs stay, because the principal may have
+/// other credentials, and so do the ACLs that a mirror maintains.
+pub(super) fn remove_for_users(
+    image: &MetadataImage,
+    users: &BTreeSet<&str>,
+    rules: &dyn ConfigRules,
+    out: &mut Vec<MetadataRecord>,
+) {
+    // Otherwise, a resource that loses its last ACL would open to everyone.
+    if !image.brokers.iter().all(|broker| broker.enforces(Restriction::DenyByDefault)) {
+        return;
+    }
+    // `User:*` stands for all users.
+    let is_deleted =
+        |user: &str| users.contains(user) && user != WILDCARD && !rules.keeps_acls_of(user);
+    let granted = image.acls.iter().filter(|entry| {
+        let AccessControlEntry { binding, origin, .. } = &***entry;
+        binding.permission_type == ALLOW
+            && origin.is_none()
+            && binding.principal.strip_prefix("User:").is_some_and(is_deleted)
+    });
+    out.extend(granted.map(|entry| MetadataRecord::RemoveAccessControlEntry { id: entry.id }));
 }
 
 /// Deletes the ACLs that match any of the filters.

@@ -10,7 +10,7 @@ use node_common::scram::{
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 
-use super::{Decide, Decision, Flags, RECORDS_PER_USER_OP_MAX, delegation_tokens};
+use super::{Decide, Decision, Flags, RECORDS_PER_USER_OP_MAX, acls, delegation_tokens};
 use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -56,7 +56,7 @@ impl Decide for AlterUserScramCredentials {
         self.upsertions.is_empty()
     }
 
-    fn decide(&self, Decision { image, out, .. }: Decision<'_>) -> Self::Outcome {
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
         let mut changes = UserChanges::new();
         for deletion in &self.deletions {
             add_change(&mut changes, &deletion.user, || delete(image, deletion));
@@ -83,6 +83,7 @@ impl Decide for AlterUserScramCredentials {
             .collect();
         if !deleted.is_empty() {
             delegation_tokens::remove_for_users(image, &deleted, out);
+            acls::remove_for_users(image, &deleted, context.rules, out);
         }
         let mut to_result = |(user, result): (_, Result<_, _>)| {
             let result = result.map(|record| out.push(record));

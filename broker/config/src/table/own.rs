@@ -5,10 +5,16 @@ use super::topic::DURABILITIES;
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
+    boolean("barnabas.acl.keep.for.deleted.users").default("false").cluster_wide().implemented(
+        "Whether the allow ACLs of a SCRAM user remain when its last credential is deleted, as in Kafka. \
+         The next user with that name inherits them."),
     password("barnabas.add.scram").implemented(
         "SCRAM users to create when this controller starts, as a comma-separated list of \
          SCRAM-SHA-512=[name=admin,password=secret]. Users that already exist or were deleted are \
          not changed."),
+    boolean("barnabas.allow.weaker.security").default("false").implemented(
+        "Whether this broker starts although it lacks the authorizer, the authentication or the encryption \
+         of another broker or of its own last run."),
     string("barnabas.balance").default("heal").one_of(&["off", "heal"]).cluster_wide().relieves_disks().implemented(
         "heal: the active controller fills new brokers, replaces the replicas of lost brokers and \
          relieves full disks. off: it moves replicas only for a drain or a submitted plan."),

@@ -37,10 +37,10 @@ pub fn log_changes(request: &RequestContext, changes: &[String]) {
     }
 }
 
-/// Logs the delegation tokens that the controller removed together with the SCRAM users in `results`.
+/// Logs the ACLs and delegation tokens that the controller removed together with the SCRAM users in `results`.
 ///
-/// The controller's outcome does not list the tokens, so this compares the images `before` and `after` the command.
-pub fn log_revoked_tokens(
+/// The controller's outcome does not list them, so this compares the images `before` and `after` the command.
+pub fn log_revoked_access(
     request: &RequestContext,
     results: &[ScramUserResult],
     before: &MetadataImage,
@@ -49,11 +49,24 @@ pub fn log_revoked_tokens(
     let changed = results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &*entry.user);
     let deleted: HashSet<&str> =
         changed.filter(|user| after.scram.for_user(user).count() == 0).collect();
+    if deleted.is_empty() {
+        return;
+    }
     let is_deleted = |principal: &str| {
         principal.strip_prefix("User:").is_some_and(|user| deleted.contains(user))
     };
     let principal = request.connection.principal();
     let host = request.connection.peer.ip();
+    let remaining: HashSet<_> =
+        after.acls.iter().filter(|it| is_deleted(&it.binding.principal)).map(|it| it.id).collect();
+    for entry in before
+        .acls
+        .iter()
+        .filter(|it| is_deleted(&it.binding.principal) && !remaining.contains(&it.id))
+    {
+        let acl = audit::Acl(&entry.binding);
+        tracing::info!("{principal} from {host} removed the ACL {acl} by deleting its user");
+    }
     for token in before.delegation_tokens.iter() {
         let id = &token.token_id;
         let owner = &token.owner;

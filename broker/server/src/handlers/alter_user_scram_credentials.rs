@@ -1,6 +1,6 @@
 //! AlterUserScramCredentials: creates, updates and deletes SCRAM credentials.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_config::SaslIdentity;
@@ -9,6 +9,7 @@ use broker_security::{Operation, Resource, changes};
 use controller::ApiError;
 use controller::command::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 use controller::image::security::ScramCredential;
+use node_common::principal::Principal;
 use node_common::scram::{ScramKeys, ScramMechanism};
 use protocol_codec::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, Request, Response, ScramCredentialUpsertion,
@@ -21,6 +22,9 @@ use broker_data_plane::broker::Broker;
 const INTER_NODE_USER_MESSAGE: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
      the nodes with another user before deleting it";
 
+const LAST_SUPER_USER_MESSAGE: &str = "This is the only super user with a password. Change its password instead, or delete it \
+     as another user in super.users";
+
 pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
@@ -29,15 +33,15 @@ pub(crate) async fn handle(
     let deletions = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<StrBytes> =
         deletions.chain(request.upsertions.iter().map(|entry| &entry.name)).cloned().collect();
-    let mut protected = BTreeSet::new();
+    let mut protected = BTreeMap::new();
     let changed = if broker.allows(context, Operation::Alter, Resource::Cluster) {
-        protected = protect_node_users(broker, &mut request);
+        protected = protect_users(broker, context, &mut request);
         change(broker, context, request).await
     } else {
         Err(ApiError::bare(Resource::Cluster.denied()))
     };
-    let protected = protected.into_iter().map(|user| {
-        result(user, Err(ApiError::new(ErrorCode::UnacceptableCredential, INTER_NODE_USER_MESSAGE)))
+    let protected = protected.into_iter().map(|(user, message)| {
+        result(user, Err(ApiError::new(ErrorCode::UnacceptableCredential, message)))
     });
     let results = match changed {
         Ok(results) => results
@@ -50,34 +54,64 @@ pub(crate) async fn handle(
     Response { results, ..Response::default() }
 }
 
-/// Removes from the request, and returns, the users whose deletion would remove the credentials that nodes use between
-/// each other. That would disconnect the cluster irrecoverably.
-fn protect_node_users(broker: &Broker, request: &mut Request) -> BTreeSet<StrBytes> {
+/// Removes the users from the request whose deletion would lock out the nodes or the operator. Returns them with the reason.
+fn protect_users(
+    broker: &Broker,
+    context: &RequestContext,
+    request: &mut Request,
+) -> BTreeMap<StrBytes, &'static str> {
+    let image = broker.image();
+    let mut protected = BTreeMap::new();
+    let deleted: BTreeSet<&str> = request.deletions.iter().map(|it| &*it.name).collect();
+    for deletion in
+        request.deletions.iter().filter(|it| image.scram.get(&it.name, it.mechanism).is_some())
+    {
+        let name = &deletion.name;
+        if is_node_credential(broker, name, deletion.mechanism) {
+            protected.insert(name.clone(), INTER_NODE_USER_MESSAGE);
+        } else if is_last_super_user(broker, context, name, &deleted) {
+            protected.insert(name.clone(), LAST_SUPER_USER_MESSAGE);
+        }
+    }
+    request.deletions.retain(|deletion| !protected.contains_key(&deletion.name));
+    request.upsertions.retain(|upsertion| !protected.contains_key(&upsertion.name));
+    protected
+}
+
+/// Returns whether the nodes use this credential between each other. Its deletion would disconnect them irrecoverably.
+fn is_node_credential(broker: &Broker, name: &str, mechanism: i8) -> bool {
     let config = broker.config();
     let image = broker.image();
     let id = broker.node_id();
     let is_alone = image.brokers.iter().all(|other| other.id == id)
         && image.voters.voters.iter().all(|other| other.node_id == id);
-    if is_alone {
-        return BTreeSet::new();
-    }
-    let is_node_credential = |name: &str, mechanism| {
-        if image.scram.get(name, mechanism).is_none() {
-            return false;
-        }
-        let of_user = |node: &SaslIdentity| {
-            let used = ScramMechanism::from_sasl(node.mechanism).map(ScramMechanism::code);
-            node.user == name && used == Some(mechanism)
-        };
-        config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers).any(of_user)
+    let of_user = |node: &SaslIdentity| {
+        let used = ScramMechanism::from_sasl(node.mechanism).map(ScramMechanism::code);
+        node.user == name && used == Some(mechanism)
     };
-    let deletions = request.deletions.iter();
-    let protected =
-        deletions.filter(|deletion| is_node_credential(&deletion.name, deletion.mechanism));
-    let protected: BTreeSet<StrBytes> = protected.map(|deletion| deletion.name.clone()).collect();
-    request.deletions.retain(|deletion| !protected.contains(&deletion.name));
-    request.upsertions.retain(|upsertion| !protected.contains(&upsertion.name));
-    protected
+    !is_alone && config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers).any(of_user)
+}
+
+/// Returns whether `name` is a super user, and no other one is known to be able to log in without the `deleted` users.
+fn is_last_super_user(
+    broker: &Broker,
+    context: &RequestContext,
+    name: &str,
+    deleted: &BTreeSet<&str>,
+) -> bool {
+    let config = broker.config();
+    let image = broker.image();
+    let Some(authorizer) = &config.authorizer else { return false };
+    let nodes = || config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers);
+    let remains = |user: &Principal| {
+        let is_deleted = deleted.contains(&*user.name);
+        let has_password = config.sasl.has_jaas_user(&user.name)
+            || !is_deleted && image.scram.for_user(&user.name).next().is_some();
+        has_password && nodes().all(|node| node.user != *user.name)
+            || !is_deleted && user == context.connection.principal()
+    };
+    let is_super = authorizer.super_users.iter().any(|user| *user.name == *name);
+    is_super && !authorizer.super_users.iter().any(remains)
 }
 
 async fn change(
@@ -95,7 +129,7 @@ async fn change(
     };
     let before = broker.image();
     let results = submit(broker, context, command).await?;
-    changes::log_revoked_tokens(context, &results, &before, &broker.image());
+    changes::log_revoked_access(context, &results, &before, &broker.image());
     Ok(results)
 }
 

@@ -1,11 +1,11 @@
-//! CreateAcls: creates ACLs. Each ACL succeeds or fails independently.
+//! CreateAcls: creates ACLs. Each ACL succeeds or fails independently, unless the request has a deny ACL that denies nothing.
 
 use std::sync::Arc;
 
 use broker_security::context::RequestContext;
 use broker_security::{CLUSTER_NAME, Operation, Resource, ResourceType};
 use controller::ApiError;
-use controller::acl::AclBinding;
+use controller::acl::{AclBinding, DENY, HostPattern, LITERAL, WILDCARD};
 use controller::command::CreateAcls;
 use protocol_codec::messages::create_acls::{AclCreation, AclCreationResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -21,6 +21,10 @@ pub(crate) async fn handle(
     let count = request.creations.len();
     if let Err(error) = check_alter_acls(broker, context) {
         return response(vec![Err(error); count]);
+    }
+    // The allow ACLs of the request may rely on it.
+    if let Some(message) = request.creations.iter().find_map(ineffective_denial) {
+        return response(vec![Err(ApiError::new(ErrorCode::InvalidRequest, message)); count]);
     }
     let checked: Vec<Result<AclBinding, ApiError>> = request.creations.iter().map(acl).collect();
     let valid: Vec<AclBinding> = checked.iter().filter_map(|acl| acl.clone().ok()).collect();
@@ -47,6 +51,29 @@ pub(super) fn check_alter_acls(broker: &Broker, context: &RequestContext) -> Res
         return Err(ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured."));
     }
     Ok(())
+}
+
+/// Explains why a deny ACL that Kafka would store can match no request. Kafka's own checks report the other mistakes.
+fn ineffective_denial(creation: &AclCreation) -> Option<String> {
+    let AclCreation { host, principal, resource_name: name, .. } = creation;
+    let (kind, user) = principal.split_once(':').filter(|_| creation.permission_type == DENY)?;
+    let is_wildcard = creation.resource_pattern_type == LITERAL && **name == *WILDCARD;
+    let reason = if !host.is_empty()
+        && !host.contains('/')
+        && HostPattern::new(host) == HostPattern::Invalid
+    {
+        format!("the host {host} is not an IP address; use an address, a CIDR range or *")
+    } else if !["User", "Group"].contains(&kind) || user.trim() != user {
+        format!("no client has the principal \"{principal}\"; use the form User:NAME or Group:NAME")
+    } else if creation.resource_type == ResourceType::Topic.code()
+        && name.contains('*')
+        && !is_wildcard
+    {
+        format!("no topic name contains *; for {name}, use a prefixed pattern without it")
+    } else {
+        return None;
+    };
+    Some(format!("No ACL was created, because a deny ACL would deny nothing: {reason}"))
 }
 
 fn acl(creation: &AclCreation) -> Result<AclBinding, ApiError> {

@@ -112,6 +112,7 @@ pub(super) async fn wait(node: &Node, stop: BoxFuture<()>) -> Result<(), StartEr
         Ok(Some(peer)) = async { second_cluster.wait_for(Option::is_some).await.map(|peer| *peer) } => {
             Err(super::startup::second_cluster::mark(&node.broker.config(), &*node.host.fs(), peer))
         }
+        Some(error) = async { node.formation.clone()?.watch(&node.broker).await } => Err(error),
         Ok(_) = all_offline.wait_for(|offline| *offline) => {
             Err(StartError::Failed("all log directories are offline".to_owned()))
         }

@@ -10,6 +10,7 @@ mod joining;
 mod listeners;
 pub(super) mod logs;
 mod quorum;
+pub(super) mod restrictions;
 pub(super) mod second_cluster;
 mod tier;
 mod unwritable;
@@ -58,6 +59,7 @@ use self::discovery::ClusterSearch;
 use self::joining::RegistrationDeadline;
 use self::listeners::StartupListeners;
 use self::quorum::StartupQuorum;
+use self::restrictions::Formation;
 use super::gauges::BrokerGauges;
 use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
@@ -91,6 +93,9 @@ pub enum StartError {
          start without its data, set log.dirs={0}"
     )]
     DataInFormerDefault(String),
+    /// The cluster has a restriction that this broker lacks. The message includes the fix.
+    #[error("{0}")]
+    LessProtected(String),
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Formatted(broker_import::ImportError),
     #[error(transparent)]
@@ -167,6 +172,7 @@ impl StartError {
                 | Self::Kerberos(_)
                 | Self::Bucket(_)
                 | Self::Sandboxed(_)
+                | Self::LessProtected(_)
                 | Self::DataInFormerDefault(_)
                 | Self::DataDirs(DataDirsError::ForeignNode { .. })
         )
@@ -188,6 +194,7 @@ pub(super) struct Node {
     /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
     stopped_epoch: Option<i64>,
     has_caught_up: bool,
+    pub(super) formation: Option<Formation>,
     sockets: StartupListeners,
     /// The URLs of the web console.
     pub(super) console_urls: Vec<String>,
@@ -233,6 +240,7 @@ pub(super) async fn start(
         RegistrationDeadline::start(&config).limit(search.run(&locked, &*host)).await?;
     let has_repaired_dirs = locked.is_repaired();
     let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
+    logs::close_to_others(&config, &*host);
     let mut quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
     let log_dirs = settings::data_dirs(&config).log_dirs;
@@ -240,7 +248,6 @@ pub(super) async fn start(
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
     let is_restored = host.is_restored(&metadata_dir, &log_dirs);
     let opening = move || (logs::open_logs(&config, data_dirs, is_restored, fs, clock), config);
-    logs::close_to_others(&config, &*host);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
     let is_intact =
@@ -335,6 +342,7 @@ pub(super) async fn start(
         recovery,
         stopped_epoch,
         has_caught_up: false,
+        formation: None,
         sockets,
         console_urls,
         registry_urls,
@@ -358,6 +366,10 @@ impl Node {
         }
         self.log_config_warnings();
         if self.broker.config().roles.is_broker() {
+            let config = self.broker.config();
+            let image = self.broker.image();
+            restrictions::check(&config, &image)?;
+            self.formation = Formation::begin(&config, &image);
             self.start_broker(deadline).await?;
         } else {
             self.skip_used_epochs().await?;
@@ -424,6 +436,7 @@ impl Node {
         // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
         self.respond_while(deadline.limit(heartbeater.register_first(limit))).await?;
+        restrictions::check_controller(&self.broker)?;
         self.skip_used_epochs().await?;
         logs::mark_running(&*self.host, &self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
@@ -496,7 +509,7 @@ impl Node {
             cluster_id: self.broker.identity().cluster_id().cloned(),
             incarnation_id: random_uuid().map_err(StartError::Random)?,
             endpoints: self.sockets.endpoints.clone(),
-            features: supported_features(),
+            features: supported_features().chain(restrictions::features(&config)).collect(),
             settings: registered_settings(&config),
             rack: config.rack.as_deref().map(Into::into),
             log_dirs: self.logs.online_directory_ids(),
@@ -537,13 +550,13 @@ fn catch_up_delay_reason(quorum: &QuorumStatus, unknown: Option<&Principal>) -> 
     }
 }
 
-fn supported_features() -> Vec<BrokerFeature> {
+fn supported_features() -> impl Iterator<Item = BrokerFeature> {
     let feature = |feature: &features::SupportedFeature| BrokerFeature {
         name: feature.name.into(),
         min_supported: feature.min,
         max_supported: feature.max,
     };
-    features::SUPPORTED.iter().map(feature).collect()
+    features::SUPPORTED.iter().map(feature)
 }
 
 fn registered_settings(config: &BrokerConfig) -> BrokerSettings {

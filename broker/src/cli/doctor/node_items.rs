@@ -143,7 +143,11 @@ fn authorization(node: &NodeFacts) -> Vec<Outcome> {
         "allow.everyone.if.no.acl.found is true, so every client may use each resource that has no ACL; \
          add the ACLs, and remove the config",
     );
-    anonymous.into_iter().chain(everyone).map(Outcome::problem).collect()
+    let weaker = node.config.allows_weaker_security().then_some(
+        "barnabas.allow.weaker.security is true, so this broker would also start without its authorizer; \
+         remove the config",
+    );
+    anonymous.into_iter().chain(everyone).chain(weaker).map(Outcome::problem).collect()
 }
 
 fn certificates(node: &NodeFacts) -> Vec<Outcome> {

@@ -112,7 +112,7 @@ pub async fn change_password(
     Ok(())
 }
 
-/// Deletes all credentials of a user. The user's ACLs and quotas are kept.
+/// Deletes all credentials of a user. The controller then deletes its allow ACLs, unless it must keep them.
 ///
 /// # Errors
 /// An AlterUserScramCredentials request fails. Other credentials may have been deleted.

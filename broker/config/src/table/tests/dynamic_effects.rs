@@ -21,6 +21,8 @@ const DYNAMIC_EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.replication.transport.interval.ms barnabas.replication.transport.min.bytes",
      "tests/tests/it/cluster/bucket_transport.rs", "small_ticks_go_directly_and_records_wait_for_the_tick"),
     ("barnabas.state.max.bytes", "tests/tests/it/security/state_limits.rs", "offsets_and_transactional_ids_are_limited_per_principal"),
+    ("barnabas.acl.keep.for.deleted.users",
+     "tests/tests/it/security/deleted_users.rs", "a_new_user_inherits_no_permission_unless_the_operator_keeps_the_acls"),
     ("barnabas.lag.stall.timeout.ms",
      "tests/tests/it/api/describe_lag_causes.rs", "streams_group_that_repeats_its_commit_is_stuck"),
     ("barnabas.offsets.commit.new.partitions",

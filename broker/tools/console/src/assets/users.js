@@ -63,7 +63,7 @@ function openDeleteDialog(user, session, onChange) {
       h(
         "p",
         {},
-        `The credentials for ${mechanisms(user)} are deleted, the user's connections are closed, and its delegation tokens are revoked. Its ACLs and quotas are kept, and apply to the next user with this name.`,
+        `The credentials for ${mechanisms(user)} are deleted, the user's connections are closed, and its delegation tokens are revoked. By default, its allow ACLs are deleted too. Its deny ACLs and quotas apply to the next user with this name.`,
       ),
       name === session.user && notice("warning", "You are logged in as this user."),
     ],
