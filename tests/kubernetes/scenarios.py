@@ -22,6 +22,11 @@ BINARY, SCRATCH = Path(sys.argv[1]), Path(sys.argv[2])
 CHART = shutil.copytree("packaging/helm/barnabas", SCRATCH / "chart")
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 INTERNAL = {"bootstrap.servers": f"barnabas.{DOMAIN}:9092"}
+# Most scenarios start from an open cluster. Every other way to pass a value overrides this file.
+OPEN = SCRATCH / "open.yaml"
+OPEN.write_text("{sasl: {enabled: false}, networkPolicy: {enabled: false}}")
+# This value changes nothing, but a list that has it starts from the chart's defaults instead.
+DEFAULTS = "fullnameOverride="
 
 
 def flags(values):
@@ -32,7 +37,7 @@ def flags(values):
             return f"--values={value}"
         return f"--set={value}" if isinstance(value, str) else f"--set-json={json.dumps(value)}"
 
-    return list(map(flag, values))
+    return list(map(flag, values if DEFAULTS in values else [OPEN, *values]))
 
 
 def assert_contains(text, *parts):
@@ -160,10 +165,10 @@ def invalid_values():
         (f"{external},{tls},external.tls.clientCaSecret=a,schemaRegistry.enabled=true", "Nobody could log in"),
         ("podLabels.barnabas/cluster=a", "find each other"),
     ]:
-        assert_contains(run("helm", "template", "barnabas", CHART, f"--set={values}", fails=True), *message)
+        assert_contains(run("helm", "template", "barnabas", CHART, *flags([values]), fails=True), *message)
 
     def template(values, **options):
-        arguments = ["--values=-", "--api-versions=monitoring.coreos.com/v1/PodMonitor"]
+        arguments = [f"--values={OPEN}", "--values=-", "--api-versions=monitoring.coreos.com/v1/PodMonitor"]
         return run("helm", "template", "barnabas", CHART, *arguments, stdin=json.dumps(values), **options)
 
     assert_contains(template({"config": {"log.retention.ms": 2**63 - 1}}, fails=True), "in quotes")
@@ -400,14 +405,29 @@ def security():
 
     print("The protocol changes with the procedure in the error message")
     run(*advised_command(release.rejected(*tls)))
-    release.deploy(*tls)
+    release.deploy(*tls, r"config.barnabas\.allow\.weaker\.security=true")
     Load(trust | external).verify()
+
+
+def defaults():
+    release = Release()
+    release.deploy(DEFAULTS)
+    release.create_topic()
+    release.cli(f"produce {TOPIC}", stdin="hello\n")
+    assert release.cli(f"consume {TOPIC}") == "hello\n"
+    admin = scram("admin", read_data("secrets", "barnabas-sasl")["admin-password"], "SASL_PLAINTEXT")
+    assert TOPIC in metadata(INTERNAL | admin).topics
+    for port in [9092, 9093, 9094]:
+        address = {"bootstrap.servers": f"barnabas-0.barnabas-nodes.{DOMAIN}:{port}"}
+        assert_contains(rejection(admin | address | {"sasl.password": "wrong"}), "_AUTHENTICATION")
+    [policy] = items("networkpolicies", "apis/networking.k8s.io/v1")
+    assert policy["spec"]["ingress"][1:] == [{"from": [{"podSelector": {}}], "ports": [{"port": 9092, "protocol": "TCP"}]}], policy
 
 
 def production():
     release = Release()
     store_certificate(days=300)
-    release.deploy(CHART / "values-production.yaml", "tls.existingSecret=certificate", {"topics": [{"name": TOPIC}]})
+    release.deploy(DEFAULTS, CHART / "values-production.yaml", "tls.existingSecret=certificate", {"topics": [{"name": TOPIC}]})
     for id in range(3):
         report = release.kubelet.pod(f"barnabas-{id}").exec("barnabas doctor --production")
         assert_contains(report, f"Node {id}", "ok: racks:", "ok: http:")
@@ -573,5 +593,5 @@ def main():
 
 
 SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node, tls_migration]
-SCENARIOS += [shared_cluster, rendered_templates, production]
+SCENARIOS += [shared_cluster, rendered_templates, defaults, production]
 sys.exit(main())

@@ -3,13 +3,9 @@
 tls:
   enabled: true
   existingSecret: barnabas-tls
-sasl:
-  enabled: true
 console:
   tls:
     enabled: true
-networkPolicy:
-  enabled: true
 spread:
   nodes: required
   zones: required

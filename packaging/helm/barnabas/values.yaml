@@ -71,7 +71,8 @@ tier:
   # The region of an S3 bucket.
   region: ""
   # A Secret whose entries become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-  # For a workload identity, set serviceAccountName instead.
+  # For a workload identity, set serviceAccountName instead. On AKS, also set the pod label
+  # azure.workload.identity/use: "true" in podLabels.
   existingSecret: ""
 
 # See docs/develop/schema-registry.md.
@@ -101,7 +102,8 @@ tls:
 
 sasl:
   # Requires SCRAM-SHA-512 authentication on all Kafka listeners, enables ACLs and creates the super user admin.
-  enabled: false
+  # Without it, every pod that reaches the client port has full access.
+  enabled: true
   # A Secret with the entries admin-password and node-password. By default, the chart generates one.
   existingSecret: ""
   # Additional super users, such as User:alice.
@@ -174,7 +176,7 @@ console:
 
 networkPolicy:
   # Admits only the release's own pods and the following lists of NetworkPolicy peers. An empty list admits nobody.
-  enabled: false
+  enabled: true
   # The client listener and the schema registry. The default is every pod in the namespace.
   clients: [{podSelector: {}}]
   # The external listener.
@@ -185,7 +187,7 @@ networkPolicy:
   metrics: []
 
 # The broker.rack of each pod, in order. By default, it is the zone of the pod's Kubernetes node, which needs
-# Kubernetes 1.35 or the feature gate PodTopologyLabelsAdmission. A consumer that sets client.rack reads from a replica
+# Kubernetes 1.35, or 1.34 with the feature gate PodTopologyLabelsAdmission. A consumer that sets client.rack reads from a replica
 # in that rack.
 racks: []
 

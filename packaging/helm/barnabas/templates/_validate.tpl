@@ -216,7 +216,7 @@
   {{- end -}}
   {{- $protocol := dig "metadata" "annotations" "barnabas/security-protocol" "" . -}}
   {{- if ne $protocol (include "barnabas.protocol" $) -}}
-    {{- fail (printf "tls.enabled, tls.migration and sasl.enabled would change the protocol from %s to %s, so restarted nodes could not reach the others. To enable TLS without downtime, set tls.migration to listen, connect and complete in three upgrades, and keep it at complete. To change the protocol with downtime, run: kubectl delete statefulset -n %s %s --cascade=foreground. The volumes are kept. Then repeat the upgrade." $protocol (include "barnabas.protocol" $) $namespace (join " " $names)) -}}
+    {{- fail (printf "tls.enabled, tls.migration and sasl.enabled would change the protocol from %s to %s, so restarted nodes could not reach the others. To keep a cluster without SASL, set sasl.enabled=false. To enable TLS without downtime, set tls.migration to listen, connect and complete in three upgrades, and keep it at complete. To change the protocol with downtime, run: kubectl delete statefulset -n %s %s --cascade=foreground. The volumes are kept. Then repeat the upgrade." $protocol (include "barnabas.protocol" $) $namespace (join " " $names)) -}}
   {{- end -}}
   {{- /* Only nodes at adjacent steps can reach each other. A pod that is being replaced has the step of the template. */ -}}
   {{- $steps := dict "" 0 "listen" 1 "connect" 2 "complete" 3 }}{{ $template := .spec.template -}}

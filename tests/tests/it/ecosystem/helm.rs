@@ -19,6 +19,12 @@ fn invalid_values_are_rejected() {
 
 #[test]
 #[ignore = "run ./test ecosystem"]
+fn the_defaults_require_a_login_and_close_the_node_ports() {
+    run("defaults");
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
 fn rolling_update_loses_no_write() {
     run("rolling_update");
 }
