@@ -1,7 +1,7 @@
 //! `barnabas export`: prints the resources of a cluster in a stable order, so that two exports can be compared.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 use broker_admin::acls::{self, Acl};
 use broker_admin::quotas::display_name;
@@ -20,6 +20,7 @@ use super::topics;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::session::ClusterArgs;
+use crate::cli::style::escape_lines;
 
 /// The settings of a cluster that the file format cannot express.
 const OMITTED: &str = "\
@@ -58,6 +59,7 @@ impl ExportArgs {
         let note = "# Passwords cannot be exported. To create a user in another cluster, add password_file or password_env.\n";
         let note = if file.users.is_empty() { "" } else { note };
         let omitted = if self.only.is_empty() { OMITTED } else { "" };
+        let text = if io::stdout().is_terminal() { escape_lines(&text) } else { text };
         write!(io::stdout(), "{omitted}{note}{text}")?;
         if !omitted.is_empty() {
             print_stderr(

@@ -50,7 +50,7 @@ impl ConsumeArgs {
 pub(in crate::cli) fn kafka_printer(format: KafkaFormat, count: Option<u64>) -> Printer {
     let options = PrintOptions {
         format: RecordFormat::Kafka(format),
-        bytes: ByteEncoding::Raw,
+        bytes: if io::stdout().is_terminal() { ByteEncoding::Escaped } else { ByteEncoding::Raw },
         zone: TimeZone::UTC,
         prints_decoded: false,
         is_following: false,

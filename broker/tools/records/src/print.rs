@@ -155,7 +155,7 @@ impl Printer {
             delivery.print(position, |out| {
                 let start = out.len();
                 self.write(out, topic, &record, &parts, schema.as_deref());
-                self.escape_json(out, start);
+                self.escape_line(out, start);
             });
             if delivery.waiting() > BUFFER_BYTES || self.printed.is_multiple_of(BUFFER_RECORDS) {
                 delivery.write().await?;
@@ -168,9 +168,10 @@ impl Printer {
         Ok(())
     }
 
-    /// Escapes the controls that JSON allows in a string, from `start` on, if the output is JSON for a terminal.
-    fn escape_json(&self, out: &mut Vec<u8>, start: usize) {
-        if self.options.bytes == ByteEncoding::Escaped && self.options.format == RecordFormat::Json
+    /// Escapes the controls from `start` on, if the output is for a terminal. A pattern escapes only its fields.
+    fn escape_line(&self, out: &mut Vec<u8>, start: usize) {
+        if self.options.bytes == ByteEncoding::Escaped
+            && !matches!(self.options.format, RecordFormat::Pattern(_))
         {
             let line = out.split_off(start);
             let line = String::from_utf8_lossy(&line);

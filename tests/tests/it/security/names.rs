@@ -64,8 +64,10 @@ fn a_record_cannot_control_the_terminal() {
     let _ =
         output_of(Command::new(barnabas_binary()).args(["produce", "t", "-b", &at]), "ü\u{9b}2J\n")
             .ok();
-    for options in ["", "--json"] {
-        let line = format!("{} consume t -b {at} {options}", barnabas_binary().display());
+    let kafka =
+        "kafka-console-consumer --topic t --from-beginning --max-messages 1 --bootstrap-server";
+    for command in ["consume t -b", "consume t --json -b", kafka] {
+        let line = format!("{} {command} {at}", barnabas_binary().display());
         let mut script = Command::new("script");
         let shown =
             output_of(script.args(["-qec", &line, "/dev/null"]).env("SHELL", "/bin/sh"), "").ok();
