@@ -69,6 +69,13 @@ pub(super) fn build(
     let given = layers.get(AUTHORIZER);
     let class = given.map_or("", |setting| java_text::trim(&setting.value));
     if class.is_empty() {
+        let users = layers.get(SUPER_USERS).filter(|users| !users.value.is_empty());
+        if given.is_none() && users.is_some() && !is_enabled(layers, WEAKER_SECURITY) {
+            let reason = format!(
+                "without an authorizer, every client may do everything; set {AUTHORIZER}={CLASS_NAME}, or remove this config"
+            );
+            return Err(ConfigError::rejected(SUPER_USERS, users, reason));
+        }
         for key in [SUPER_USERS, EVERYONE] {
             if let Some(setting) = layers.get(key) {
                 let origin = &setting.origin;

@@ -12,6 +12,7 @@ use super::error::ConfigError;
 use super::initial_topics;
 use super::jvm::SystemProperties;
 use super::listeners::Endpoint;
+use super::protections;
 use super::quorum::{SERVERS, VOTERS};
 use super::reader::ADD_SCRAM;
 use super::settings::{Origin, Setting, Settings, broker_key};
@@ -128,6 +129,7 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
             parsed.add_config(&key, value, name);
         }
     }
+    parsed.error = parsed.error.take().or(check_overridden(&variables, &parsed.settings).err());
     let jvm = SystemProperties::parse(&variables);
     if let Some((file, given)) = jvm.path(JAAS_PROPERTY).zip(jvm.setting(JAAS_PROPERTY)) {
         let setting = Setting { value: file.to_owned(), origin: given.origin.clone() };
@@ -139,6 +141,21 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
     }
     parsed.derive_listeners();
     parsed
+}
+
+/// Checks that no plain name takes away a protection that one of Bitnami's names enables.
+fn check_overridden(
+    variables: &[(String, String)],
+    effective: &Settings,
+) -> Result<(), ConfigError> {
+    let mut bitnami = Environment::default();
+    for (name, value) in variables.iter().filter(|(name, _)| name.starts_with("KAFKA_CFG_")) {
+        if let Some(key) = key_of(name) {
+            bitnami.add_config(&key, value, name);
+        }
+    }
+    let reason = "variables without CFG_ override them; remove one of each pair";
+    protections::check_ignored(effective, bitnami.settings, "the KAFKA_CFG_* variables", reason)
 }
 
 /// Returns the config key that a variable sets, if any.

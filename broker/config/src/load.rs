@@ -224,6 +224,7 @@ impl Sources {
         // Variables may override the file of Kafka's image, so that file is checked only if another one replaces it.
         let displaced = mounted.filter(|path| file.as_ref() != Some(path));
         result = result.and_then(|()| merged.check_unused_files(&bitnami, displaced));
+        result = result.and_then(|()| protections::check_separators(&merged.settings));
         if !merged.in_image {
             result = result.and_then(|()| default_listener::add(&mut merged.settings));
         }

@@ -87,6 +87,27 @@ pub(super) fn check_ignored(
     Err(ConfigError::Rejected { at: None.into(), message })
 }
 
+/// Checks that no key that requires client certificates misses its listener by a separator, as variables easily do.
+///
+/// # Errors
+/// One does, and the listener has no key of its own.
+pub(super) fn check_separators(settings: &Settings) -> Result<(), ConfigError> {
+    let dotted = |key: &str| key.replace(['_', '-'], ".");
+    for (name, _) in protocols(settings).into_iter().filter(|(_, protocol)| protocol.has_tls()) {
+        let right = format!("listener.name.{}.ssl.client.auth", name.to_lowercase());
+        let is_near =
+            |key: &&String| dotted(key) == dotted(&right) && text(settings, key) == "required";
+        if let Some(key) = settings.keys().find(is_near).filter(|_| !settings.contains_key(&right))
+        {
+            let reason = format!(
+                "this does not apply to listener {name}; set {right}, in a variable with __ for _ and ___ for -"
+            );
+            return Err(ConfigError::rejected(key, settings.get(key), reason));
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -319,7 +319,7 @@ fn warning_suggests_the_missing_own_prefix() {
 #[test]
 fn warnings_name_typos_dropped_keys_and_duplicates() {
     let text = "num.partitons=3\nzookeeper.connect=z:2181\nlog.dirs=/a\nlog.dirs=/b\n\
-        com.example.key=1\nnum.io.threads=9\nsuper.users=User:a\nremote.log.reader.threads=1\nbroker.id=1";
+        com.example.key=1\nnum.io.threads=9\nsuper.users=User:a\nremote.log.reader.threads=1\nbroker.id=1\nauthorizer.class.name=";
     let warnings = load(text).unwrap().warnings;
     assert_eq!(
         warnings,
@@ -333,6 +333,30 @@ fn warnings_name_typos_dropped_keys_and_duplicates() {
             "server.properties:7: super.users has no effect without authorizer.class.name: all clients are allowed all operations",
         ]
     );
+}
+
+#[test]
+fn refuses_security_configs_that_would_have_no_effect() {
+    assert!(load("super.users=User:a").unwrap_err().contains("set authorizer.class.name="));
+    let variables = |pairs: &[(&str, &str)]| {
+        let environment = pairs.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        BrokerConfig::load(&Sources { environment, ..Sources::default() })
+            .map(drop)
+            .map_err(|it| it.to_string())
+    };
+    let listeners = |plain| [("KAFKA_CFG_LISTENERS", "SSL://:1"), ("KAFKA_LISTENERS", plain)];
+    assert!(variables(&listeners("PLAINTEXT://:1")).unwrap_err().contains("would enable TLS"));
+    assert_eq!(variables(&listeners("SSL://:2")), Ok(()));
+    let client_auth = |name| {
+        [
+            ("KAFKA_LISTENERS", "MY_L://:1"),
+            ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "MY_L:SSL"),
+            (name, "required"),
+        ]
+    };
+    let error = variables(&client_auth("KAFKA_LISTENER_NAME_MY_L_SSL_CLIENT_AUTH")).unwrap_err();
+    assert!(error.contains("set listener.name.my_l.ssl.client.auth"), "{error}");
+    assert_eq!(variables(&client_auth("KAFKA_LISTENER_NAME_MY__L_SSL_CLIENT_AUTH")), Ok(()));
 }
 
 #[test]

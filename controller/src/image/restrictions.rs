@@ -17,12 +17,16 @@ pub enum Restriction<'a> {
     NoAnonymousSuperUser,
     /// Every listener authenticates its clients.
     AuthenticationEverywhere,
+    /// Every listener uses TLS.
+    EncryptionEverywhere,
     /// The listener with this name authenticates its clients.
     Authentication(&'a str),
     /// The listener with this name uses TLS.
     Encryption(&'a str),
     /// The listener with this name applies the ACLs of a token's groups.
     Groups(&'a str),
+    /// The listener with this name maps certificates to the principals that the ACLs name.
+    Principals(&'a str),
 }
 
 impl Restriction<'_> {
@@ -32,6 +36,8 @@ impl Restriction<'_> {
             Self::DenyByDefault => ("deny.by.default", ""),
             Self::NoAnonymousSuperUser => ("no.anonymous.super.user", ""),
             Self::AuthenticationEverywhere => ("authentication", ""),
+            Self::EncryptionEverywhere => ("encryption", ""),
+            Self::Principals(listener) => ("principals.", listener),
             Self::Authentication(listener) => ("authentication.", listener),
             Self::Encryption(listener) => ("encryption.", listener),
             Self::Groups(listener) => ("groups.", listener),

@@ -103,10 +103,18 @@ fn is_last_super_user(
     let image = broker.image();
     let Some(authorizer) = &config.authorizer else { return false };
     let nodes = || config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers);
+    let is_enabled = |code: i8| {
+        let listeners =
+            config.listeners.bound.iter().filter_map(|it| config.sasl.listener(&it.name));
+        listeners.flat_map(|listener| &listener.mechanisms).any(|it| {
+            it.accepts_scram_users
+                || ScramMechanism::from_sasl(it.mechanism).is_some_and(|it| it.code() == code)
+        })
+    };
     let remains = |user: &Principal| {
         let is_deleted = deleted.contains(&*user.name);
         let has_password = config.sasl.has_jaas_user(&user.name)
-            || !is_deleted && image.scram.for_user(&user.name).next().is_some();
+            || !is_deleted && image.scram.for_user(&user.name).any(|it| is_enabled(it.mechanism));
         has_password && nodes().all(|node| node.user != *user.name)
             || !is_deleted && user == context.connection.principal()
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_security::context::RequestContext;
 use broker_security::{CLUSTER_NAME, Operation, Resource, ResourceType};
 use controller::ApiError;
-use controller::acl::{AclBinding, DENY, HostPattern, LITERAL, WILDCARD};
+use controller::acl::{AclBinding, DENY, HostPattern, PREFIXED, WILDCARD};
 use controller::command::CreateAcls;
 use protocol_codec::messages::create_acls::{AclCreation, AclCreationResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -57,19 +57,32 @@ pub(super) fn check_alter_acls(broker: &Broker, context: &RequestContext) -> Res
 fn ineffective_denial(creation: &AclCreation) -> Option<String> {
     let AclCreation { host, principal, resource_name: name, .. } = creation;
     let (kind, user) = principal.split_once(':').filter(|_| creation.permission_type == DENY)?;
-    let is_wildcard = creation.resource_pattern_type == LITERAL && **name == *WILDCARD;
-    let reason = if !host.is_empty()
-        && !host.contains('/')
-        && HostPattern::new(host) == HostPattern::Invalid
-    {
-        format!("the host {host} is not an IP address; use an address, a CIDR range or *")
-    } else if !["User", "Group"].contains(&kind) || user.trim() != user {
-        format!("no client has the principal \"{principal}\"; use the form User:NAME or Group:NAME")
-    } else if creation.resource_type == ResourceType::Topic.code()
-        && name.contains('*')
-        && !is_wildcard
-    {
-        format!("no topic name contains *; for {name}, use a prefixed pattern without it")
+    let is_no_client = match HostPattern::new(host) {
+        HostPattern::Invalid => !host.is_empty(),
+        HostPattern::Address(address) => address.is_unspecified(),
+        HostPattern::Any | HostPattern::Range { .. } => false,
+    };
+    // A distinguished name has commas too.
+    let is_list = user.contains(',') && !user.contains('=');
+    let is_no_user = user.is_empty()
+        || user.trim() != user
+        || is_list
+        || user.ends_with('*') && user != WILDCARD;
+    let is_topic = creation.resource_type == ResourceType::Topic.code();
+    let is_no_resource = match &**name {
+        WILDCARD => creation.resource_pattern_type == PREFIXED,
+        name => is_topic && name.contains(['*', '?', '+', ',', ' ']),
+    };
+    let reason = if is_no_client {
+        format!("{host} is not the IP address of a client; use an address, a CIDR range or *")
+    } else if !["User", "Group"].contains(&kind) || is_no_user {
+        format!(
+            "no client has the principal \"{principal}\"; use one name in the form User:NAME or Group:NAME"
+        )
+    } else if is_no_resource {
+        format!(
+            "no resource matches \"{name}\"; name one resource, or use a prefixed pattern without wildcards"
+        )
     } else {
         return None;
     };

@@ -365,11 +365,8 @@ impl Node {
             spawn(joining::join_voters(self.broker.controller().clone()));
         }
         self.log_config_warnings();
+        self.formation = restrictions::check(&self.broker.config(), &self.broker.image())?;
         if self.broker.config().roles.is_broker() {
-            let config = self.broker.config();
-            let image = self.broker.image();
-            restrictions::check(&config, &image)?;
-            self.formation = Formation::begin(&config, &image);
             self.start_broker(deadline).await?;
         } else {
             self.skip_used_epochs().await?;

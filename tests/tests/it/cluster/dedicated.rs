@@ -127,7 +127,8 @@ fn a_broker_inherits_min_insync_replicas_from_the_controller() {
 
 /// Starts a cluster whose controller allows only `ClusterAction` on the cluster resource.
 fn with_strict_controller(on_broker: &[(&str, &str)]) -> DedicatedCluster {
-    let cluster = DedicatedCluster::start(ACL_CONFIGS, on_broker);
+    let on_broker = [on_broker, &[("barnabas.allow.weaker.security", "true")]].concat();
+    let cluster = DedicatedCluster::start(ACL_CONFIGS, &on_broker);
     assert_eq!(set(&cluster.bootstrap(), "", FETCHERS, "1"), 0);
     let allow_cluster_action = create_acls::AclCreation {
         resource_type: 4,

@@ -91,6 +91,9 @@ fn the_only_super_user_is_deleted_only_once_there_is_another() {
     let node = Scram::start(&[]);
     let error = node.run_as("admin", "user delete admin --yes", "").failed();
     assert!(error.contains("the only super user with a password"), "{error}");
+    let _ = node.run_as("admin", "user create carol --mechanism SCRAM-SHA-256", "disabled").ok();
+    let _ = node.run_as("admin", "user delete admin --yes", "").failed();
+    node.run("user delete carol --yes");
     node.create("carol");
     let _ = node.run_as("carol", "user delete admin --yes", "").ok();
 }
@@ -103,6 +106,9 @@ fn a_deny_acl_that_can_match_nothing_is_rejected() {
     };
     for (args, fix) in [
         ("--principal alice --topic t --host localhost", "use an address"),
+        ("--principal alice --topic t --host 0.0.0.0", "use an address"),
+        ("--principal alice,bob --topic t", "use one name"),
+        ("--principal alice --topic t,u", "name one resource"),
         ("--principal alice --topic orders*", "use a prefixed pattern"),
     ] {
         let error = deny(args).failed();

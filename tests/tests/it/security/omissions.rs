@@ -7,6 +7,7 @@ use std::process::Command;
 use tests::barnabas::{Barnabas, Node};
 use tests::cluster::{Cluster, NODES};
 use tests::environment::barnabas_binary;
+use tests::ports::free_port;
 use tests::reassignment::broker_beside;
 use tests::secured::{AUTHORIZER, Secured};
 use tests::tool::output_of;
@@ -39,6 +40,7 @@ fn rolling_restarts_turn_the_authorizer_on_and_off() {
 
     cluster.stop(3);
     cluster.unset(3, CLASS);
+    cluster.unset(3, "super.users");
     cluster.launch(3);
     let log = refusal(cluster.broker(3));
     assert!(log.contains("less protected than broker 1: it has no authorizer"), "{log}");
@@ -51,6 +53,7 @@ fn rolling_restarts_turn_the_authorizer_on_and_off() {
         if id == 3 { cluster.start_all() } else { restart(&mut cluster, id) }
     }
     cluster.unset(1, WEAKER);
+    cluster.unset(1, "super.users");
     restart(&mut cluster, 1);
     cluster.wait_until_healthy();
 }
@@ -61,6 +64,7 @@ fn a_founding_broker_without_the_authorizer_stops() {
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
     let mut cluster = secured.cluster();
     cluster.unset(1, CLASS);
+    cluster.unset(1, "super.users");
     NODES.into_iter().for_each(|id| cluster.launch(id));
     let log = refusal(cluster.broker(1));
     assert!(log.contains("it has no authorizer. Set authorizer.class.name"), "{log}");
@@ -80,12 +84,15 @@ fn a_stricter_broker_joins_an_open_cluster_without_stopping_it() {
 
 #[test]
 fn a_single_node_does_not_lose_a_restriction_of_its_last_run() {
+    const RULES: &str = "ssl.principal.mapping.rules";
+    const RULE: &str = "RULE:^CN=(.*)$/$1/";
     const GROUPS: &str = "barnabas.oauth.groups.claim";
-    let secured = Secured::new("SSL").with_authorizer().with(GROUPS, "groups");
+    let secured = Secured::new("SSL").with_authorizer().with(GROUPS, "groups").with(RULES, RULE);
     let mut node = secured.node();
     node.start().stop();
     for (key, weaker, original, difference) in [
         (CLASS, "", AUTHORIZER, "it has no authorizer"),
+        (RULES, "DEFAULT", RULE, "listener SSL gives certificates other names"),
         (GROUPS, "", "groups", "listener SSL ignores the deny ACLs of groups"),
         ("ssl.client.auth", "none", "required", "listener SSL accepts anonymous clients"),
         ("allow.everyone.if.no.acl.found", "true", "false", "it opens the resources without ACLs"),
@@ -96,6 +103,31 @@ fn a_single_node_does_not_lose_a_restriction_of_its_last_run() {
         node.set(key, original);
     }
     node.start().stop();
+}
+
+#[test]
+fn a_listener_does_not_trust_the_public_cas_for_client_certificates() {
+    let secured = Secured::new("SSL");
+    let mut node = secured.node();
+    node.unset("ssl.truststore.location");
+    let log = refusal(&mut node.launch());
+    assert!(log.contains("every public CA; set ssl.truststore.location"), "{log}");
+}
+
+#[test]
+fn a_dedicated_controller_without_the_authorizer_of_its_brokers_stops() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = |id: &str, role: &str| {
+        let node = Node::new().with("node.id", id).with("process.roles", role);
+        node.with("controller.listener.names", "CONTROLLER")
+            .with("controller.quorum.voters", &format!("1@{address}"))
+    };
+    let controller = node("1", "controller").with("listeners", &format!("CONTROLLER://{address}"));
+    let broker = node("2", "broker").with(CLASS, AUTHORIZER).with("super.users", "User:ANONYMOUS");
+    let mut running = controller.start();
+    let _broker = broker.launch();
+    assert!(refusal(&mut running).contains("less protected than broker 2"));
+    assert!(refusal(&mut controller.launch()).contains("less protected than broker 2"));
 }
 
 fn mode(path: &Path) -> u32 {

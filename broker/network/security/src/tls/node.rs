@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker_config::{BrokerConfig, LiveConfig};
+use broker_config::tls::ClientAuth;
+use broker_config::{BrokerConfig, LiveConfig, SecurityProtocol};
 use node_common::clock::Clock;
 use parking_lot::Mutex;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -60,6 +61,12 @@ impl NodeTls {
         let mut all = BTreeMap::new();
         for name in own.union(&others).filter(has_tls) {
             let tls = config.tls(name)?;
+            let names_clients = own.contains(name)
+                && listeners.protocol(name) == SecurityProtocol::Ssl
+                && matches!(tls.client_auth, ClientAuth::Required | ClientAuth::Requested);
+            if names_clients && tls.truststore.is_none() {
+                return Err(TlsSetupError::NoClientTruststore.for_listener(&tls));
+            }
             let opened = TlsMaterial::read(tls.clone()).and_then(|material| {
                 let serves = own.contains(name);
                 let connects = others.contains(name);

@@ -2,12 +2,12 @@
 //!
 //! A starting broker compares itself with the registrations, including its own previous one. A running broker is not
 //! stopped for that, so a rolling restart can add security. Only the brokers that form a cluster register in any order, so a
-//! new broker keeps comparing itself with those that join soon after it.
+//! node keeps comparing itself with those that join soon after its start.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker_config::{BrokerConfig, WEAKER_SECURITY};
+use broker_config::{BrokerConfig, SecurityProtocol, WEAKER_SECURITY};
 use broker_data_plane::broker::Broker;
 use broker_security::advice::requires_authentication;
 use controller::MetadataImage;
@@ -19,15 +19,20 @@ use tokio::time::{sleep, timeout};
 
 use super::StartError;
 
-/// How long a new broker compares itself with the brokers that join after it.
+/// How long a node compares itself with the brokers that join after it.
 const FORMATION_TIME: Duration = Duration::from_secs(300);
 const FORMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns each restriction that a broker with these listeners can have, and whether it has it.
+/// Returns each restriction that this node can have, and whether it has it. Without an authorizer, a dedicated controller
+/// would let any user change the password of another.
 fn possible(config: &BrokerConfig) -> Vec<(Restriction<'_>, bool)> {
     let authorizer = config.authorizer.as_ref();
     let names = || config.listeners.bound.iter().map(|endpoint| endpoint.name.as_str());
     let authenticates = |name| requires_authentication(config, name);
+    let encrypts = |name| config.listeners.protocol(name).has_tls();
+    if !config.roles.is_broker() {
+        return vec![(Restriction::Authorizer, authorizer.is_some())];
+    }
     let mut all = vec![
         (Restriction::Authorizer, authorizer.is_some()),
         (Restriction::DenyByDefault, authorizer.is_some_and(|it| !it.everyone_if_no_acl_found)),
@@ -38,11 +43,18 @@ fn possible(config: &BrokerConfig) -> Vec<(Restriction<'_>, bool)> {
     ];
     for name in names() {
         all.push((Restriction::Authentication(name), authenticates(name)));
-        all.push((Restriction::Encryption(name), config.listeners.protocol(name).has_tls()));
+        all.push((Restriction::Encryption(name), encrypts(name)));
         let claim = config.layers().get_for(name, "barnabas.oauth.groups.claim");
         all.push((Restriction::Groups(name), claim.is_some_and(|(_, it)| !it.value.is_empty())));
+        if config.listeners.protocol(name) == SecurityProtocol::Ssl
+            && let Ok(tls) = config.tls(name)
+        {
+            let has_rules = !["", "DEFAULT"].contains(&tls.principal_mapping_rules.trim());
+            all.push((Restriction::Principals(name), has_rules || tls.uses_spiffe_id));
+        }
     }
     all.push((Restriction::AuthenticationEverywhere, names().all(authenticates)));
+    all.push((Restriction::EncryptionEverywhere, names().all(encrypts)));
     all
 }
 
@@ -65,9 +77,14 @@ fn is_common(restriction: Restriction<'_>, image: &MetadataImage) -> bool {
 }
 
 /// Fails if a registered broker has a restriction that this one lacks. Call it before the registration.
-pub(super) fn check(config: &BrokerConfig, image: &MetadataImage) -> Result<(), StartError> {
+pub(super) fn check(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+) -> Result<Option<Formation>, StartError> {
     let previous = image.brokers.get(config.node_id);
-    let is_unchanged = |restriction| previous.is_some_and(|it| !it.enforces(restriction));
+    let is_unchanged = |restriction| {
+        !config.roles.is_broker() || previous.is_some_and(|it| !it.enforces(restriction))
+    };
     for restriction in lacking(config) {
         if is_unchanged(restriction) && !is_common(restriction, image) {
             continue;
@@ -79,7 +96,7 @@ pub(super) fn check(config: &BrokerConfig, image: &MetadataImage) -> Result<(), 
             Some(id) => return Err(weaker(restriction, &format!("broker {id}"))),
         }
     }
-    Ok(())
+    Ok(Formation::begin(config, image))
 }
 
 /// Fails if the active controller is no broker, and has an authorizer that this one lacks. The response to the registration reveals that.
@@ -94,17 +111,16 @@ pub(super) fn check_controller(broker: &Broker) -> Result<(), StartError> {
     Ok(())
 }
 
-/// The brokers that a new broker has compared itself with.
+/// The brokers that a node has compared itself with.
 #[derive(Clone, Debug)]
 pub(in crate::run) struct Formation(BTreeSet<BrokerId>);
 
 impl Formation {
     /// Returns `None` if the broker needs no further comparison after [`check`] has accepted `image`.
-    pub(super) fn begin(config: &BrokerConfig, image: &MetadataImage) -> Option<Self> {
+    fn begin(config: &BrokerConfig, image: &MetadataImage) -> Option<Self> {
         let is_alone = config.listeners.to_controllers.is_none();
-        let is_new = image.brokers.get(config.node_id).is_none();
         let known = image.brokers.iter().map(|broker| broker.id).chain([config.node_id]);
-        (is_new && !is_alone).then(|| Self(known.collect()))
+        (!is_alone).then(|| Self(known.collect()))
     }
 
     /// Returns an error once a joining broker makes this one less protected than half of the cluster, or `None` when the
@@ -151,6 +167,14 @@ fn weaker(restriction: Restriction<'_>, other: &str) -> StartError {
             format!("listener {name} accepts anonymous clients"),
             "Use SASL or ssl.client.auth=required on it",
         ),
+        Restriction::EncryptionEverywhere => (
+            "one of its listeners does not use TLS".to_owned(),
+            "Use SSL or SASL_SSL on every listener",
+        ),
+        Restriction::Principals(name) => (
+            format!("listener {name} gives certificates other names than the deny ACLs have"),
+            "Set ssl.principal.mapping.rules or barnabas.ssl.principal.source",
+        ),
         Restriction::Groups(name) => (
             format!("listener {name} ignores the deny ACLs of groups"),
             "Set barnabas.oauth.groups.claim",
@@ -160,7 +184,7 @@ fn weaker(restriction: Restriction<'_>, other: &str) -> StartError {
         }
     };
     StartError::LessProtected(format!(
-        "this broker is less protected than {other}: {difference}. {fix}. To reduce the security on \
+        "this node is less protected than {other}: {difference}. {fix}. To reduce the security on \
          purpose, set {WEAKER_SECURITY}=true until all brokers have restarted"
     ))
 }
