@@ -4,11 +4,12 @@ mod password;
 
 use std::num::NonZeroU32;
 
+use broker_admin::acls::Acl;
 use broker_admin::users::User;
 use broker_admin::{acls, users};
 use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand, ValueEnum};
-use controller::acl::{ALLOW, AclBindingFilter};
+use controller::acl::{ALLOW, AclBinding, AclBindingFilter};
 use node_common::scram::ScramMechanism;
 use node_common::shell;
 
@@ -172,6 +173,14 @@ impl DeleteArgs {
             let mut to_delete = Vec::new();
             for name in &self.names {
                 to_delete.push(existing(&cluster, name).await?);
+                let granted: Vec<Acl> =
+                    permissions(&cluster, name).await.iter().map(Acl::from).collect();
+                if !granted.is_empty() {
+                    print_stderr(&format!(
+                        "by default, these ACLs are deleted too:\n{}",
+                        granted.text()
+                    ));
+                }
             }
             if self.consent.confirm(
                 &to_delete,
@@ -189,11 +198,15 @@ impl DeleteArgs {
     }
 }
 
-/// A cluster without an authorizer lists no ACLs, so an error is no reason for a warning.
-async fn warn_of_kept_acls(cluster: &Cluster, name: &str) {
+/// Returns the allow ACLs of a user. A cluster without an authorizer lists none.
+async fn permissions(cluster: &Cluster, name: &str) -> Vec<AclBinding> {
     let principal = Some(format!("User:{name}").into());
     let filter = AclBindingFilter { principal, permission_type: ALLOW, ..acls::any() };
-    if acls::find(cluster, &filter).await.is_ok_and(|kept| !kept.is_empty()) {
+    acls::find(cluster, &filter).await.unwrap_or_default()
+}
+
+async fn warn_of_kept_acls(cluster: &Cluster, name: &str) {
+    if !permissions(cluster, name).await.is_empty() {
         print_stderr(&format!(
             "the cluster has kept allow ACLs of {name}, which the next user with that name gets; delete \
              them with barnabas acl delete {}",

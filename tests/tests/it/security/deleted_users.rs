@@ -49,7 +49,8 @@ impl Scram {
         self.create("alice");
         self.run("acl create --principal alice --operation Describe --topic letters");
         assert!(self.run_as("alice", "topic list", "").ok().contains("letters"));
-        self.run("user delete alice --yes");
+        let deleted = self.run_as("admin", "user delete alice --yes", "");
+        assert!(deleted.success && deleted.stderr.contains("letters"), "{deleted:?}");
         self.create("alice");
         self.run_as("alice", "topic list", "").ok().contains("letters")
     }

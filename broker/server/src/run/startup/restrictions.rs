@@ -148,9 +148,10 @@ impl Formation {
 
 fn weaker(restriction: Restriction<'_>, other: &str) -> StartError {
     let (difference, fix) = match restriction {
-        Restriction::Authorizer => {
-            ("it has no authorizer".to_owned(), "Set authorizer.class.name and super.users")
-        }
+        Restriction::Authorizer => (
+            "it has no authorizer".to_owned(),
+            "Set authorizer.class.name, and the super.users of the cluster",
+        ),
         Restriction::DenyByDefault => (
             "it opens the resources without ACLs to everyone".to_owned(),
             "Remove allow.everyone.if.no.acl.found",
