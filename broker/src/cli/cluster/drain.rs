@@ -168,7 +168,7 @@ impl DrainArgs {
             }
             if check.is_safe() {
                 let is_voter = view.quorum.voters.iter().any(|voter| voter.id == broker);
-                print_done(&removal_steps(broker, is_voter));
+                removal_steps(broker, is_voter).lines().for_each(print_done);
                 return Ok(());
             }
             let mut fenced = view.offline_nodes();

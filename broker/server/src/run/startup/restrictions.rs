@@ -92,6 +92,9 @@ pub(super) fn check(
         let stricter = image.brokers.iter().filter(|broker| broker.enforces(restriction));
         match stricter.map(|broker| broker.id).min_by_key(|id| *id == config.node_id) {
             None => {}
+            // No omission adds a super user, and an operator who is locked out of a single node needs one.
+            Some(id)
+                if id == config.node_id && restriction == Restriction::NoAnonymousSuperUser => {}
             Some(id) if id == config.node_id => return Err(weaker(restriction, "its last run")),
             Some(id) => return Err(weaker(restriction, &format!("broker {id}"))),
         }
