@@ -163,7 +163,7 @@ impl DrainArgs {
             let text = check.text();
             if text != last_text {
                 let print = if check.is_safe() { print_done } else { print_stderr };
-                print(text.trim_end());
+                text.lines().for_each(print);
                 last_text = text;
             }
             if check.is_safe() {
