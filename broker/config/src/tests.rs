@@ -346,7 +346,8 @@ fn refuses_security_configs_that_would_have_no_effect() {
     };
     let listeners = |plain| [("KAFKA_CFG_LISTENERS", "SSL://:1"), ("KAFKA_LISTENERS", plain)];
     assert!(variables(&listeners("PLAINTEXT://:1")).unwrap_err().contains("would enable TLS"));
-    assert_eq!(variables(&listeners("SSL://:2")), Ok(()));
+    let ports = [("KAFKA_CFG_LISTENERS", "PLAINTEXT://:1"), ("KAFKA_LISTENERS", "PLAINTEXT://:2")];
+    assert_eq!(variables(&ports), Ok(()));
     let client_auth = |name| {
         [
             ("KAFKA_LISTENERS", "MY_L://:1"),

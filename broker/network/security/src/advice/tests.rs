@@ -54,7 +54,7 @@ fn warns_if_node_is_not_a_super_user() {
     assert!(missing.contains("super.users=User:admin;User:node"), "{missing}");
     assert_eq!(warnings(&[AUTHORIZER, "super.users=User:admin;User:node"]), "");
     assert_eq!(
-        warnings(&["super.users=User:admin"]),
+        warnings(&["authorizer.class.name=", "super.users=User:admin"]),
         "",
         "without an authorizer it does not matter"
     );
