@@ -54,7 +54,8 @@ impl Setting {
 
     fn name(self) -> String {
         match self {
-            Self::Acl(n) => format!("User:unused-{n}"),
+            // The principal is no SCRAM user, whose deletion would delete the ACL too.
+            Self::Acl(n) => format!("User:absent-{n}"),
             Self::Quota(n) | Self::ScramUser(n) | Self::GroupConfig(n) => format!("unused-{n}"),
             Self::BrokerConfig(broker) => broker.map(|id| id.to_string()).unwrap_or_default(),
             Self::FeatureLevel(name, _) => name.to_owned(),
