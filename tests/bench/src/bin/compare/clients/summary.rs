@@ -43,10 +43,11 @@ const DEFAULTS: Case = defaults("Defaults", "java");
 const SECURED: Case = defaults("Defaults, TLS, SASL and LZ4", "java-secured");
 const NEITHER: Case = versus("Neither fsyncs", ONE_NODE, NoFsync, Untuned);
 const BOTH: Case = versus("Both fsync", ONE_NODE, Untuned, Flush);
+const CLUSTER_DEFAULTS: Case = defaults("Three nodes, defaults", "java-cluster");
 const CLUSTER: Case = versus("Three nodes, neither fsyncs", "java-cluster", NoFsync, Untuned);
 const CLUSTER_FSYNC: Case = versus("Three nodes, both fsync", "java-fsync", FsyncAll, FsyncAll);
 
-const THROUGHPUT: [Case; 12] = [
+const THROUGHPUT: [Case; 13] = [
     DEFAULTS,
     versus("Defaults, slow fsync", "java", Slow, Untuned),
     defaults("Defaults, cloud volume", "java-cloud"),
@@ -56,6 +57,7 @@ const THROUGHPUT: [Case; 12] = [
     NEITHER,
     BOTH,
     versus("Both fsync, slow fsync", ONE_NODE, Slow, SlowFlush),
+    CLUSTER_DEFAULTS,
     CLUSTER,
     versus("Three nodes, neither fsyncs, 2 ms apart", "java-zones", Delayed, Delayed),
     CLUSTER_FSYNC,
@@ -63,21 +65,22 @@ const THROUGHPUT: [Case; 12] = [
 
 const REPLICATION: [Case; 4] = [
     option("Three replicas, against one node", "java-cluster", NoFsync, OneNode),
-    option("Fsync on every replica, against none", "java-fsync", FsyncAll, NoFsync),
+    option("Fsync on every replica, against none", "java-cluster", Untuned, NoFsync),
     option("2 ms between brokers, against no delay", "java-zones", Delayed, Relayed),
     option("Follower fetching, against leaders only", "java-followers", FollowerFetching, NoFsync),
 ];
 
 /// Each case, and the key of its load.
-const LATENCY: [(Case, &str); 5] = [
+const LATENCY: [(Case, &str); 6] = [
     (defaults("Defaults, local disk", "tail-local"), "3000p"),
     (defaults("Defaults, cloud volume with ext4", "tail-cloud"), "3000p"),
     (defaults("Defaults, cloud volume with XFS", "tail-xfs"), "3000p"),
+    (CLUSTER_DEFAULTS, "paced"),
     (CLUSTER, "paced"),
     (Case { groups: "tail-fsync", ..CLUSTER_FSYNC }, "paced"),
 ];
 
-const COST: [(Case, &str); 12] = [
+const COST: [(Case, &str); 14] = [
     (DEFAULTS, "1p"),
     (DEFAULTS, "12p"),
     (DEFAULTS, "100p"),
@@ -86,6 +89,8 @@ const COST: [(Case, &str); 12] = [
     (SECURED, "12p"),
     (NEITHER, "12p"),
     (BOTH, "12p"),
+    (CLUSTER_DEFAULTS, "12p"),
+    (CLUSTER_DEFAULTS, "1000p"),
     (CLUSTER, "12p"),
     (CLUSTER, "1000p"),
     (CLUSTER_FSYNC, "12p"),
