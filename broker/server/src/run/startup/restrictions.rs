@@ -15,13 +15,12 @@ use controller::image::brokers::BrokerFeature;
 use controller::image::restrictions::Restriction;
 use node_common::principal::Principal;
 use protocol_codec::BrokerId;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::StartError;
 
 /// How long a node compares itself with the brokers that join after it.
 const FORMATION_TIME: Duration = Duration::from_secs(300);
-const FORMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns each restriction that this node can have, and whether it has it. Without an authorizer, a dedicated controller
 /// would let any user change the password of another.
@@ -131,13 +130,16 @@ impl Formation {
     pub(in crate::run) async fn watch(mut self, broker: &Broker) -> Option<StartError> {
         let watching = async {
             loop {
-                if let Some(error) = self.compare(&broker.config(), &broker.image()) {
-                    return error;
+                let image = broker.image();
+                if let Some(error) = self.compare(&broker.config(), &image) {
+                    return Some(error);
                 }
-                sleep(FORMATION_CHECK_INTERVAL).await;
+                let next = image.last_applied.index + 1;
+                drop(image);
+                broker.controller().wait_for_applied(next).await.ok()?;
             }
         };
-        timeout(FORMATION_TIME, watching).await.ok()
+        timeout(FORMATION_TIME, watching).await.ok()?
     }
 
     fn compare(&mut self, config: &BrokerConfig, image: &MetadataImage) -> Option<StartError> {
