@@ -30,7 +30,10 @@ pub fn validate_sources(sources: &Sources) -> ValidationReport {
         return ValidationReport { errors, warnings: merged.warnings };
     }
     match BrokerConfig::load(sources) {
-        Ok(loaded) => ValidationReport { errors, warnings: loaded.warnings },
+        Ok(loaded) => ValidationReport {
+            errors: Vec::from_iter(loaded.config.check_client_truststores().err()),
+            warnings: loaded.warnings,
+        },
         Err(error) => ValidationReport { errors: vec![error], warnings: merged.warnings },
     }
 }
@@ -54,5 +57,17 @@ mod tests {
         assert!(errors.contains("log.retention.ms=0"), "{errors}");
         let (errors, warnings) = validate(&["num.partitons=3"]);
         assert!(errors.is_empty() && warnings.contains("num.partitions"), "{errors} {warnings}");
+    }
+
+    #[test]
+    fn reports_a_listener_that_would_trust_the_public_cas_for_its_clients() {
+        let errors = |more: &[&str]| {
+            let listener = ["listeners=SSL://localhost:1", "security.inter.broker.protocol=SSL"];
+            validate(&[&listener, more].concat()).0
+        };
+        let refused = errors(&["ssl.client.auth=required"]);
+        assert!(refused.contains("every public CA; set ssl.truststore.location"), "{refused}");
+        assert_eq!(errors(&["ssl.client.auth=required", "ssl.truststore.location=/ca.pem"]), "");
+        assert_eq!(errors(&[]), "");
     }
 }

@@ -3,14 +3,15 @@
 //! This module reads no files. It checks Kafka's rules for combining the keys. The store type configs are ignored and
 //! the format is detected from the contents, because `ssl.keystore.type` is often left at JKS for PKCS#12 files.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 
-use super::SecurityProtocol;
 use super::error::ConfigError;
 use super::listener_keys::ListenerKeys;
 use super::settings::Layers;
 use super::settings::system_properties::{AlgorithmPolicy, SystemProperties};
+use super::{BrokerConfig, SecurityProtocol};
 use crate::secret::Secret;
 
 /// The TLS configuration of one listener.
@@ -85,6 +86,40 @@ impl TlsConfig {
                  listener.name.{prefix}.ssl.client.auth"
             )
         })
+    }
+}
+
+impl BrokerConfig {
+    /// Returns the names of all listeners on which this node accepts connections, including those for HTTP.
+    pub fn served_listeners(&self) -> BTreeSet<&str> {
+        let kafka = self.listeners.bound.iter().chain(&self.listeners.controller);
+        let all = kafka.chain(self.http.endpoints()).chain(&self.registry.listeners);
+        all.map(|endpoint| endpoint.name.as_str()).collect()
+    }
+
+    /// Checks that each listener that names its clients by their certificates has a truststore. Loading does not check this,
+    /// because a node that ignored a stored `ssl.client.auth` as invalid would accept anonymous clients.
+    ///
+    /// # Errors
+    /// A listener would trust the system's CAs.
+    pub fn check_client_truststores(&self) -> Result<(), ConfigError> {
+        for listener in self.served_listeners() {
+            if self.listeners.protocol(listener) != SecurityProtocol::Ssl {
+                continue;
+            }
+            let tls = self.tls(listener)?;
+            if matches!(tls.client_auth, ClientAuth::Required | ClientAuth::Requested)
+                && tls.truststore.is_none()
+            {
+                let keys = ListenerKeys { layers: self.layers(), listener, mechanism: None };
+                let reason = format!(
+                    "listener {listener} would accept the client certificates of every public CA; \
+                     set ssl.truststore.location"
+                );
+                return Err(keys.rejected("ssl.client.auth", reason));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use tests::barnabas::{Barnabas, Node};
+use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
+use tests::configs::{self, BROKER};
 use tests::environment::barnabas_binary;
 use tests::ports::free_port;
 use tests::reassignment::broker_beside;
@@ -112,6 +114,18 @@ fn a_listener_does_not_trust_the_public_cas_for_client_certificates() {
     node.unset("ssl.truststore.location");
     let log = refusal(&mut node.launch());
     assert!(log.contains("every public CA; set ssl.truststore.location"), "{log}");
+}
+
+#[test]
+fn a_running_listener_does_not_start_to_trust_the_public_cas_for_client_certificates() {
+    let secured = Secured::new("SSL").with("ssl.client.auth", "none");
+    let mut node = secured.node();
+    node.unset("ssl.truststore.location");
+    let broker = node.start();
+    let mut admin = Client::connect_as(&secured.admin(), &broker.bootstrap());
+    let change = ("listener.name.ssl.ssl.client.auth", "required");
+    let rejected = configs::refusal(&mut admin, (BROKER, "1"), change);
+    assert!(rejected.contains("every public CA; set ssl.truststore.location"), "{rejected}");
 }
 
 #[test]

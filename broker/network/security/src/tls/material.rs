@@ -61,10 +61,6 @@ pub enum TlsSetupError {
     NoKeystore,
     #[error("no trusted CAs were found; set ssl.truststore.location")]
     NoTruststore,
-    #[error(
-        "it would accept the client certificates of every public CA; set ssl.truststore.location"
-    )]
-    NoClientTruststore,
     #[error(transparent)]
     Protocols(#[from] ProtocolConfigError),
     #[error("ssl.principal.mapping.rules: {0}")]

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker_config::tls::ClientAuth;
-use broker_config::{BrokerConfig, LiveConfig, SecurityProtocol};
+use broker_config::{BrokerConfig, LiveConfig};
 use node_common::clock::Clock;
 use parking_lot::Mutex;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -47,26 +46,15 @@ impl NodeTls {
     /// # Errors
     /// The files or configs of a listener are invalid.
     pub fn open(config: &BrokerConfig) -> Result<Self, TlsError> {
+        config.check_client_truststores()?;
         let listeners = &config.listeners;
-        let own = listeners
-            .bound
-            .iter()
-            .chain(&listeners.controller)
-            .chain(config.http.endpoints())
-            .chain(&config.registry.listeners);
-        let own: BTreeSet<&str> = own.map(|endpoint| endpoint.name.as_str()).collect();
+        let own = config.served_listeners();
         let others = listeners.to_controllers.iter().chain([&listeners.inter_broker]);
         let others: BTreeSet<&str> = others.map(String::as_str).collect();
         let has_tls = |name: &&&str| listeners.protocol(name).has_tls();
         let mut all = BTreeMap::new();
         for name in own.union(&others).filter(has_tls) {
             let tls = config.tls(name)?;
-            let names_clients = own.contains(name)
-                && listeners.protocol(name) == SecurityProtocol::Ssl
-                && matches!(tls.client_auth, ClientAuth::Required | ClientAuth::Requested);
-            if names_clients && tls.truststore.is_none() {
-                return Err(TlsSetupError::NoClientTruststore.for_listener(&tls));
-            }
             let opened = TlsMaterial::read(tls.clone()).and_then(|material| {
                 let serves = own.contains(name);
                 let connects = others.contains(name);
@@ -122,6 +110,7 @@ impl NodeTls {
         for (name, listener) in &self.0 {
             let tls = config.tls(name)?;
             if tls != listener.renewal.lock().current().config {
+                config.check_client_truststores()?;
                 let built = TlsMaterial::read(tls.clone())
                     .and_then(|now| listener.build(&now, &hosts(config, name)));
                 built.map_err(|problem| problem.for_listener(&tls))?;
