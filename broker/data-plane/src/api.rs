@@ -309,7 +309,7 @@ macro_rules! api_table {
     Scrub                        0..=0   admin::scrub                            Clients   Short
         => Alter Cluster;
     DescribeNode                 0..=0   admin::describe_node                    Universal Long [LISTING]
-        => handler [Alter Cluster, ClusterAction Cluster];
+        => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
     } };
 }
 
