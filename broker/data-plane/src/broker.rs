@@ -4,17 +4,13 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use broker_client::PeerSecurity;
-use broker_component::TopicBackup;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_metrics::Metrics;
-use broker_mirror::Mirroring;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
-use broker_registry::rest::Limits;
-use broker_registry::service::{Host, Registry};
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
 use broker_replication::fetch_session::FetchSessionCache;
@@ -29,20 +25,17 @@ use broker_security::tls::NodeTls;
 use broker_security::{
     AllowAll, Authorizer, Decision, Operation, Purpose, Resource, ResourceType, StandardAuthorizer,
 };
-use broker_telemetry::Telemetry;
 use broker_tier::Tier;
 use controller::config_rules::AclExceptions;
 use controller::{ControllerHandle, MetadataImage};
 use node_common::address::Address;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
-use node_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::extensions::Extensions;
 use node_common::logging::LogLevels;
-use node_common::memory::memory_limit;
 use protocol_codec::wire::Reader;
 use protocol_codec::{ApiKey, BrokerId, StrBytes};
 use storage::LogManager;
-use storage::fs::Fs;
 
 use crate::api::check::declares;
 use crate::auto_topics::AutoTopicCreator;
@@ -51,8 +44,8 @@ use crate::lag::LagMeter;
 use crate::net::NetContext;
 use crate::readiness::{NotReady, Readiness};
 use crate::response::RequestFuture;
+use crate::share::ShareManager;
 use crate::share::context::ShareContext;
-use crate::share::{ShareManager, persister};
 use crate::transaction::blocked_readers::BlockedReaders;
 use crate::transaction::context::TransactionContext;
 
@@ -71,12 +64,10 @@ pub struct Broker {
     node: Arc<NodeContext>,
     share_context: Arc<ShareContext>,
     transaction_context: Arc<TransactionContext>,
-    mirroring: Arc<Mirroring>,
-    registry: Arc<Registry>,
-    telemetry: Telemetry,
     lag: LagMeter,
     readiness: Arc<Readiness>,
     restore_gate: Option<Arc<RestoreGate>>,
+    extensions: Extensions,
 }
 
 /// The components of a [`Broker`], which `broker-server` creates at startup.
@@ -146,7 +137,7 @@ pub struct NodeAddress {
 
 impl Broker {
     /// Assembles a broker from its components.
-    pub fn new(parts: BrokerParts, fs: Arc<dyn Fs>) -> Self {
+    pub fn new(parts: BrokerParts) -> Self {
         let fetch_sessions = FetchSessionCache::new(&parts.config.load().fetch);
         let node = Arc::new(NodeContext {
             node_id: parts.node_id,
@@ -180,21 +171,8 @@ impl Broker {
             connections: Default::default(),
         });
         let controller_authorizer = ControllerAuthorizer::new(&parts.config.load());
-        let auto_topics = parts.auto_topics.clone();
-        let mirroring = Mirroring::new(
-            node.clone(),
-            parts.replicas.clone(),
-            parts.groups.clone(),
-            parts.transactions.clone(),
-            Box::new(persister::MirroredShares(share_context.clone())),
-            fs,
-            Arc::new(move |name: &str| auto_topics.create([name], None)),
-        );
-        let telemetry = Telemetry::default();
-        let restore_gate = parts.tier.clone().map(RestoreGate::new);
         Self {
-            registry: new_registry(&parts, node.clone(), restore_gate.clone()),
-            restore_gate,
+            restore_gate: parts.tier.clone().map(RestoreGate::new),
             lag: LagMeter::new(transaction_context.clone(), parts.tier.clone()),
             parts,
             controller_authorizer,
@@ -202,9 +180,8 @@ impl Broker {
             node,
             share_context,
             transaction_context,
-            mirroring,
-            telemetry,
             readiness: Arc::default(),
+            extensions: Extensions::default(),
         }
     }
 
@@ -233,19 +210,9 @@ impl Broker {
         &self.parts.scheduler
     }
 
-    /// Returns this broker's part of cluster mirroring.
-    pub fn mirroring(&self) -> &Arc<Mirroring> {
-        &self.mirroring
-    }
-
-    /// Returns this broker's part of the schema registry.
-    pub fn registry(&self) -> &Arc<Registry> {
-        &self.registry
-    }
-
-    /// Returns the backups that features supply for their topics.
-    pub fn topic_backups(&self) -> Vec<Arc<dyn TopicBackup>> {
-        vec![self.registry.clone()]
+    /// Returns the state that higher layers keep with this broker, such as the features that only admin APIs use.
+    pub fn extensions(&self) -> &Extensions {
+        &self.extensions
     }
 
     /// Returns the progress of this broker in rejoining its ISRs.
@@ -414,11 +381,6 @@ impl Broker {
         &self.parts.metrics
     }
 
-    /// Returns the client telemetry state (KIP-714).
-    pub fn telemetry(&self) -> &Telemetry {
-        &self.telemetry
-    }
-
     /// Returns the client quotas, which record every request and throttle clients.
     pub fn client_quotas(&self) -> &dyn Quota {
         self.parts.guards.quota.as_deref().unwrap_or(&self.parts.quotas.clients)
@@ -564,23 +526,6 @@ impl Broker {
     pub fn endpoint(&self, broker_id: BrokerId, listener: &str) -> Option<NodeAddress> {
         endpoint(&self.image(), broker_id, listener)
     }
-}
-
-fn new_registry(
-    parts: &BrokerParts,
-    node: Arc<NodeContext>,
-    gate: Option<Arc<RestoreGate>>,
-) -> Arc<Registry> {
-    let auto_topics = parts.auto_topics.clone();
-    Registry::new(Host {
-        node,
-        replicas: parts.replicas.clone(),
-        groups: parts.groups.clone(),
-        authorizer: parts.guards.authorizer.clone(),
-        limits: Limits::for_memory(memory_limit()),
-        create_topic: Box::new(move || auto_topics.create([SCHEMAS_TOPIC], None)),
-        pending_restore: Box::new(move || Some(gate.as_ref()?.pending()?.to_string())),
-    })
 }
 
 /// Returns the address of a broker on a listener, if the broker is registered and unfenced and has that listener.

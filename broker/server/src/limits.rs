@@ -7,6 +7,7 @@ use node_common::fair_cache::CacheUsage;
 use node_common::prometheus::exposition::Exposition;
 use node_common::rlimit;
 
+use crate::features::Features;
 use broker_data_plane::broker::Broker;
 
 const SESSION_CACHE_BYTES: &str = "barnabas.session.cache.max.bytes";
@@ -134,7 +135,7 @@ fn caches(broker: &Broker) -> Vec<Limit> {
         "further share consumers receive no records",
     );
     let telemetry = cache(
-        broker.telemetry().usage(now_ms),
+        Features::of(broker).telemetry.usage(now_ms),
         ["client_telemetry", "client_telemetry_bytes"],
         ["", ""],
         "the metrics of further clients are lost, so subscribe to fewer with barnabas client-metrics set",

@@ -11,9 +11,8 @@ use broker_coordinator::share::coordinator::event::{StateRequest, StateSummary};
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::{PersistedState, batches_of};
-use broker_mirror::ShareStore;
 use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
-use controller::{ApiError, BoxFuture};
+use controller::ApiError;
 use node_common::backoff::Backoff;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol_codec::messages::{
@@ -85,6 +84,20 @@ pub async fn reset(
     initialize(context, key, state_epoch, request).await
 }
 
+/// Like [`reset`], for a start offset that was copied from another cluster.
+///
+/// # Errors
+/// The coordinator rejects the request or stays unavailable.
+pub async fn copy(
+    context: &ShareContext,
+    key: &ShareKey,
+    state_epoch: i32,
+    start_offset: i64,
+) -> Result<(), ApiError> {
+    let request = |state_epoch| StateRequest::Copy { state_epoch, start_offset };
+    initialize(context, key, state_epoch, request).await
+}
+
 /// Sends the request that `request` returns for a state epoch.
 async fn initialize(
     context: &ShareContext,
@@ -98,22 +111,6 @@ async fn initialize(
             change(context, key, &request(state_epoch)).await
         }
         result => result,
-    }
-}
-
-/// Gives cluster mirroring access to the share coordinators.
-pub(crate) struct MirroredShares(pub Arc<ShareContext>);
-
-impl ShareStore for MirroredShares {
-    fn summarize(&self, key: ShareKey) -> BoxFuture<Result<StateSummary, ApiError>> {
-        let context = self.0.clone();
-        Box::pin(async move { summarize(&context, &key).await })
-    }
-
-    fn copy(&self, key: ShareKey, epoch: i32, offset: i64) -> BoxFuture<Result<(), ApiError>> {
-        let context = self.0.clone();
-        let request = move |state_epoch| StateRequest::Copy { state_epoch, start_offset: offset };
-        Box::pin(async move { initialize(&context, &key, epoch, request).await })
     }
 }
 

@@ -5,6 +5,7 @@ use broker_telemetry::{TelemetryClient, subscription};
 use protocol_codec::messages::get_telemetry_subscriptions::{Request, Response};
 use protocol_codec::records::Compression;
 
+use crate::features::Features;
 use broker_data_plane::broker::Broker;
 
 /// The accepted compression types, in order of preference.
@@ -23,7 +24,7 @@ pub(crate) async fn handle(
     let client = TelemetryClient::new(instance_id, context);
     let subscription = subscription::for_client(&broker.image().configs, &client);
     let now_ms = broker.clock().monotonic_ms();
-    if let Err(error) = broker.telemetry().subscribe(&client, &subscription, now_ms) {
+    if let Err(error) = Features::of(broker).telemetry.subscribe(&client, &subscription, now_ms) {
         return Response { error_code: error.into(), ..Default::default() };
     }
     Response {

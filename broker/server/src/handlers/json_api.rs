@@ -16,6 +16,7 @@ use controller::ApiError;
 use protocol_codec::messages;
 
 use self::console_api::ConsoleApi;
+use crate::features::Features;
 use crate::handlers::submit::denied;
 use broker_data_plane::broker::Broker;
 use broker_data_plane::share::persister;
@@ -41,8 +42,8 @@ macro_rules! json_apis {
 json_apis! { |broker|
     balancer => BalancerApi(broker.controller()),
     console => ConsoleApi(broker),
-    mirror => MirrorApi(broker.mirroring()),
-    registry => RegistryApi(broker.registry()),
+    mirror => MirrorApi(&Features::of(broker).mirroring),
+    registry => RegistryApi(&Features::of(broker).registry),
     schedule => ScheduleApi { node: broker.node(), scheduler: broker.scheduler() },
     tier => TierApi(restore_node(broker)),
 }
@@ -53,7 +54,7 @@ fn restore_node(broker: &Broker) -> Option<Node<'_>> {
         transport: broker.node().transport.as_deref()?,
         groups: broker.groups(),
         scheduler: broker.scheduler(),
-        features: broker.topic_backups(),
+        features: Features::of(broker).topic_backups(),
         client_for: Box::new(|id| broker.inter_broker_client(id)),
         change_share: Box::new(|key, request| {
             let context = broker.share_context().clone();

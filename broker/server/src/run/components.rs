@@ -15,6 +15,7 @@ use controller::BoxFuture;
 use self::coordinators::Coordinators;
 use super::lag_monitor;
 use super::startup::background;
+use crate::features::Features;
 use broker_data_plane::broker::Broker;
 use broker_data_plane::tasks::local_producer;
 
@@ -29,6 +30,7 @@ pub(super) fn list(
     validation: Validation,
     transit: Option<Arc<Transit>>,
 ) -> Vec<Arc<dyn Component>> {
+    let features = Features::of(broker);
     let node = broker.node();
     let replicas = broker.replicas();
     let mut list: Vec<Arc<dyn Component>> = vec![
@@ -47,14 +49,14 @@ pub(super) fn list(
             groups: broker.groups().clone(),
             shares: broker.shares().coordinator().clone(),
             scheduler: broker.scheduler().clone(),
-            features: broker.topic_backups(),
+            features: features.topic_backups(),
             gate: gate.clone(),
         }));
     }
     list.extend(transit.map(|transit| transit as _));
-    list.extend(broker.mirroring().components());
-    list.push(broker.registry().clone());
-    validation.attach(broker.registry());
+    list.extend(features.mirroring.components());
+    list.push(features.registry.clone());
+    validation.attach(&features.registry);
     list.push(Arc::new(validation));
     list
 }

@@ -26,6 +26,8 @@ use node_common::prometheus::exposition::Exposition;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
 
+use crate::features::Features;
+
 /// The gauges of one broker. It does not keep the broker alive.
 #[derive(Debug)]
 pub(super) struct BrokerGauges {
@@ -111,7 +113,7 @@ impl Gauges for BrokerGauges {
         broker.fetch_sessions().collect(out);
         broker.net().processing.collect(out);
         broker.net().cpu.collect(out);
-        broker.telemetry().collect(broker.clock().monotonic_ms(), out);
+        Features::of(&broker).telemetry.collect(broker.clock().monotonic_ms(), out);
         let now = u64::try_from(now_ms).unwrap_or(0);
         let now = UnixTime::since_unix_epoch(Duration::from_millis(now));
         for (listener, expiry) in broker.tls().expiries() {

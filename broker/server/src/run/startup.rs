@@ -65,6 +65,7 @@ use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
 use super::{Host, HttpServer};
 use super::{clock_monitor, components, disk_monitor, settings};
+use crate::features::Features;
 use crate::quorum_bootstrap::respond_during;
 use broker_data_plane::auto_topics::AutoTopicCreator;
 use broker_data_plane::broker::{Broker, BrokerParts, RequestGuards};
@@ -314,7 +315,8 @@ pub(super) async fn start(
         guards,
         admin_handler: crate::handlers::handler,
     };
-    let broker = Arc::new(Broker::new(parts, host.fs()));
+    let broker = Arc::new(Broker::new(parts));
+    let features = Features::install(&broker, host.fs());
     background::watch_certificates(&broker);
     components.register(components::list(&broker, validation, transit));
     let gauges = BrokerGauges::new(&broker, &components, quorum.peers().as_deref());
@@ -324,7 +326,7 @@ pub(super) async fn start(
         super::saved_load::restore(&broker, &*host.fs());
     }
     let registry_urls = broker_registry::listener::start(
-        broker.registry().clone(),
+        features.registry.clone(),
         broker.node().clone(),
         broker.authenticator().clone(),
         broker.tls().clone(),

@@ -15,6 +15,7 @@ use broker_records::formats::has_subjects;
 use broker_schema::source::{HttpSource, Source};
 use broker_schema::wire::{self, SchemaId};
 use broker_schema::{Codec, Decoded, FetchError, Registration, SchemaRef};
+use broker_server::features::Features;
 use bytes::Bytes;
 use node_common::fair_semaphore::FairSemaphore;
 use parking_lot::Mutex;
@@ -122,7 +123,7 @@ impl SchemaCache {
     pub(super) fn for_user(&self, user: &ConsoleUser) -> Schemas {
         let source: Arc<dyn Source> = match &self.external {
             Some(external) => external.clone(),
-            None if self.broker.registry().is_enabled() => {
+            None if Features::of(&self.broker).registry.is_enabled() => {
                 Arc::new(ClusterSource::new(&user.cluster, user.user.as_deref()))
             }
             None => return Schemas(None),
