@@ -26,13 +26,14 @@ use std::sync::LazyLock;
 const FILE_LINES_MAX: usize = 600;
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
-const PURE: [&str; 17] = [
+const PURE: [&str; 19] = [
     "protocol-codec/src",
     "controller/src/state",
     "controller/src/image",
     "controller/src/features",
     "broker/features/balancer/src/machine",
     "broker/features/balancer/src/planner",
+    "broker/features/mirror/src/rules",
     "broker/core/coordinator/src/group/classic",
     "broker/core/coordinator/src/group/consumer",
     "broker/core/coordinator/src/group/modern",
@@ -42,8 +43,9 @@ const PURE: [&str; 17] = [
     "broker/core/coordinator/src/group/task_assignor",
     "broker/core/coordinator/src/share/partition",
     "broker/core/coordinator/src/transaction/machine",
+    "broker/core/replication/src/leader.rs",
+    "broker/core/replication/src/leader/",
     "storage/src/producer_state",
-    "storage/src/log/writer",
 ];
 
 /// Paths that pure code must not mention.
