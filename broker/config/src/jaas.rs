@@ -131,7 +131,7 @@ impl LoginModules {
     }
 
     /// Returns whether the value of an option contains `${...}`.
-    pub(super) fn has_placeholder(&self) -> bool {
+    pub fn has_placeholder(&self) -> bool {
         let mut values = self.0.iter().flat_map(|module| module.options.values());
         values.any(|value| value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')))
     }

@@ -92,7 +92,7 @@ impl SystemProperties {
     }
 
     /// Returns the path in a property that may also be written as `-Dname==PATH` or as a `file:` URL.
-    pub(crate) fn path(&self, name: &str) -> Option<&str> {
+    pub fn path(&self, name: &str) -> Option<&str> {
         let path = self.get(name)?.trim_start_matches('=');
         Some(path.strip_prefix("file://").or(path.strip_prefix("file:")).unwrap_or(path))
     }
