@@ -24,7 +24,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .per_broker().implemented(
         "The security protocol of each listener name, as NAME:PROTOCOL."),
     list("listeners").default("PLAINTEXT://:9092").valid(Validator::NonEmptyList).per_broker().implemented(
-        "The addresses to bind, as NAME://host:port. An empty host binds all interfaces."),
+        "The addresses to bind, as NAME://host:port. An empty host binds all interfaces, as does the default if advertised.listeners names another host than localhost."),
     int("max.connection.creation.rate").default("2147483647").min(0).cluster_wide().implemented(
         "The maximum number of new connections per second, for the whole broker or, with a \
          listener prefix, for one listener."),
