@@ -93,7 +93,7 @@ fn refusal(mut reasons: Vec<String>) -> ApiError {
     reasons.extend((omitted > 0).then(|| format!("and {omitted} more")));
     ApiError::invalid(format!(
         "the promotion was refused, so do not move the clients yet: {}",
-        reasons.join("\n")
+        reasons.iter().map(|it| node_common::terminal::escape(it)).collect::<Vec<_>>().join("\n")
     ))
 }
 
