@@ -10,6 +10,7 @@
 pub mod barnabas;
 pub mod browser;
 pub mod bucket;
+pub mod cgroup;
 pub mod cleaning;
 pub mod client;
 pub mod clock;

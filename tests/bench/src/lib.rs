@@ -5,7 +5,6 @@
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a benchmark stops at its first error")]
 
-pub mod cgroup;
 pub mod chart;
 pub mod clients;
 pub mod compaction;

@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bench::cgroup::MemoryCgroup;
 use bench::clients::{Clients, JavaClients, VALUE_BYTES};
 use tests::barnabas::{Barnabas, Node};
+use tests::cgroup::MemoryCgroup;
 use tests::cluster::{NODES, configured};
 use tests::disk::{DiskLimits, SlowDisk};
 use tests::load::fetch::LaggingConsumer;

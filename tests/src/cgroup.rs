@@ -43,7 +43,7 @@ impl MemoryCgroup {
         cgroup
     }
 
-    /// Returns the wrapper that runs a command in this cgroup, for [`tests::barnabas::Node::run_by`].
+    /// Returns the wrapper that runs a command in this cgroup, for [`crate::barnabas::Node::run_by`].
     #[must_use]
     pub fn runner(&self) -> [&str; 7] {
         let path = self.path.to_str().expect("the path is UTF-8");
