@@ -19,7 +19,7 @@ const USAGE: &str = "\
 ./test full [FILTER]          the lints, the unit tests, and the tests that are slow or need other programs or root
 ./test AREA [FILTER]          one crate or end-to-end module, with an incremental debug build
 ./test unit [FILTER]          the unit tests of all crates, and the repository conventions
-./test lint                   formatting, Clippy and the policy for dependencies
+./test lint                   formatting, Clippy, the linters of shell, Python and Go, and the policy for dependencies
 ./test ecosystem [FILTER]     rustdoc, injected defects, slow tests with third-party software, and the transcripts against Kafka
 ./test transcripts [FILTER]   record Kafka's responses in tests/transcripts
 ./test instructions [record]  the instructions per request of the release binary, against tests/instructions.txt

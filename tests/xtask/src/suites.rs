@@ -88,7 +88,9 @@ pub(crate) fn lint(shell: &Shell) -> Result {
     shell.stage("Clippy");
     let clippy =
         shell.run(&mut shell.cargo("clippy --locked --release --config tests/cargo-config.toml --workspace --all-targets -- -D warnings"));
-    formatting.and(clippy).and(tools::deny(shell, &["bans", "licenses", "sources"]))
+    shell.stage("shell, Python and Go");
+    let scripts = shell.run(&mut shell.script("tests/lint/run"));
+    formatting.and(clippy).and(scripts).and(tools::deny(shell, &["bans", "licenses", "sources"]))
 }
 
 /// Runs the slow tests with third-party software, and compares the transcripts with a real Kafka.

@@ -54,3 +54,10 @@ fn workflows_and_release_scripts_pass_their_linters() {
                   shellcheck packaging/{release,publish,tool,npm/build,npm/barnabas} tests/release/{check,previous,publish}";
     run(Command::new("bash").args(["-c", script]).current_dir(workspace()));
 }
+
+/// It installs every linter, whereas `./test lint` installs only those that a file needs.
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn the_linters_reject_bad_files_unless_they_are_exempt() {
+    run(&mut Command::new(workspace().join("tests/lint/test")));
+}
