@@ -161,3 +161,11 @@ fn kafka_server_start_reads_only_its_file() {
     let meta = fs::read_to_string(service.directory.path().join("data/meta.properties")).unwrap();
     assert_contains(&meta, &["node.id=7"]);
 }
+
+#[test]
+fn keytool_fails_and_names_other_ways_to_provide_keystores() {
+    let keytool = workspace().join("packaging/container/root/opt/kafka/bin/keytool");
+    let output = output_of(Command::new(keytool).arg("-importkeystore"), "");
+    assert!(!output.success);
+    assert_contains(&output.stderr, &["create the keystores on the host", "use PEM files"]);
+}
