@@ -3,7 +3,6 @@
 //! Transient errors (the coordinator is moving, loading or unreachable) are retried for up to [`RETRY_TIMEOUT`]. The
 //! state topic is created if it is missing.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
