@@ -219,7 +219,8 @@ impl FileArgs {
     fn body(&self) -> Result<Value, Failure> {
         let file = self.file.display();
         let extension = self.file.extension().and_then(|extension| extension.to_str());
-        let format = match (self.schema_type.as_deref(), extension) {
+        let extension = extension.map(str::to_ascii_lowercase);
+        let format = match (self.schema_type.as_deref(), extension.as_deref()) {
             (Some(format), _) => format,
             (None, Some("avsc")) => "avro",
             (None, Some("proto")) => "protobuf",
