@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use broker_admin::schedule;
 use broker_client::cluster::Cluster;
-use broker_records::lines::input::{Framing, Input};
+use broker_records::lines::input::{Destination, Framing, Input};
 use broker_records::lines::{InputFormat, LineParser, LineSender, SendOptions};
 use broker_records::producer::pace::Pace;
 use broker_records::producer::{Acks, ProducerConfig};
@@ -158,7 +158,13 @@ impl ProduceArgs {
             (true, true) => Framing::WholeText,
             (true, false) => Framing::WholeBytes,
         };
-        let mut input = Input::open(self.files.clone(), framing);
+        let destination = Destination {
+            cluster: cluster.clone(),
+            topic: self.topic.clone(),
+            compression: config.compression,
+        };
+        let mut input =
+            Input::open(self.files.clone(), framing, destination, parser.expansion_max());
         let sent = self.send_all(cluster, &mut target, &mut input, parser, time).await;
         // Flush even after an error, so that the earlier records are written.
         let (count, finished) = target.finish().await;

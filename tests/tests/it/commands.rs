@@ -13,6 +13,7 @@ mod group;
 mod kafka_tools;
 mod mirror;
 mod operations;
+mod produce_input;
 pub(crate) mod records;
 mod subscriptions;
 mod system;

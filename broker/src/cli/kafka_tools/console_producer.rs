@@ -16,7 +16,7 @@ use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT, Timeouts};
 use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 use crate::cli::zone::now_ms;
-use broker_records::lines::input::{Framing, Input};
+use broker_records::lines::input::{Destination, Framing, Input};
 
 /// Produce lines from stdin to a topic (compatible with kafka-console-producer.sh).
 #[derive(Debug, Parser)]
@@ -216,7 +216,12 @@ impl ConsoleProducer {
         let opened =
             within(tuning.block_max, "the topic", Producer::open(cluster, &self.topic, config));
         let mut producer = opened.await??.with_limits(tuning.limits);
-        let sent = send_all(&mut producer, format, tuning).await;
+        let destination = Destination {
+            cluster: cluster.clone(),
+            topic: self.topic.clone(),
+            compression: config.compression,
+        };
+        let sent = send_all(&mut producer, destination, format, tuning).await;
         // Flush even after an error, so that earlier lines and other partitions are still written.
         let finished = producer.finish().await;
         sent?;
@@ -227,12 +232,12 @@ impl ConsoleProducer {
 
 async fn send_all(
     producer: &mut Producer,
+    destination: Destination,
     format: &LineFormat,
     tuning: Tuning,
 ) -> Result<(), Failure> {
     let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
-    let mut input = Input::open(Vec::new(), Framing::Lines);
-    let mut line_number = 0_u64;
+    let mut input = Input::open(Vec::new(), Framing::KafkaLines, destination, 1);
     let mut refreshed_at = Instant::now();
     loop {
         if is_interactive {
@@ -248,10 +253,8 @@ async fn send_all(
             producer.refresh_partitions().await;
             refreshed_at = Instant::now();
         }
-        for text in block.records() {
-            line_number += 1;
-            let invalid = |reason| Failure::new(format!("line {line_number}: {reason}"));
-            let line = format.read(text).map_err(invalid)?;
+        for (number, text) in block.records() {
+            let line = format.read(text).map_err(|reason| block.invalid(number, &reason))?;
             let record = ProducerRecord {
                 partition: None,
                 timestamp_ms: now_ms(),

@@ -1,6 +1,7 @@
 //! Turns lines of input into records and sends them, for `barnabas produce`.
 
 pub mod input;
+mod limit;
 mod parse;
 mod schemas;
 
@@ -48,8 +49,6 @@ pub struct LineSender<'a> {
     parser: &'a LineParser,
     schemas: SchemaEncoder,
     options: SendOptions<'a>,
-    /// The number of the last line of the current file that was read.
-    line: u64,
 }
 
 impl<'a> LineSender<'a> {
@@ -60,7 +59,7 @@ impl<'a> LineSender<'a> {
         topic: &str,
         options: SendOptions<'a>,
     ) -> Self {
-        Self { parser, schemas: SchemaEncoder::new(registry, topic), options, line: 0 }
+        Self { parser, schemas: SchemaEncoder::new(registry, topic), options }
     }
 
     /// Checks that the first line of the first block is a valid record, without sending it.
@@ -69,14 +68,14 @@ impl<'a> LineSender<'a> {
     /// The line cannot be parsed, or does not match its schema.
     pub fn check_first(&mut self, block: &InputBlock) -> Result<(), LineError> {
         let is_record = |(_, text): &(u64, &[u8])| block.is_whole || !self.parser.skips(text);
-        let Some((line, text)) = (1..).zip(block.records()).find(is_record) else { return Ok(()) };
+        let Some((line, text)) = block.records().find(is_record) else { return Ok(()) };
         let encoded = self.parser.record(text).and_then(|mut parsed| {
             let key = parsed.key.take();
             let value = parsed.value.take();
             self.schemas.write(RecordPart::Key, key, &parsed.headers())?;
             self.schemas.write(RecordPart::Value, value, &parsed.headers())
         });
-        encoded.map(drop).map_err(|reason| invalid(block, line, &reason))
+        encoded.map(drop).map_err(|reason| block.invalid(line, &reason))
     }
 
     /// Queues the records of a block in `producer`.
@@ -96,23 +95,25 @@ impl<'a> LineSender<'a> {
         block: &InputBlock,
         producer: &mut Producer,
     ) -> Result<(), LineError> {
-        let Self { parser, schemas, options, line } = self;
-        if block.is_first {
-            *line = 0;
-        }
+        let Self { parser, schemas, options } = self;
         let mut now = Clock::new().wall_ms();
-        for text in block.records() {
-            *line += 1;
+        for (line, text) in block.records() {
             if !block.is_whole && parser.skips(text) {
                 continue;
             }
-            let invalid = |reason: String| invalid(block, *line, &reason);
+            let invalid = |reason: String| block.invalid(line, &reason);
             let mut parsed = parser.record(text).map_err(invalid)?;
             let key = parsed.key.take();
             let value = parsed.value.take();
             let mut headers = parsed.headers();
             let key = schemas.write(RecordPart::Key, key, &headers).map_err(invalid)?;
             let value = schemas.write(RecordPart::Value, value, &headers).map_err(invalid)?;
+            // The reader could only estimate the size of a record that is given as JSON.
+            if let Some(limit) = block.limit
+                && [&key, &value].into_iter().flatten().any(|field| field.len() > limit.bytes)
+            {
+                return Err(invalid(limit.refusal()));
+            }
             if let Some(pace) = &mut options.pace {
                 pace.wait().await;
                 now = Clock::new().wall_ms();
@@ -139,9 +140,4 @@ impl<'a> LineSender<'a> {
         }
         Ok(())
     }
-}
-
-fn invalid(block: &InputBlock, line: u64, reason: &str) -> LineError {
-    let file = block.file.as_ref().map(|file| format!("{}, ", file.display()));
-    LineError::Input(format!("{}line {line}: {reason}", file.unwrap_or_default()))
 }

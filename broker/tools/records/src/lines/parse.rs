@@ -97,6 +97,18 @@ enum Headers<'a> {
 }
 
 impl LineParser {
+    /// Returns how many bytes of input may stand for one byte of a record.
+    #[must_use]
+    pub fn expansion_max(&self) -> usize {
+        match self.format {
+            // Avro omits the names of fields and encodes a null as one byte, so this allows for long, indented names.
+            _ if self.has_schemas => 128,
+            // An escape has 6 bytes, and an empty header has 24 for the 2 in the record.
+            InputFormat::Json => 16,
+            InputFormat::Value { .. } | InputFormat::Keyed { .. } => 1,
+        }
+    }
+
     /// Returns whether a line is blank, in a format in which that cannot be a record.
     pub(super) fn skips(&self, line: &[u8]) -> bool {
         let may_be_blank = matches!(self.format, InputFormat::Value { .. })
@@ -112,8 +124,10 @@ impl LineParser {
     /// Parses a line, or a whole file.
     pub(super) fn record<'a>(&'a self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
         let (key, value) = match &self.format {
-            InputFormat::Json if self.has_schemas => return self.json_with_schemas(line),
-            InputFormat::Json => return self.json(line),
+            InputFormat::Json => {
+                let parse = if self.has_schemas { Self::json_with_schemas } else { Self::json };
+                return parse(self, line).map_err(|reason| encoding_error(line).unwrap_or(reason));
+            }
             InputFormat::Value { key } => (key.as_ref().map(String::as_bytes), line),
             InputFormat::Keyed { separator } => {
                 let (key, value) = split_once(line, separator)
@@ -180,6 +194,12 @@ impl LineParser {
 pub(super) fn plain(json: &str) -> Result<Option<Cow<'_, [u8]>>, String> {
     let bytes: Option<JsonBytes<'_>> = serde_json::from_str(json).map_err(describe_error)?;
     Ok(bytes.map(|bytes| bytes.0))
+}
+
+/// Describes JSON that cannot be parsed because of its encoding. UTF-16 without a byte order mark has NUL bytes.
+pub(super) fn encoding_error(json: &[u8]) -> Option<String> {
+    let is_utf8 = str::from_utf8(json).is_ok_and(|text| !text.contains('\0'));
+    (!is_utf8).then(|| "the input is not UTF-8 text; save the file as UTF-8".to_owned())
 }
 
 /// Describes a JSON error with a hint about the expected format.

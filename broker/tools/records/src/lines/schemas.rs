@@ -9,7 +9,7 @@ use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, SchemaRef};
 use protocol_codec::records::Header;
 
-use super::parse::{Field, plain};
+use super::parse::{Field, encoding_error, plain};
 
 /// Selects the key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,14 @@ impl SchemaEncoder {
         let encoded = match field {
             Field::Bytes(bytes) => return Ok(Some(bytes)),
             Field::Text(text) => match self.newest(part)? {
-                Some(schema) => self.codec.encode_text(&*self.source, &schema, text),
+                Some(schema) => {
+                    let encoded = self.codec.encode_text(&*self.source, &schema, text);
+                    if let Some(reason) = encoded.is_err().then_some(text).and_then(encoding_error)
+                    {
+                        return Err(reason);
+                    }
+                    encoded
+                }
                 None => return Ok(Some(text.into())),
             },
             Field::Json(json, Some(schema)) => self.codec.encode(&*self.source, &schema, json),
