@@ -32,9 +32,9 @@ use self::plan::Plan;
 use self::policies::PolicyStep;
 use super::confirm::ConfirmArgs;
 use super::failure::{Failure, FailureKind};
-use super::output::print_stderr;
+use super::output::{print_stderr, print_stderr_lines};
 use super::session::{ClusterArgs, OutputArgs};
-use super::style::{counted, print_done};
+use super::style::{counted, join_lines, print_done};
 
 const EXAMPLES: &str = "Examples:\n  barnabas apply cluster.yaml\n      Show the plan and ask for confirmation.\n  \
      barnabas apply cluster.yaml --prune --check\n      Exit with code 3 if the cluster differs from the file.\n  \
@@ -151,9 +151,9 @@ impl ApplyArgs {
         }
         for change in &plan.changes {
             if let Err(error) = change.execute(cluster).await {
-                print_stderr(&format!(
+                print_stderr_lines(&format!(
                     "the plan was applied up to the following step; run the command again to continue\n{}",
-                    change.lines().join("\n")
+                    join_lines(&change.lines())
                 ));
                 return Err(error.into());
             }

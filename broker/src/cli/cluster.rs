@@ -44,9 +44,9 @@ use self::unregister::UnregisterArgs;
 use self::voters::VoterArgs;
 use self::zones::ZonesArgs;
 use super::failure::{self, Failure, FailureKind};
-use super::output::{exit, print_stderr};
+use super::output::{exit, print_stderr, print_stderr_lines};
 use super::session::{ConnectArgs, OutputArgs, block_on};
-use super::style::escape_lines;
+use super::style::{escape_cell, escape_lines};
 use super::zone::parse_duration;
 
 /// The polling interval of `--wait`. Clients are not notified when a replica rejoins the ISR.
@@ -249,10 +249,10 @@ impl StatusArgs {
                     print_stderr(&error);
                     return ExitCode::FAILURE;
                 }
-                Err(error) => error,
+                Err(error) => escape_cell(&error),
             };
             if reason != last_reason {
-                print_stderr(&format!("waiting: {}", reason.trim_end()));
+                print_stderr_lines(&format!("waiting: {}", reason.trim_end()));
                 last_reason = reason;
             }
             sleep(WAIT_INTERVAL);

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::failure::Failure;
 use super::session::{OutputArgs, Printable};
-use super::style::{escape_lines, print_dry_run};
+use super::style::{escape_cell, print_dry_run};
 
 #[derive(Debug, Args)]
 pub(super) struct ConfirmArgs {
@@ -77,7 +77,7 @@ impl ConfirmArgs {
                  proceed, or --dry-run to preview the changes",
             ));
         }
-        write!(io::stderr(), "{} [y/N] ", escape_lines(prompt))?;
+        write!(io::stderr(), "{} [y/N] ", escape_cell(prompt))?;
         let mut reply = String::new();
         io::stdin().lock().read_line(&mut reply)?;
         match reply.trim() {

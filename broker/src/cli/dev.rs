@@ -112,12 +112,12 @@ fn load_config(data_dir: &Path, overrides: Vec<String>) -> Result<LoadedConfig, 
     sources.overrides.push(format!("log.dirs={}", data_dir.display()));
     sources.overrides.extend(overrides);
     let load = |sources: &Sources| {
-        BrokerConfig::load(sources).map_err(|error| Failure::usage(error.to_string()))
+        BrokerConfig::load(sources).map_err(|error| Failure::usage(error.to_string()).keep_lines())
     };
     let loaded = load(&sources)?;
     let unknown = loaded.config.unknown_key_messages();
     if !unknown.is_empty() {
-        return Err(Failure::usage(unknown.join("\n")));
+        return Err(Failure::usage(unknown.join("\n")).keep_lines());
     }
     if !loaded.config.http.listeners.iter().all(Endpoint::is_loopback) {
         return Ok(loaded);

@@ -11,7 +11,7 @@ use broker_records::print::PrintError;
 use broker_records::producer::ProduceError;
 
 use super::advice;
-use super::output::print_stderr;
+use super::output::{print_stderr, print_stderr_lines};
 use super::style::Style;
 
 /// The error of a command.
@@ -24,6 +24,8 @@ pub(super) struct Failure {
     pub(super) advice: Option<String>,
     /// The underlying cluster error, if any.
     pub(super) cause: Option<Box<ClusterError>>,
+    /// Whether line breaks are printed instead of being escaped.
+    pub(super) keeps_lines: bool,
 }
 
 /// The kind of failure. The discriminant is the exit code.
@@ -51,7 +53,17 @@ impl Failure {
     }
 
     pub(super) fn of_kind(kind: FailureKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), advice: None, cause: None }
+        Self { kind, message: message.into(), advice: None, cause: None, keeps_lines: false }
+    }
+
+    /// Keeps the line breaks of the message, in which the names that clients choose must already be escaped.
+    pub(super) fn keep_lines(self) -> Self {
+        Self { keeps_lines: true, ..self }
+    }
+
+    fn print(&self) {
+        let print = if self.keeps_lines { print_stderr_lines } else { print_stderr };
+        print(&Style::Bad.paint_stderr(self));
     }
 
     /// Prefixes the message with its subject.
@@ -144,7 +156,7 @@ pub(super) fn collect_results<T>(
             // The last failure is printed when the command exits.
             Err(failure) => {
                 if let Err(earlier) = std::mem::replace(&mut failed, Err(failure)) {
-                    print_stderr(&Style::Bad.paint_stderr(earlier));
+                    earlier.print();
                 }
             }
         }
@@ -156,7 +168,7 @@ pub(super) fn collect_results<T>(
 pub(super) fn exit(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
     if failure.kind != FailureKind::Closed {
-        print_stderr(&Style::Bad.paint_stderr(&failure));
+        failure.print();
     }
     ExitCode::from(failure.kind as u8)
 }

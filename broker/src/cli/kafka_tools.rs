@@ -4,8 +4,9 @@
 //! options and produces the same stdout and exit code. That includes failures, some of which Kafka's tools print to
 //! stdout or exit 0 for. An unsupported option fails with a pointer to the native command.
 //!
-//! There are three deliberate differences. Deprecation warnings, which Kafka's console tools mix into the records, are
-//! omitted. Unordered listings are sorted. The producer's exit code reports lost records.
+//! There are four deliberate differences. Deprecation warnings, which Kafka's console tools mix into the records, are
+//! omitted. Unordered listings are sorted. The producer's exit code reports lost records. Control characters in names
+//! and config values are escaped, so that a client cannot forge a line.
 
 mod acls;
 mod api_versions;
@@ -199,7 +200,8 @@ fn with_two_dashes(command: &Command, word: &OsString) -> OsString {
     if is_long { format!("--{option}").into() } else { word.clone() }
 }
 
-/// Writes to stdout. Control characters are escaped only on a terminal, because scripts need the exact names.
+/// Writes lines in which the caller has escaped the names. Only the CSV of `--export` has exact names, because it is read
+/// back, so a terminal needs further escaping.
 fn print(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout();
     let text = if out.is_terminal() { escape_lines(text) } else { text.to_owned() };

@@ -24,9 +24,9 @@ use self::transfer::{ReturnArgs, TransferArgs};
 use self::wait::WaitArgs;
 use super::confirm::ConfirmArgs;
 use super::failure::{Failure, FailureKind};
-use super::output::print_stderr;
+use super::output::{print_stderr, print_stderr_lines};
 use super::session::{ClusterArgs, OutputArgs};
-use super::style::print_done;
+use super::style::{escape_cell, print_done};
 use super::zone::parse_duration_ms;
 
 pub(super) const EXAMPLES: &str = "Example:\n  barnabas mirror create kafka --dry-run\n  barnabas mirror create \
@@ -194,7 +194,8 @@ impl Target {
         print_done(&format!("{verb} mirror {}.", self.name));
         if let Some(problem) = problem {
             let name = shell::operand(&self.name);
-            print_stderr(&format!(
+            let problem = escape_cell(&problem);
+            print_stderr_lines(&format!(
                 "some topics are not mirrored yet: {problem}\nSee barnabas mirror describe {name}"
             ));
         }

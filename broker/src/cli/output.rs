@@ -209,8 +209,13 @@ pub(super) fn stdout() -> BufWriter<StdoutLock<'static>> {
     BufWriter::with_capacity(64 << 10, io::stdout().lock())
 }
 
-/// Prints a message to stderr, prefixed with the program name.
+/// Prints a message to stderr, prefixed with the program name. It stays on one line, whatever names it contains.
 pub(super) fn print_stderr(message: &str) {
+    print_stderr_lines(&message.replace('\n', "\\n"));
+}
+
+/// Like [`print_stderr`], but keeps the line breaks. The caller must escape the names that clients choose.
+pub(super) fn print_stderr_lines(message: &str) {
     // There is nowhere to report a failure to write to stderr.
     let _ = writeln!(io::stderr(), "barnabas: {}", escape_lines(message));
 }

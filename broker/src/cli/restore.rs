@@ -12,7 +12,7 @@ use protocol_codec::ErrorCode;
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Printable};
-use super::style::{Style, counted, print_done};
+use super::style::{Style, counted, escape_cell, print_done};
 use super::table::{heading, table};
 use super::zone::ZoneArgs;
 
@@ -187,17 +187,17 @@ impl Printable for RestoreReport {
         }
         out.push('\n');
         if !self.clamped_groups.is_empty() {
-            let groups = self.clamped_groups.join(", ");
+            let groups = escape_cell(&self.clamped_groups.join(", "));
             let _ = writeln!(
                 out,
                 "These groups had read lost records and resume at the log end offset: {groups}"
             );
         }
         for note in &self.notes {
-            let _ = writeln!(out, "{note}");
+            let _ = writeln!(out, "{}", escape_cell(note));
         }
         for warning in &self.warnings {
-            let _ = writeln!(out, "{} {warning}", Style::Warning.paint("Warning:"));
+            let _ = writeln!(out, "{} {}", Style::Warning.paint("Warning:"), escape_cell(warning));
         }
         out
     }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use super::output::print_stderr;
+use super::output::print_stderr_lines;
 use super::storage::StorageCommand;
 use super::{Command, failure, style};
 
@@ -77,7 +77,7 @@ fn print_result(result: Result<String, impl ToString>) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            print_stderr(&error.to_string());
+            print_stderr_lines(&error.to_string());
             ExitCode::FAILURE
         }
     }

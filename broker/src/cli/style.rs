@@ -81,6 +81,11 @@ pub(super) fn escape_cell(text: &str) -> String {
     terminal::escape_except(text, &[], is_enabled())
 }
 
+/// Joins lines, each of which stays one line.
+pub(super) fn join_lines(lines: &[String]) -> String {
+    lines.iter().map(|line| escape_cell(line)).collect::<Vec<_>>().join("\n")
+}
+
 fn is_enabled() -> bool {
     COLOURED.get().is_some_and(|streams| streams.stdout || streams.stderr)
 }

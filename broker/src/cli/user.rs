@@ -16,7 +16,7 @@ use node_common::shell;
 use self::password::PasswordArgs;
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
-use super::output::print_stderr;
+use super::output::{print_stderr, print_stderr_lines};
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::style::print_done;
 use super::table::{heading, table};
@@ -176,7 +176,7 @@ impl DeleteArgs {
                 let granted: Vec<Acl> =
                     permissions(&cluster, name).await.iter().map(Acl::from).collect();
                 if !granted.is_empty() {
-                    print_stderr(&format!(
+                    print_stderr_lines(&format!(
                         "by default, these ACLs are deleted too:\n{}",
                         granted.text()
                     ));

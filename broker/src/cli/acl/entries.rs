@@ -12,6 +12,8 @@ use controller::acl::{
 };
 use node_common::java_text;
 
+use crate::cli::style::escape_cell;
+
 /// The resource options.
 #[derive(Debug, Default, Args)]
 pub(in crate::cli) struct AclResources {
@@ -179,7 +181,7 @@ pub(in crate::cli) fn pattern(acl: &AclBinding) -> String {
     format!(
         "ResourcePattern(resourceType={}, name={}, patternType={})",
         code_name(RESOURCE_TYPES, acl.resource_type),
-        acl.resource_name,
+        escape_cell(&acl.resource_name),
         code_name(PATTERN_TYPES, acl.pattern_type)
     )
 }
@@ -189,8 +191,8 @@ pub(in crate::cli) fn entry(acl: &AclBinding) -> String {
     use controller::acl::code_name;
     format!(
         "(principal={}, host={}, operation={}, permissionType={})",
-        acl.principal,
-        acl.host,
+        escape_cell(&acl.principal),
+        escape_cell(&acl.host),
         code_name(OPERATIONS, acl.operation),
         code_name(PERMISSION_TYPES, acl.permission_type)
     )

@@ -67,6 +67,7 @@ impl DiffArgs {
             let sources = Sources { file: Some(file.clone()), environment, ..Sources::default() };
             let loaded = BrokerConfig::load(&sources).map_err(|error| {
                 Failure::new(format!("{error}; run barnabas config check to see all errors"))
+                    .keep_lines()
             })?;
             let configs = describe::broker(&loaded.config).into_iter();
             let values = configs.map(|entry| (entry.name, entry.value)).collect();

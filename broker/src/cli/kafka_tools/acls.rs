@@ -13,6 +13,7 @@ use super::nodes::AnyNodeArgs;
 use super::{ToolOptions, print};
 use crate::cli::acl::entries::{AclEntries, AclResources, entry, pattern};
 use crate::cli::failure::Failure;
+use crate::cli::style::escape_cell;
 
 /// Manage ACLs (compatible with kafka-acls.sh).
 #[derive(Debug, Parser)]
@@ -65,6 +66,7 @@ impl ToolOptions for Acls {
                 acls::remove(&cluster, &filters).await.map(|()| String::new())
             };
             if let Err(error) = &done {
+                let error = escape_cell(&error.to_string());
                 print(&format!("Error while executing ACL command: {error}\n"))?;
             }
             print(&done?)
@@ -95,7 +97,7 @@ impl Acls {
         for principal in &self.principal {
             let matching = all.iter().filter(|acl| *acl.principal == **principal).cloned();
             let matching: Vec<_> = matching.collect();
-            text += &format!("ACLs for principal `{principal}`\n");
+            text += &format!("ACLs for principal `{}`\n", escape_cell(principal));
             text += &by_resource("Current ACLs for resource", "", &matching);
         }
         Ok(text)

@@ -8,6 +8,7 @@ use node_common::java_text;
 use super::configs::EntityType;
 use crate::cli::access::ClientAccess;
 use crate::cli::failure::Failure;
+use crate::cli::style::escape_cell;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ConfigChanges {
@@ -64,7 +65,7 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, String> {
 pub(super) fn completed(kind: EntityType, name: &str) -> String {
     match name {
         "" => format!("Completed updating default config for {}s in the cluster.\n", kind.noun()),
-        name => format!("Completed updating config for {} {name}.\n", kind.noun()),
+        name => format!("Completed updating config for {} {}.\n", kind.noun(), escape_cell(name)),
     }
 }
 

@@ -18,6 +18,7 @@ use super::config_changes::{self, ConfigChanges};
 use super::nodes::AnyNodeArgs;
 use super::{ToolOptions, print, quotas, without_subject};
 use crate::cli::failure::Failure;
+use crate::cli::style::escape_cell;
 
 /// Describe and alter configs (compatible with kafka-configs.sh).
 #[derive(Debug, Parser)]
@@ -245,6 +246,7 @@ impl Configs {
         let names = match name {
             Some(name) if !self.all && is_missing(cluster, kind, name).await? => {
                 let noun = kind.noun();
+                let name = escape_cell(name);
                 return Ok(format!(
                     "The {noun} '{name}' doesn't exist and doesn't have dynamic config.\n"
                 ));
@@ -257,11 +259,12 @@ impl Configs {
         };
         let mut text = String::new();
         for name in names {
+            let shown = escape_cell(&name);
             // Writing to a string cannot fail.
             let _ = match (&*name, self.all) {
                 ("", _) => writeln!(text, "Default configs for brokers in the cluster are:"),
-                (_, true) => writeln!(text, "All configs for {} {name} are:", kind.noun()),
-                (_, false) => writeln!(text, "Dynamic configs for {} {name} are:", kind.noun()),
+                (_, true) => writeln!(text, "All configs for {} {shown} are:", kind.noun()),
+                (_, false) => writeln!(text, "Dynamic configs for {} {shown} are:", kind.noun()),
             };
             let (to, code, own) = match kind.resource(&name)? {
                 _ if kind == EntityType::BrokerLogger => {
@@ -357,14 +360,14 @@ fn write_config(text: &mut String, config: &DescribeConfigsResourceResult) {
         format!("{}:{}={}", source(entry.source), entry.name, value(entry.value.as_deref()))
     };
     let synonyms: Vec<String> = config.synonyms.iter().map(synonym).collect();
-    let _ = writeln!(
-        text,
+    let line = format!(
         "  {}={} sensitive={} synonyms={{{}}}",
         config.name,
         value(config.value.as_deref()),
         config.is_sensitive,
         synonyms.join(", ")
     );
+    let _ = writeln!(text, "{}", escape_cell(&line));
 }
 
 /// Returns Kafka's name for a config source.

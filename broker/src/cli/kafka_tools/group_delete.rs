@@ -6,17 +6,19 @@ use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 
 use super::{group_reset, group_tables, without_subject};
+use crate::cli::style::escape_cell;
 
 /// Deletes groups and returns the tool's output.
 pub(super) async fn delete(cluster: &Cluster, names: &[String]) -> String {
     let mut deleted = Vec::new();
     let mut failed = Vec::new();
     for name in names {
+        let shown = escape_cell(name);
         match groups::delete(cluster, name).await {
-            Ok(()) => deleted.push(format!("'{name}'")),
+            Ok(()) => deleted.push(format!("'{shown}'")),
             Err(error) => {
                 let reason = exception(&without_subject(error, &format!("group {name}")));
-                failed.push(format!("\n* Group '{name}' could not be deleted due to: {reason}"));
+                failed.push(format!("\n* Group '{shown}' could not be deleted due to: {reason}"));
             }
         }
     }
@@ -56,13 +58,16 @@ pub(super) async fn delete_offsets(
                     "\nError: Encountered some partition-level error, see the follow-up details."
                         .to_owned()
                 }
-                false => format!("Request succeeded for deleting offsets from group {group}."),
+                false => format!(
+                    "Request succeeded for deleting offsets from group {}.",
+                    escape_cell(group)
+                ),
             }
         }
         Err(error) => {
             results.extend(partitions.into_iter().map(|entry| (entry, Err(error.clone()))));
             let message = java_exception(&error).map(|(_, message)| message.to_owned());
-            format!("\nError: {}", message.unwrap_or_else(|| error.to_string()))
+            format!("\nError: {}", message.unwrap_or_else(|| exception(&error)))
         }
     };
     // Sort as strings like Kafka, so that 10 comes before 2.
@@ -81,7 +86,7 @@ fn exception(error: &ClusterError) -> String {
         Some((name, message)) => {
             format!("org.apache.kafka.common.errors.{name}Exception: {message}")
         }
-        None => error.to_string(),
+        None => escape_cell(&error.to_string()),
     }
 }
 

@@ -13,6 +13,7 @@ use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 
 use super::group_plan::Plan;
+use crate::cli::style::escape_cell;
 use crate::cli::zone::now_ms;
 
 /// The position to reset to.
@@ -76,9 +77,10 @@ pub(super) async fn reset(
     for name in names {
         let group = groups::describe_consumers(cluster, name).await?;
         let state = &*group.state;
+        let shown = escape_cell(name);
         if !matches!(state, "Empty" | "Dead") {
             errors += &format!(
-                "\nError: Assignments can only be reset if the group '{name}' is inactive, but the \
+                "\nError: Assignments can only be reset if the group '{shown}' is inactive, but the \
                  current state is {state}.\n"
             );
             continue;
@@ -86,7 +88,7 @@ pub(super) async fn reset(
         let offsets = match file.map(|file| file.get(name)) {
             Some(Some(requested)) => within_logs(cluster, requested).await?,
             Some(None) => {
-                errors += &format!("\nError: No reset plan for group {name} found.\n");
+                errors += &format!("\nError: No reset plan for group {shown} found.\n");
                 continue;
             }
             None => {

@@ -12,6 +12,7 @@ use storage::TopicPartition;
 use self::Width::{Fit, Fixed, Hidden};
 use super::group_plan::Plan;
 use crate::cli::output::print_stderr;
+use crate::cli::style::escape_cell;
 
 /// The additional facts that `--verbose` shows.
 #[derive(Debug)]
@@ -45,6 +46,8 @@ fn table<const N: usize>(columns: [(&str, Width); N], rows: &[[String; N]]) -> S
 }
 
 fn format_rows(widths: &[Width], rows: &[&[String]]) -> String {
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| escape_cell(cell)).collect()).collect();
     let resolve = |(column, width): (usize, &Width)| match *width {
         Fixed(width) => Some(width),
         Fit(min) => {
@@ -55,7 +58,7 @@ fn format_rows(widths: &[Width], rows: &[&[String]]) -> String {
     };
     let widths: Vec<Option<usize>> = widths.iter().enumerate().map(resolve).collect();
     let mut text = String::new();
-    for row in rows {
+    for row in &rows {
         let cells = row.iter().zip(&widths).filter_map(|(cell, width)| Some((cell, (*width)?)));
         for (index, (cell, width)) in cells.enumerate() {
             text.push(if index == 0 { '\n' } else { ' ' });
@@ -79,7 +82,7 @@ pub(super) fn list(
     states: Option<&[String]>,
 ) -> String {
     if types.is_none() && states.is_none() {
-        return groups.iter().map(|entry| entry.group.clone() + "\n").collect();
+        return groups.iter().map(|entry| escape_cell(&entry.group) + "\n").collect();
     }
     let selects = |filter: Option<&[String]>, value: &str| {
         let matches = |it: &String| it.is_empty() || it.trim().eq_ignore_ascii_case(value);

@@ -17,6 +17,7 @@ use super::nodes::{ConnectionArgs, DEFAULT_TIMEOUT};
 use super::{ToolOptions, group_delete, print};
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::style::escape_cell;
 
 /// Manage consumer groups (compatible with kafka-consumer-groups.sh).
 #[derive(Debug, Parser)]
@@ -126,6 +127,7 @@ impl ToolOptions for Groups {
                 _ => self.describe(&cluster, &names).await,
             };
             Ok(done.unwrap_or_else(|error| {
+                let error = escape_cell(&error.to_string());
                 format!("\nError: Executing consumer group command failed due to {error}\n")
             }))
         });
@@ -205,6 +207,7 @@ impl Groups {
         for name in names {
             let group = groups::describe_consumers(cluster, name).await?;
             if !group.exists() {
+                let name = escape_cell(name);
                 return Ok(format!(
                     "\nError: Executing consumer group command failed due to \
                      {NOT_FOUND}: Group {name} not found.\n"

@@ -12,6 +12,7 @@ use node_common::scram::ScramMechanism;
 use super::config_changes::ConfigChanges;
 use super::configs::EntityType;
 use crate::cli::failure::Failure;
+use crate::cli::style::escape_cell;
 
 /// A user, client ID, IP address, or user and client ID. `None` matches all names, and an empty name selects the
 /// default entity.
@@ -142,7 +143,7 @@ fn write_quotas(text: &mut String, quota: &Quota) {
     for kind in [EntityType::User, EntityType::Client, EntityType::Ip] {
         let (word, shown) = type_names(kind);
         named.extend(quota.entity.get(word).map(|name| match name {
-            Some(name) => format!("{shown} '{name}'"),
+            Some(name) => format!("{shown} '{}'", escape_cell(name)),
             None => format!("the default {shown}"),
         }));
     }
@@ -176,7 +177,7 @@ async fn describe_passwords(
                 format!("{}=iterations={}", credential.mechanism, credential.iterations)
             })
             .collect();
-        let user = &user.name;
+        let user = escape_cell(&user.name);
         let credentials = credentials.join(", ");
         let _ = writeln!(
             text,

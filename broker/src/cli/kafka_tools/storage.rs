@@ -104,7 +104,7 @@ fn load(file: PathBuf) -> Result<BrokerConfig, Failure> {
     let environment = std::env::vars_os().filter_map(crate::cli::as_text).collect();
     let sources = Sources { file: Some(file), environment, ..Sources::default() };
     let loaded = BrokerConfig::load_without_sasl(&sources);
-    Ok(loaded.map_err(|error| Failure::new(error.to_string()))?.config)
+    Ok(loaded.map_err(|error| Failure::new(error.to_string()).keep_lines())?.config)
 }
 
 /// Returns the log directories, plus the metadata directory if it is separate.

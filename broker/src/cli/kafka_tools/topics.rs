@@ -15,6 +15,7 @@ use super::{ToolOptions, print, topics_describe, without_subject};
 use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::output::print_stderr;
 use crate::cli::pattern_list::split_lists;
+use crate::cli::style::escape_cell;
 use crate::cli::topic::assignment::{ReplicaAssignment, parse_assignment};
 
 const COLLISION: &str = "\
@@ -84,11 +85,13 @@ impl ToolOptions for Topics {
         let result = self.nodes.run(async |cluster| Ok(self.execute(&cluster).await));
         let failure = match result {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(TopicsError::Message(message))) => Failure::new(message),
+            // The error in a regular expression has several lines.
+            Ok(Err(TopicsError::Message(message))) => Failure::new(message).keep_lines(),
             Ok(Err(TopicsError::Cluster(error))) => error.into(),
             Err(failure) => failure,
         };
-        print(&format!("Error while executing topic command : {}\n", failure.message))?;
+        let escape = if failure.keeps_lines { str::to_owned } else { escape_cell };
+        print(&format!("Error while executing topic command : {}\n", escape(&failure.message)))?;
         Err(Failure { kind: FailureKind::Failed, ..failure })
     }
 }

@@ -13,6 +13,7 @@ use protocol_codec::messages::describe_topic_partitions::{
 };
 
 use super::configs::described;
+use crate::cli::style::escape_cell;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 /// The config source code of a default value.
@@ -128,7 +129,7 @@ fn write_topic(
             "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
             topic.topic_id,
             topic.partitions.len(),
-            own.join(",")
+            escape_cell(&own.join(","))
         );
     }
     if filter.topics_with_overrides {

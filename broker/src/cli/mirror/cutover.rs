@@ -174,7 +174,11 @@ impl ChangeArgs {
         request: &dyn Fn(bool) -> MirrorRequest,
         prompt: &dyn Fn(&CutoverPlan) -> String,
     ) -> Result<Option<CutoverPlan>, Failure> {
-        let plan: CutoverPlan = submit(cluster, &request(!self.confirm.is_confirmed())).await?;
+        // A refusal has one line per reason.
+        let send = async |is_dry_run| {
+            submit::<CutoverPlan>(cluster, &request(is_dry_run)).await.map_err(Failure::keep_lines)
+        };
+        let plan = send(!self.confirm.is_confirmed()).await?;
         if self.confirm.is_confirmed() || self.confirm.cannot_ask() {
             // The standard output is for the result.
             write!(io::stderr(), "{}", escape_lines(&plan.text()))?;
@@ -185,7 +189,7 @@ impl ChangeArgs {
         if !self.confirm.confirm(&plan, &self.output, &prompt(&plan))? {
             return Ok(None);
         }
-        submit(cluster, &request(false)).await.map(Some)
+        send(false).await.map(Some)
     }
 
     /// Waits until the cutover has ended, prints its offsets, and fails unless all selected topics are writable.

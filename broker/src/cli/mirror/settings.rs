@@ -58,7 +58,7 @@ pub(super) fn matcher(selection: &Selection) -> Result<impl Fn(&str) -> bool + u
             .iter()
             .map(|pattern| Pattern::new(pattern))
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| Failure::usage(format!("invalid pattern: {error}")))
+            .map_err(|error| Failure::usage(format!("invalid pattern: {error}")).keep_lines())
     };
     let include = compile(&selection.include)?;
     let exclude = compile(&selection.exclude)?;

@@ -20,7 +20,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::schema::copy::missing_at;
 use crate::cli::session::{OutputArgs, client_config};
-use crate::cli::style::{counted, print_done};
+use crate::cli::style::{counted, join_lines, print_done};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct TransferArgs {
@@ -170,8 +170,8 @@ impl ReturnArgs {
         Err(Failure::new(format!(
             "the source's registry differs from the built-in one, so its consumers may be unable to decode the \
              records; import these schemas there with their IDs, or pass --skip-schemas:\n{}",
-            missing.join("\n")
-        )))
+            join_lines(&missing)
+        )).keep_lines())
     }
 
     pub(super) async fn run(&self, local: &Cluster) -> Result<(), Failure> {

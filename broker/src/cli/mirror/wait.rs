@@ -12,7 +12,7 @@ use super::{Target, parse_ms, submit};
 use crate::cli::cluster::moves::time_left;
 use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::output::print_stderr;
-use crate::cli::style::print_done;
+use crate::cli::style::{join_lines, print_done};
 
 /// The bounds of the time between two requests. Each can make the brokers read the whole source.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -67,8 +67,8 @@ impl WaitArgs {
         let assess = async || submit(cluster, &request).await;
         let obstacles = until_settled(self.limit.map(Duration::from_millis), assess).await?;
         if obstacles != Obstacles::default() {
-            let reasons = [obstacles.permanent, obstacles.transient].concat();
-            return Err(Failure::of_kind(FailureKind::Unhealthy, reasons.join("\n")));
+            let reasons = join_lines(&[obstacles.permanent, obstacles.transient].concat());
+            return Err(Failure::of_kind(FailureKind::Unhealthy, reasons).keep_lines());
         }
         print_done(&done);
         Ok(())

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use super::{CommonArgs, Shown};
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
-use crate::cli::style::{counted, print_done};
+use crate::cli::style::{counted, join_lines, print_done};
 
 /// The limit for a response of another registry, such as its list of subjects.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -63,8 +63,10 @@ impl CopyArgs {
             if self.confirm.announce(&plan, &self.common.output)? {
                 let problems = export.import(&destination)?;
                 if !problems.is_empty() {
-                    let problems = problems.join("\n");
-                    return Err(Failure::new(format!("the copy is incomplete:\n{problems}")));
+                    let problems = join_lines(&problems);
+                    return Err(
+                        Failure::new(format!("the copy is incomplete:\n{problems}")).keep_lines()
+                    );
                 }
                 print_done(&format!("Copied and verified the schemas of {}.", source.name()));
             }
@@ -86,13 +88,15 @@ pub(in crate::cli) fn missing_at(
 fn plan(export: &Export, existing: usize, warnings: &[String], problems: &[String]) -> Shown {
     let (subjects, versions) = export.counts();
     let new = versions.saturating_sub(existing);
-    let mut lines =
-        vec![format!("Subjects: {subjects}\nVersions to copy: {new} ({existing} already exist)")];
+    let mut lines = vec![
+        format!("Subjects: {subjects}"),
+        format!("Versions to copy: {new} ({existing} already exist)"),
+    ];
     lines.extend(warnings.iter().map(|warning| format!("Warning: {warning}")));
     lines.extend(problems.iter().map(|problem| format!("Problem: {problem}")));
     Shown {
         json: json!({"subjects": subjects, "versions": versions, "existing_versions": existing, "warnings": warnings, "problems": problems}),
-        text: lines.join("\n"),
+        text: join_lines(&lines),
     }
 }
 

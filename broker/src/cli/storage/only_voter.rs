@@ -74,7 +74,7 @@ impl OnlyVoterArgs {
 }
 
 fn failure(error: impl Display) -> Failure {
-    Failure::new(error.to_string())
+    Failure::new(error.to_string()).keep_lines()
 }
 
 /// Fails if another voter is still running, because the recovery would then create a second cluster.

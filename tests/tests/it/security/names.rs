@@ -5,6 +5,7 @@ use std::process::Command;
 use tests::barnabas::Node;
 use tests::clock::Clock;
 use tests::environment::barnabas_binary;
+use tests::secured::AUTHORIZER;
 use tests::tool::output_of;
 
 use crate::commands::{run_cli, run_cli_until};
@@ -53,6 +54,56 @@ fn a_name_cannot_forge_a_line_of_a_plan() {
     let plan =
         output_of(apply.args(["apply", "-", "--dry-run", "-b", &broker.bootstrap()]), file).ok();
     assert!(plan.contains(r"a\n+ topic forged") && plan.lines().count() == 1, "{plan}");
+}
+
+#[test]
+fn a_name_cannot_forge_a_line_of_an_error_or_of_a_kafka_tool() {
+    let node = Node::new()
+        .with("offsets.topic.num.partitions", "1")
+        .with("authorizer.class.name", AUTHORIZER)
+        .with("super.users", "User:ANONYMOUS");
+    let broker = node.start();
+    let at = broker.bootstrap();
+    let run = |line: &str, input: &str| {
+        let words = line.split(' ').map(|word| word.replace("NAME", "a\nforged"));
+        let mut command = Command::new(barnabas_binary());
+        output_of(command.args(words).args(["--bootstrap-server", &at]), input)
+    };
+    let _ = run("topic create t", "").ok();
+    let reset =
+        "kafka-consumer-groups --reset-offsets --group NAME --topic t --to-earliest --execute";
+    let _ =
+        run("kafka-configs --alter --user NAME --add-config SCRAM-SHA-256=[password=p]", "").ok();
+    for line in [
+        "group describe NAME",
+        "user delete NAME2 --yes",
+        "kafka-consumer-groups --describe --group NAME",
+        reset,
+        "kafka-consumer-groups --list",
+        "kafka-consumer-groups --list --state",
+        "kafka-consumer-groups --describe --all-groups",
+        "kafka-consumer-groups --delete --group NAME --group NAME2",
+        "kafka-configs --alter --client NAME --add-config producer_byte_rate=1000",
+        "kafka-configs --describe --entity-type clients",
+        "kafka-configs --describe --entity-type users",
+        "kafka-configs --alter --client-metrics NAME --add-config metrics=NAME",
+        "kafka-configs --describe --entity-type client-metrics",
+        "kafka-acls --add --allow-principal User:NAME --operation Read --group NAME",
+        "kafka-acls --list",
+    ] {
+        let output = run(line, "");
+        let output = output.stdout + &output.stderr;
+        assert!(output.contains(r"a\nforged") && !output.contains("\nforged"), "{line}: {output}");
+    }
+
+    // Files and records are data, and the line breaks in the CLI's own messages are not names.
+    let csv = run(&format!("{reset} --group other --export"), "").ok();
+    assert!(csv.contains("\"a\nforged\",t,0,0"), "{csv}");
+    let _ = run("produce t --whole", "a\nb\x1b").ok();
+    let consume = "kafka-console-consumer --topic t --from-beginning --max-messages 1";
+    assert_eq!(run(consume, "").ok(), "a\nb\x1b\n");
+    let error = run("kafka-topics --list --topic (", "");
+    assert!(error.stdout.lines().count() > 1 && error.stderr.lines().count() > 1, "{error:?}");
 }
 
 #[test]
