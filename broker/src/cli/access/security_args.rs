@@ -12,6 +12,7 @@ use broker_config::env::{PASSWORD_VARIABLE, USER_VARIABLE};
 use clap::Args;
 use node_common::sasl_mechanism::SaslMechanism;
 
+use super::jaas_file::{self, JAAS_CONFIG};
 use super::{ClientAccess, MechanismChoice};
 use crate::cli::prompt::{self, HiddenInput};
 
@@ -165,6 +166,16 @@ impl SecurityArgs {
         if configs.get(MECHANISM).is_none() && !configs.uses_kerberos() {
             let selected = self.selected_mechanism.clone();
             access.choice = Some(MechanismChoice { allows_plain: is_server_verified, selected });
+        }
+        let mut configs = configs.clone();
+        if configs.get(JAAS_CONFIG).is_none()
+            && configs.user().is_none()
+            && !configs.uses_kerberos()
+        {
+            let mechanism = configs.get(MECHANISM).unwrap_or(SaslMechanism::ScramSha512.name());
+            if let Some(config) = jaas_file::client_config(mechanism)? {
+                configs.set(JAAS_CONFIG, &config);
+            }
         }
         let login = configs.identity(&|user| self.prompt_once(user))?.ok_or(
             "SASL requires a user; pass --user NAME, or set sasl.username or sasl.jaas.config",

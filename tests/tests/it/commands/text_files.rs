@@ -70,6 +70,45 @@ fn a_password_with_umlauts_works_as_with_kafkas_tools() {
 }
 
 #[test]
+fn commands_log_in_with_the_client_section_of_a_jaas_file() {
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let node = Node::new();
+    let at = node.bootstrap();
+    let node = node
+        .with("listeners", &format!("SASL_PLAINTEXT://{at}"))
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with(
+            "listener.name.sasl_plaintext.plain.sasl.jaas.config",
+            &format!("{module} user_k='a\"b';"),
+        );
+    let _broker = node.start();
+    let login = |password: &str| format!("{module} username=k password='{password}';");
+    let section = |password: &str| {
+        format!("KafkaServer {{ {} }};\nKafkaClient {{ {} }};\n", login("server"), login(password))
+    };
+    let own = format!("sasl.jaas.config={}", login("a\"b"));
+    for (jaas, more, error) in [
+        (section("a\"b"), "", None),
+        ("KafkaClient {".to_owned(), own.as_str(), None),
+        ("KafkaClient {".to_owned(), "", Some("jaas.conf: expected a section")),
+        (section("${secret}"), "", Some("placeholder")),
+        (format!("KafkaServer {{ {} }};", login("a\"b")), "", Some("sasl.jaas.config")),
+    ] {
+        let path = save(node.scratch(), "jaas.conf", jaas.as_bytes());
+        let client = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{more}");
+        let file = save(node.scratch(), "client.properties", client.as_bytes());
+        for args in [["topic", "list"], ["kafka-topics", "--list"]] {
+            let mut command = Command::new(barnabas_binary());
+            command.args(args).args(["--bootstrap-server", &at, "--command-config", &file]);
+            command.env("KAFKA_OPTS", format!("-Xmx1G -Djava.security.auth.login.config={path}"));
+            let output = output_of(&mut command, "");
+            assert_eq!(output.success, error.is_none(), "{jaas}: {output:?}");
+            assert!(output.stderr.contains(error.unwrap_or_default()), "{jaas}: {output:?}");
+        }
+    }
+}
+
+#[test]
 fn json_and_yaml_files_may_have_a_byte_order_mark() {
     let node = Node::new();
     let broker = node.start();
