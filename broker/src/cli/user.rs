@@ -4,12 +4,13 @@ mod password;
 
 use std::num::NonZeroU32;
 
-use broker_admin::acls::Acl;
+use broker_admin::acls::{Acl, AuthorizerState};
 use broker_admin::users::User;
 use broker_admin::{acls, users};
 use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand, ValueEnum};
 use controller::acl::{ALLOW, AclBinding, AclBindingFilter};
+use node_common::principal::Principal;
 use node_common::scram::ScramMechanism;
 use node_common::shell;
 
@@ -182,6 +183,9 @@ impl DeleteArgs {
                     ));
                 }
             }
+            if !self.consent.is_confirmed() {
+                warn_of_super_users(&cluster, &self.names).await;
+            }
             if self.consent.confirm(
                 &to_delete,
                 &self.output,
@@ -203,6 +207,18 @@ async fn permissions(cluster: &Cluster, name: &str) -> Vec<AclBinding> {
     let principal = Some(format!("User:{name}").into());
     let filter = AclBindingFilter { principal, permission_type: ALLOW, ..acls::any() };
     acls::find(cluster, &filter).await.unwrap_or_default()
+}
+
+/// Only the broker can tell whether another super user remains, because it does not reveal the users in its JAAS configs.
+async fn warn_of_super_users(cluster: &Cluster, names: &[String]) {
+    let state = acls::authorizer_state(cluster).await;
+    let Ok(AuthorizerState::Acls { super_users: Some(super_users), .. }) = state else { return };
+    for name in names.iter().filter(|name| super_users.contains(&Principal::user(name))) {
+        print_stderr(&format!(
+            "{name} is a super user, so the cluster refuses to delete it unless another user in \
+             super.users has a password or runs this command"
+        ));
+    }
 }
 
 async fn warn_of_kept_acls(cluster: &Cluster, name: &str) {

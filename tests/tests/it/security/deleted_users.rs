@@ -100,6 +100,17 @@ fn the_only_super_user_is_deleted_only_once_there_is_another() {
 }
 
 #[test]
+fn a_dry_run_warns_that_a_super_user_may_not_be_deleted() {
+    let node = Scram::start(&[]);
+    node.create("alice");
+    for (user, is_super) in [("admin", true), ("alice", false)] {
+        let plan = node.run_as("admin", &format!("user delete {user} --dry-run"), "");
+        assert!(plan.success, "{plan:?}");
+        assert_eq!(plan.stderr.contains("refuses to delete it unless"), is_super, "{plan:?}");
+    }
+}
+
+#[test]
 fn a_deny_acl_that_can_match_nothing_is_rejected() {
     let node = Scram::start(&[]);
     let deny = |args: &str| {
