@@ -26,7 +26,7 @@ mod zones;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use broker_admin::status::ClusterView;
 use clap::{Args, Subcommand};
@@ -147,6 +147,9 @@ pub(super) struct StatusArgs {
     /// Wait until node N can be stopped safely.
     #[arg(long, requires = "can_stop")]
     wait: bool,
+    /// Stop waiting after this time, with exit code 1 [default: no limit].
+    #[arg(long = "for", value_name = "DURATION", requires = "wait", value_parser = parse_duration)]
+    limit: Option<Duration>,
     /// Exit with code 3 unless a controller is active, all nodes are online, all partitions are fully replicated and no
     /// log directory is full, hung or offline.
     #[arg(long, conflicts_with = "can_stop")]
@@ -156,7 +159,7 @@ pub(super) struct StatusArgs {
     watch: bool,
     #[command(flatten)]
     output: OutputArgs,
-    /// Request timeout, such as 500ms or 1m.
+    /// Timeout of each request, such as 500ms or 1m. To limit --wait, use --for.
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     timeout: Duration,
 }
@@ -235,17 +238,19 @@ impl StatusArgs {
     }
 
     fn can_stop(&self, node: i32) -> ExitCode {
+        let started = Instant::now();
         let mut last_reason = String::new();
         loop {
             let check = self.fetch_view().and_then(|view| StopCheck::evaluate(&view, node));
+            let waits = self.wait && self.limit.is_none_or(|limit| started.elapsed() < limit);
             let reason = match check {
-                Ok(stopping) if stopping.is_safe() || !self.wait => {
+                Ok(stopping) if stopping.is_safe() || !waits => {
                     let is_json = self.output.is_json();
                     let report = if is_json { stopping.json() + "\n" } else { stopping.text() };
                     return exit(self.print(&report).map(|()| stopping.is_safe()));
                 }
                 Ok(stopping) => stopping.text(),
-                Err(error) if !self.wait => {
+                Err(error) if !waits => {
                     print_stderr(&error);
                     return ExitCode::FAILURE;
                 }

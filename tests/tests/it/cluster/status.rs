@@ -87,3 +87,17 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
     let rejected = output_of(Command::new(barnabas_binary()).args(args), "").failed();
     assert!(rejected.contains("no active controller") && rejected.contains("start"), "{rejected}");
 }
+
+#[test]
+fn waiting_until_a_node_can_stop_ends_at_its_limit() {
+    let mut cluster = Cluster::start(&[]);
+    cluster.wait_until_healthy();
+    let _ = cluster.status("--can-stop 2 --wait --for 1m").ok();
+    let unknown = cluster.status("--can-stop 9 --wait --for 1ms").failed();
+    assert!(unknown.contains("no node 9"), "{unknown}");
+    cluster.kill(3);
+    cluster.wait_until_fenced(3);
+    wait_until("node 2 is needed", || (!cluster.status("--can-stop 2").success).then_some(()));
+    let expired = cluster.status("--can-stop 2 --wait --for 500ms").failed();
+    assert!(expired.contains("Node 2 must not be stopped now"), "{expired}");
+}
