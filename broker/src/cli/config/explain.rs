@@ -18,6 +18,9 @@ use crate::cli::table::{Row, heading, table as write_table};
 
 const SCOPES: [Scope; 4] = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics];
 
+/// What a node binds without `listeners`. The table has Kafka's default, which applies if another host is advertised.
+const DEFAULT_LISTENER: &str = "PLAINTEXT://localhost:9092";
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExplainArgs {
     /// A config key, or part of one to list the matching keys.
@@ -89,7 +92,7 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> KeyDocumentation {
             Scope::Group => table::group_bounds(key.name).into_iter().flatten().collect(),
             Scope::Topic | Scope::Broker | Scope::ClientMetrics => Vec::new(),
         },
-        default: key.default,
+        default: if key.name == "listeners" { Some(DEFAULT_LISTENER) } else { key.default },
         default_from: match scope {
             Scope::Broker => {
                 let all = table::broker_synonyms(key.name).into_iter();
@@ -221,6 +224,17 @@ mod tests {
             ["group.streams.max.standby.replicas"]
         );
         assert!(bounded_by("share.isolation.level").is_empty());
+    }
+
+    #[test]
+    fn the_default_of_listeners_is_what_a_node_binds() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "node.id=1").unwrap();
+        let sources =
+            broker_config::Sources { file: Some(file.path().into()), ..Default::default() };
+        let config = broker_config::BrokerConfig::load(&sources).unwrap().config;
+        let shown = explain(Scope::Broker, find(Scope::Broker, "listeners").unwrap()).default;
+        assert_eq!(shown, Some(&*config.listeners.bound[0].to_string()));
     }
 
     #[test]
