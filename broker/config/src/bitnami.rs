@@ -206,7 +206,7 @@ impl Bitnami {
         is_new: bool,
         warnings: &mut Vec<String>,
     ) -> Result<(), ConfigError> {
-        self.derive_tls(settings)?;
+        self.derive_tls(settings, warnings)?;
         if self.has_variables { self.derive_sasl(settings, is_new, warnings) } else { Ok(()) }
     }
 }

@@ -126,6 +126,21 @@ fn mounted_certificates_require_client_certificates_by_default() {
 }
 
 #[test]
+fn only_the_default_for_client_certificates_is_logged_with_its_variable() {
+    let stores = [("certs/kafka.keystore.jks", "k"), ("certs/kafka.truststore.jks", "t")];
+    let warns = |variables: &str| {
+        let loaded = load(&format!("CFG_LISTENERS=SSL://:1 {variables}"), &stores).unwrap();
+        loaded.warnings.iter().any(|warning| warning.contains("set KAFKA_TLS_CLIENT_AUTH"))
+    };
+    assert!(warns(""));
+    for variable in ["TLS_CLIENT_AUTH", "TLS_SSL_CLIENT_AUTH", "CFG_SSL_CLIENT_AUTH"] {
+        for value in ["required", "none"] {
+            assert!(!warns(&format!("{variable}={value}")), "{variable}={value}");
+        }
+    }
+}
+
+#[test]
 fn the_cluster_id_applies_only_to_a_new_node() {
     assert_eq!(load("CLUSTER_ID=a", &[]).unwrap().config.cluster_id.unwrap(), "a");
     assert_eq!(load("CLUSTER_ID=a", &[("meta.properties", "")]).unwrap().config.cluster_id, None);

@@ -13,7 +13,11 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 const CLIENT_AUTH_VALUES: [&str; 3] = ["none", "requested", "required"];
 
 impl Bitnami {
-    pub(super) fn derive_tls(&self, settings: &mut Settings) -> Result<(), ConfigError> {
+    pub(super) fn derive_tls(
+        &self,
+        settings: &mut Settings,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), ConfigError> {
         let protocols = protocols(settings);
         if !protocols.iter().any(|(_, protocol)| protocol.has_tls()) {
             return Ok(());
@@ -37,8 +41,20 @@ impl Bitnami {
             };
         }
         // The default has no effect on a SASL_SSL listener, except for a warning.
-        if protocols.iter().any(|(_, protocol)| *protocol == SecurityProtocol::Ssl) {
-            settings.entry(CLIENT_AUTH.to_owned()).or_insert_with(|| built_in("required"));
+        let mut ssl = protocols.iter().filter(|(_, protocol)| *protocol == SecurityProtocol::Ssl);
+        if ssl.clone().next().is_some() && !settings.contains_key(CLIENT_AUTH) {
+            settings.insert(CLIENT_AUTH.to_owned(), built_in("required"));
+            // Older releases of the image apply the default only to listeners named INTERNAL, CLIENT or EXTERNAL.
+            let own_key =
+                |name: &str| format!("listener.name.{}.{CLIENT_AUTH}", name.to_lowercase());
+            let uses_default = ssl.find(|(name, _)| !settings.contains_key(&own_key(name)));
+            warnings.extend(uses_default.map(|(name, _)| {
+                format!(
+                    "listener {name} requires client certificates by default; set \
+                     KAFKA_TLS_CLIENT_AUTH to required to confirm this, or to none to accept clients \
+                     without one"
+                )
+            }));
         }
         // The system's CAs would otherwise decide who may connect.
         let asks_for_certificate =
