@@ -54,7 +54,7 @@ pub struct ResourceHistory {
 #[derive(Debug, Default)]
 pub struct GroupLags {
     pub group: StrBytes,
-    /// The lag in records, by topic name.
+    /// The lag in records, ordered by topic name.
     pub topics: Vec<(StrBytes, i64)>,
     /// The time lag in milliseconds, by topic name. It is a lower bound if that of a partition is unknown.
     pub time_lags: Vec<(StrBytes, i64)>,

@@ -1,5 +1,7 @@
 //! The memory that this process may use, from which the default limits derive.
 
+pub mod defaults;
+
 use std::path::PathBuf;
 use std::sync::LazyLock;
 

@@ -394,6 +394,8 @@ pub struct HttpConfig {
     pub in_image: bool,
     /// Whether `/metrics` needs neither credentials nor an ACL, even on a secured node.
     pub has_public_metrics: bool,
+    /// The size of the metrics above which they omit detail.
+    pub metrics_max_bytes: usize,
     /// Additional host names by which browsers reach this node.
     pub names: Vec<String>,
     /// The name that the web console shows for the cluster.
@@ -544,7 +546,7 @@ impl BrokerConfig {
             replication: read.replication(warnings),
             topics: read.topics(warnings),
             initial_topics: initial_topics::read(&layers)?,
-            metadata_limits: read.metadata_limits(),
+            metadata_limits: read.metadata_limits(roles.is_broker()),
             log: log_config::defaults(&layers),
             groups: read.groups(warnings),
             group_protocols: GroupProtocols::read(&read)?,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use controller::config_rules::LeaderBalance;
 use node_common::logging::LogFormat;
+use node_common::memory::defaults;
 use storage_types::CleanerConfig;
 
 use super::error::ConfigError;
@@ -88,6 +89,11 @@ impl<'a> Reader<'a> {
 
     fn size(&self, name: &str) -> usize {
         usize::try_from(self.number(name)).unwrap_or(0)
+    }
+
+    /// Returns the size of a memory budget if it is set explicitly, and otherwise `default`, which depends on the memory.
+    pub(super) fn budget(&self, name: &str, default: usize) -> usize {
+        self.layers.get(name).map_or(default, |_| self.size(name))
     }
 
     fn int(&self, name: &str) -> i32 {
@@ -174,7 +180,8 @@ impl<'a> Reader<'a> {
             fetch_max_bytes: self.size("fetch.max.bytes"),
             max_incremental_fetch_session_cache_slots: self
                 .size("max.incremental.fetch.session.cache.slots"),
-            session_cache_max_bytes: self.size("barnabas.session.cache.max.bytes"),
+            session_cache_max_bytes: self
+                .budget("barnabas.session.cache.max.bytes", defaults::SESSION_CACHE.bytes()),
         }
     }
 
@@ -251,10 +258,13 @@ impl<'a> Reader<'a> {
     }
 
     fn cleaner(&self) -> CleanerConfig {
+        let threads = self.size("log.cleaner.threads");
+        // Kafka requires more than 1 MiB per thread.
+        let dedupe_bytes = defaults::CLEANER.bytes().max(threads.saturating_mul((1 << 20) + 1));
         CleanerConfig {
             enable: self.flag("log.cleaner.enable"),
-            threads: self.size("log.cleaner.threads"),
-            dedupe_buffer_size: self.unsigned("log.cleaner.dedupe.buffer.size"),
+            threads,
+            dedupe_buffer_size: self.budget("log.cleaner.dedupe.buffer.size", dedupe_bytes) as u64,
             io_buffer_load_factor: self.double("log.cleaner.io.buffer.load.factor"),
             io_buffer_size: self.size("log.cleaner.io.buffer.size"),
             io_max_bytes_per_second: self.double("log.cleaner.io.max.bytes.per.second"),
@@ -512,6 +522,8 @@ impl<'a> Reader<'a> {
                 .is_some_and(|set| set.origin != Origin::BuiltIn),
             in_image: self.layers.in_image,
             has_public_metrics: self.flag("barnabas.http.metrics.public"),
+            metrics_max_bytes: self
+                .budget("barnabas.http.metrics.max.bytes", defaults::METRICS.bytes()),
             names: self.list("barnabas.http.names").unwrap_or_default(),
             cluster_name: self.text("barnabas.cluster.name").filter(|name| !name.is_empty()),
             trusted_proxies: self.trusted_proxies()?,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use controller::features::tier::TIERING_DISABLED;
 use node_common::internal_topics::{is_coordinator_topic, is_reserved};
+use node_common::memory::defaults;
 use storage_types::LogConfig;
 
 use crate::bucket::BucketConfig;
@@ -69,7 +70,8 @@ impl TierConfig {
         let uploads = read.number("remote.log.manager.copier.thread.pool.size");
         Ok(bucket.filter(|_| is_enabled != Some(false)).map(|bucket| Self {
             bucket,
-            cache_bytes: unsigned("barnabas.tier.cache.bytes"),
+            cache_bytes: read.budget("barnabas.tier.cache.bytes", defaults::TIER_CACHE.bytes())
+                as u64,
             max_lag_ms: read.number("barnabas.tier.max.lag.ms"),
             followers_skip_uploads: read.flag("follower.fetch.last.tiered.offset.enable"),
             gc_grace: read.millis("barnabas.tier.gc.grace.ms"),

@@ -18,6 +18,7 @@ use futures_util::future::join_all;
 use node_common::blocking;
 use node_common::client_load::truncate_id;
 use node_common::fair_semaphore::FairSemaphore;
+use node_common::memory::defaults;
 use node_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_lag::{
@@ -45,8 +46,10 @@ const BROKER_READERS_MAX: usize = 8;
 const REMOTE_SEARCHES_MAX: usize = 256;
 const CONCURRENT_REMOTE_SEARCHES: usize = 8;
 
-/// A cache generation ends at this size, which takes about 15 MB, or at this age.
-const GENERATION_ENTRIES_MAX: usize = 128 << 10;
+/// The approximate memory of a cache entry.
+const ENTRY_BYTES: usize = 120;
+
+/// A cache generation ends when it takes half of the cache's memory, or at this age.
 const GENERATION_MS: i64 = 180_000;
 
 /// The results for a compacted topic expire after this time, because the cleaner may have removed the record.
@@ -85,7 +88,7 @@ impl Cache {
     }
 
     fn insert(&mut self, key: CacheKey, found: NextRecord) {
-        if self.current.len() >= GENERATION_ENTRIES_MAX {
+        if self.current.len() * ENTRY_BYTES >= defaults::LAG_CACHE.bytes() / 2 {
             self.previous = std::mem::take(&mut self.current);
         }
         self.current.insert(key, found);

@@ -3,9 +3,11 @@
 //!
 //! A workload is a function of the bootstrap address, which panics if the broker rejects a request.
 
+mod container;
 mod groups;
 mod producers;
 mod requests;
+mod series;
 mod topics;
 
 use protocol_codec::messages::{Request, describe_groups};
@@ -122,7 +124,9 @@ mod replicated {
 fn on_barnabas(workload: fn(&str)) {
     let node = CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let node = node
-        .with("queued.max.request.bytes", &(MEMORY_BYTES / 4).to_string())
+        .with("queued.max.request.bytes", &(MEMORY_BYTES / 16).to_string())
+        // An explicit budget must not be below this limit.
+        .with("socket.request.max.bytes", &(MEMORY_BYTES / 16).to_string())
         .with("barnabas.state.max.bytes", &(MEMORY_BYTES / 2).to_string());
     let mut broker = node.start();
     workload(&broker.bootstrap());

@@ -24,7 +24,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("log.cleaner.backoff.ms").default("15000").min(0).cluster_wide().implemented(
         "How long the log cleaner sleeps when there is nothing to compact."),
     long("log.cleaner.dedupe.buffer.size").default("134217728").cluster_wide().implemented(
-        "The total memory of all cleaner threads for deduplication."),
+        "The total memory of all cleaner threads for deduplication. \
+         The default is lower on a node with less than 8 GiB of memory."),
     long("log.cleaner.delete.retention.ms").default("86400000").min(0).cluster_wide().relieves_disks().implemented(
         "How long a compacted topic retains tombstones. They are retained longer while a replica \
          is out of sync."),

@@ -63,6 +63,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The addresses that serve only /metrics and the health checks, as http://host:port. If this is \
          set, barnabas.http.listeners does not serve /metrics, so an empty list disables it. \
          https://host:port uses ssl.keystore.location or listener.name.metrics.ssl.keystore.location."),
+    long("barnabas.http.metrics.max.bytes").default("67108864").min(1_048_576).implemented(
+        "The maximum size of a response of /metrics. To stay below it, the node replaces the series of \
+         partitions with totals. The default is lower on a node with less than 8 GiB of memory."),
     boolean("barnabas.http.metrics.public").default("false").implemented(
         "Whether everyone can read /metrics, which names topics, groups and clients. If false, a \
          node with authentication or ACLs requires a user with Describe on the cluster."),
@@ -117,15 +120,17 @@ pub(super) const KEYS: &[ConfigKey] = &[
          info,broker::group=debug."),
     long("barnabas.metadata.max.config.bytes").default("33554432").min(1).implemented(
         "The maximum size of all topic configs, and separately of all group configs. A config counts as its \
-         resource name, key and value plus 96 bytes. Set it on the controllers."),
+         resource name, key and value plus 96 bytes. Set it on the controllers. \
+         The default is lower if they are also brokers and have less than 8 GiB of memory."),
     // The maximum keeps the removal of all tokens of a deleted user within one metadata log entry (16 MiB).
     long("barnabas.metadata.max.delegation.token.bytes").default("16777216").range(1, 67_108_864).implemented(
         "The maximum size of all delegation tokens. A typical token counts as 400 bytes, and one requester can \
-         use three quarters of the space that the others leave. Set it on the controllers."),
+         use three quarters of the space that the others leave. Set it on the controllers. \
+         The default is lower if they are also brokers and have less than 8 GiB of memory."),
     long("barnabas.metadata.max.partitions.per.broker").default("-1").min(-1).implemented(
         "The maximum number of partition replicas on a broker, checked for new partitions. -1 allows one per \
-         16 KiB of the active controller's memory, which is 65,536 per GiB. Internal topics are always \
-         created. Set it on the controllers."),
+         16 KiB of the active controller's memory, which is 65,536 per GiB, or 21,504 per GiB if it is also a \
+         broker and has less than 8 GiB. Internal topics are always created. Set it on the controllers."),
     string("barnabas.mirror.config.dir").default("/etc/barnabas/mirrors").implemented(
         "The directory with one NAME.properties file per mirror, which holds bootstrap.servers and the \
          client configs for the source cluster. Every broker needs the file. Changes to it need no restart."),
@@ -171,7 +176,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
          after this interval if it is shorter. -1 disables the periodic scrubs."),
     long("barnabas.session.cache.max.bytes").default("268435456").min(1).implemented(
         "The maximum memory for each of these: the fetch sessions of consumers (about 300 bytes per partition), \
-         share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly."),
+         share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly. \
+         The default is lower on a node with less than 8 GiB of memory."),
     long("barnabas.shutdown.redirect.ms").default("3000").min(0).implemented(
         "How long a broker in controlled shutdown stays in the metadata and redirects its clients to the \
          new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),

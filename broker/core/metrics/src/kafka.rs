@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use controller::image::topics::TopicImage;
-use node_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::{Exposition, Labels, Priority};
 use protocol_codec::BrokerId;
 use storage::commit::CommitTotals;
 use storage::fs::DiskSpace;
@@ -50,17 +50,6 @@ pub struct ReplicaManagerGauges {
     pub full_log_directories: usize,
     /// Sealed files that the scrub found to be corrupt.
     pub corrupt_files: usize,
-}
-
-/// A group's committed offset for one partition.
-#[derive(Debug, Clone, Copy)]
-pub struct GroupOffset<'a> {
-    pub group: &'a str,
-    pub topic: &'a str,
-    pub partition: i32,
-    pub committed_offset: i64,
-    /// The records after the committed offset, or `None` if the partition has no local replica.
-    pub lag: Option<i64>,
 }
 
 /// Connections of one listener.
@@ -132,15 +121,32 @@ impl PartitionGauges<'_> {
     pub fn collect(&self, out: &mut Exposition) {
         let number = self.partition.to_string();
         let labels = [("topic", self.topic), ("partition", number.as_str())];
+        // The dashboard and the alert rules need these three metrics.
+        out.gauge("kafka_log_log_size", "Bytes of the log.", &labels, self.size as f64);
+        if self.is_leader {
+            let committed = self.high_watermark as f64;
+            out.gauge(
+                "kafka_topic_partition_current_offset",
+                "High watermark.",
+                &labels,
+                committed,
+            );
+            let help = "First offset that can be read.";
+            let start = self.log_start_offset as f64;
+            out.gauge("kafka_topic_partition_oldest_offset", help, &labels, start);
+        }
+        out.with_priority(Priority::Optional, |out| self.collect_detail(out, &labels));
+    }
+
+    fn collect_detail(&self, out: &mut Exposition, labels: Labels<'_>) {
         let start = self.log_start_offset as f64;
         let end = self.log_end_offset as f64;
         for (name, help, value) in [
-            ("kafka_log_log_size", "Bytes of the log.", self.size as f64),
             ("kafka_log_log_logstartoffset", "First offset of the log.", start),
             ("kafka_log_log_logendoffset", "Offset of the next record.", end),
             ("kafka_log_log_numlogsegments", "Segments of the log.", self.segments as f64),
         ] {
-            out.gauge(name, help, &labels, value);
+            out.gauge(name, help, labels, value);
         }
         let in_sync = self.in_sync_replicas;
         for (name, help, value) in [
@@ -163,18 +169,7 @@ impl PartitionGauges<'_> {
             ("kafka_cluster_partition_replicascount", "Replicas.", self.replicas),
         ] {
             // As in Kafka, followers report 0.
-            out.gauge(name, help, &labels, if self.is_leader { value as f64 } else { 0.0 });
-        }
-        if self.is_leader {
-            let committed = self.high_watermark as f64;
-            out.gauge(
-                "kafka_topic_partition_current_offset",
-                "High watermark.",
-                &labels,
-                committed,
-            );
-            let help = "First offset that can be read.";
-            out.gauge("kafka_topic_partition_oldest_offset", help, &labels, start);
+            out.gauge(name, help, labels, if self.is_leader { value as f64 } else { 0.0 });
         }
     }
 }
@@ -215,7 +210,7 @@ pub fn topic_metadata(out: &mut Exposition, topic: &TopicImage) {
                 flag(in_sync < replicas),
             ),
         ] {
-            out.gauge(name, help, &labels, value);
+            out.with_priority(Priority::Optional, |out| out.gauge(name, help, &labels, value));
         }
     }
 }
@@ -356,33 +351,10 @@ pub fn truncations(out: &mut Exposition, below_high_watermark: u64) {
     out.counter(name, help, &[], below_high_watermark);
 }
 
-impl GroupOffset<'_> {
-    /// Writes the committed offset and the lag.
-    pub fn collect(&self, out: &mut Exposition) {
-        let number = self.partition.to_string();
-        let labels =
-            [("consumergroup", self.group), ("topic", self.topic), ("partition", number.as_str())];
-        let committed = self.committed_offset as f64;
-        let name = "kafka_consumergroup_current_offset";
-        out.gauge(name, "Offset that the group committed.", &labels, committed);
-        if let Some(lag) = self.lag {
-            let help = "Readable records after the committed offset. Records behind an open transaction do not count.";
-            out.gauge("kafka_consumergroup_lag", help, &labels, lag as f64);
-        }
-    }
-}
-
 /// Writes a group's member count.
 pub fn group_members(out: &mut Exposition, group: &str, members: usize) {
     let help = "Members of the group.";
     out.gauge("kafka_consumergroup_members", help, &[("consumergroup", group)], members as f64);
-}
-
-/// Writes a group's lag for a topic, summed over its partitions.
-pub fn group_lag_sum(out: &mut Exposition, group: &str, topic: &str, lag: i64) {
-    let labels = [("consumergroup", group), ("topic", topic)];
-    let help = "Readable records after the committed offsets, summed over all partitions.";
-    out.gauge("kafka_consumergroup_lag_sum", help, &labels, lag as f64);
 }
 
 /// Writes the number of transactional ids in a state such as `Ongoing` or `CompleteCommit`.
@@ -405,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_partition_gauges_and_group_lag() {
+    fn writes_partition_gauges() {
         let mut out = Exposition::default();
         let partition = PartitionGauges {
             topic: "t",
@@ -421,21 +393,12 @@ mod tests {
             segments: 2,
         };
         partition.collect(&mut out);
-        let offset = GroupOffset {
-            group: "g",
-            topic: "t",
-            partition: 3,
-            committed_offset: 11,
-            lag: Some(7),
-        };
-        offset.collect(&mut out);
         let text = out.finish();
         for line in [
             "kafka_log_log_size{topic=\"t\",partition=\"3\"} 99",
             "kafka_topic_partition_current_offset{topic=\"t\",partition=\"3\"} 18",
             "kafka_cluster_partition_atminisr{topic=\"t\",partition=\"3\"} 1",
             "kafka_cluster_partition_underminisr{topic=\"t\",partition=\"3\"} 0",
-            "kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\",partition=\"3\"} 7",
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }

@@ -13,6 +13,7 @@ pub mod cleaner;
 mod clients;
 pub mod controller;
 pub mod kafka;
+pub mod lag;
 mod partitions;
 mod process;
 mod producers;
@@ -60,6 +61,7 @@ pub struct Metrics {
     /// The samples for the charts of the web console.
     pub load: RwLock<LoadHistory>,
     gauges: Mutex<Vec<Arc<dyn Gauges>>>,
+    scraping: Mutex<()>,
 }
 
 impl std::fmt::Debug for Metrics {
@@ -79,9 +81,12 @@ impl Metrics {
         self.gauges.lock().push(gauges);
     }
 
-    /// Returns all metrics in the Prometheus text format, version 0.0.4.
-    pub fn scrape(&self, now: Instant) -> String {
-        let mut out = Exposition::default();
+    /// Returns all metrics in the Prometheus text format, version 0.0.4. The text has at most `bytes_max` bytes.
+    ///
+    /// Concurrent calls take turns, so that their memory does not add up.
+    pub fn scrape(&self, now: Instant, bytes_max: usize) -> String {
+        let _turn = self.scraping.lock();
+        let mut out = Exposition::with_limit(bytes_max);
         self.requests.collect(now, &mut out);
         self.clients.collect(now, &mut out);
         self.topics.collect(&mut out);
@@ -129,7 +134,7 @@ mod tests {
         metrics.requests.record_errors(ApiKey::Produce, ErrorCode::NotLeaderOrFollower, 1);
         let topic = TopicCounters::default();
         metrics.topics.produced(&topic, 5, 100);
-        let text = metrics.scrape(Instant::now());
+        let text = metrics.scrape(Instant::now(), usize::MAX);
         for line in [
             "kafka_brokers 1",
             "kafka_network_requestmetrics_requests_total{request=\"Produce\",version=\"9\"} 1",

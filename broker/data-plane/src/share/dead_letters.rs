@@ -16,6 +16,7 @@ use controller::command::NewTopic;
 use controller::image::configs::ConfigResource;
 use node_common::backoff::Backoff;
 use node_common::internal_topics::is_reserved;
+use node_common::memory::defaults;
 use node_common::{blocking, watchdog};
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -35,9 +36,8 @@ const BATCH_RECORDS_MAX: i64 = 100;
 
 /// The largest batch that is written, even if the topic's `max.message.bytes` is higher.
 const BATCH_BYTES_MAX: u32 = 64 << 20;
-
-/// The total size of the batches that are being built or written.
-const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
+const _: () =
+    assert!(BATCH_BYTES_MAX as u64 <= defaults::DEAD_LETTERS.min_bytes(), "a batch must fit");
 
 /// The backoff after a failed write.
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
@@ -52,7 +52,10 @@ pub(crate) struct CopyLimits {
 
 impl Default for CopyLimits {
     fn default() -> Self {
-        Self { copying: Semaphore::new(1), in_flight_bytes: Semaphore::new(IN_FLIGHT_BYTES_MAX) }
+        Self {
+            copying: Semaphore::new(1),
+            in_flight_bytes: Semaphore::new(defaults::DEAD_LETTERS.bytes()),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ mod settings;
 
 use std::sync::Arc;
 
+use node_common::memory::defaults;
 use serde_json::{Value, json};
 
 pub(crate) use self::candidate::{Candidate, SchemaRequest};
@@ -32,7 +33,7 @@ pub struct Limits {
 impl Limits {
     /// Returns the limits for a broker with `bytes` of memory: an eighth of it up to 512 MiB, and half of that per principal.
     pub fn for_memory(bytes: u64) -> Self {
-        let max_bytes = usize::try_from(bytes / 8).unwrap_or(usize::MAX).min(512 << 20);
+        let max_bytes = defaults::REGISTRY_SCHEMAS.bytes_in(bytes);
         Self { max_bytes, max_principal_bytes: max_bytes / 2, max_batch_bytes: 1 << 20 }
     }
 }

@@ -20,6 +20,7 @@ use broker_security::context::RequestContext;
 use broker_security::tls::NodeTls;
 use bytes::Bytes;
 use node_common::fair_pool::{Charge, FairPool};
+use node_common::memory::defaults;
 use node_common::principal::Principal;
 use protocol_codec::ApiKey;
 
@@ -27,9 +28,6 @@ use self::access::Access;
 use crate::error::{FORBIDDEN, RegistryError, TOO_LARGE};
 use crate::rest::{self, CONTENT_TYPE, MAX_BODY_BYTES};
 use crate::service::Registry;
-
-/// The limit for all request bodies and unsent responses.
-const BUDGET_BYTES: usize = 128 << 20;
 
 /// The least that a request is charged, so that the short response to a change always fits.
 const REQUEST_BYTES_MIN: usize = 4 << 10;
@@ -80,7 +78,7 @@ pub async fn start(
         return Ok(urls);
     }
     let access = Access::new(&config, authenticator, tls.clone()).await;
-    let budget = FairPool::new(BUDGET_BYTES);
+    let budget = FairPool::new(defaults::REGISTRY_REQUESTS.bytes());
     let router: Router = Router::new().fallback(handle).with_state(Arc::new(Server {
         registry,
         node,

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use node_common::memory::defaults;
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -53,9 +54,6 @@ const SCHEMA_TEXT_BYTES_MAX: usize = 2 << 20;
 
 /// The limit for the estimated memory of a parsed schema with all its references.
 const SCHEMA_BYTES_MAX: usize = 32 << 20;
-
-/// The limit for the estimated memory of all cached schemas and errors.
-const CACHE_BYTES_MAX: usize = 64 << 20;
 
 /// The estimated memory of a cache entry with its error message.
 const ENTRY_BYTES: usize = 2048;
@@ -300,7 +298,7 @@ impl Codec {
         let bytes = ENTRY_BYTES + if schema.is_ok() { budget.used } else { 0 };
         let entry = Arc::new(Entry { schema, bytes, has_failed: AtomicBool::new(false) });
         let mut cache = self.cache.lock();
-        if cache.bytes + bytes > CACHE_BYTES_MAX {
+        if cache.bytes + bytes > defaults::SCHEMA_CACHE.bytes() {
             *cache = Cache::default();
         }
         let replaced = cache.entries.insert((source.user(), id), entry.clone());

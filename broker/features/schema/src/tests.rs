@@ -294,7 +294,7 @@ fn users_share_neither_schemas_nor_errors() {
 #[test]
 fn the_cache_is_limited_in_bytes() {
     let codec = Codec::new(LIMIT);
-    let entries_max = CACHE_BYTES_MAX / ENTRY_BYTES;
+    let entries_max = defaults::SCHEMA_CACHE.bytes() / ENTRY_BYTES;
     for id in 0..2 * entries_max as u32 {
         let decoded = codec.decode(&AsUser("bob"), &[&[MAGIC][..], &id.to_be_bytes()].concat());
         assert!(matches!(decoded, Decoded::Unreadable { is_first: true, .. }));

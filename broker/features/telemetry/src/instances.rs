@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use node_common::fair_cache::{CacheLimits, CacheUsage, FairCache};
+use node_common::memory::defaults;
 use node_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::push_telemetry;
 use protocol_codec::{ErrorCode, Uuid};
@@ -11,19 +12,21 @@ use super::otlp::{MetricKind, Samples};
 use super::subscription::Subscription;
 use super::{TelemetryClient, otlp};
 
-const LIMITS: CacheLimits = CacheLimits {
-    name: "client_telemetry",
-    // Kafka's limit.
-    entries: 16_384,
-    bytes: 64 << 20,
-    // Each instance has its own timeout, which depends on its push interval.
-    idle_ms: i64::MAX,
-    replaces_own: true,
-    fix: "The metrics of some clients are missing. Subscribe to fewer with barnabas client-metrics set.",
-};
+fn limits() -> CacheLimits {
+    CacheLimits {
+        name: "client_telemetry",
+        // Kafka's limit.
+        entries: 16_384,
+        bytes: defaults::TELEMETRY.bytes(),
+        // Each instance has its own timeout, which depends on its push interval.
+        idle_ms: i64::MAX,
+        replaces_own: true,
+        fix: "The metrics of some clients are missing. Subscribe to fewer with barnabas client-metrics set.",
+    }
+}
 
-/// The limit for one client, so that it cannot use the space of all others.
-const CLIENT_BYTES_MAX: usize = LIMITS.bytes / 8;
+/// One client may use this fraction of the cache, so that it cannot use the space of all others.
+const CLIENT_DIVISOR: usize = 8;
 
 /// An instance expires after three push intervals without a request, but not before this time.
 const EXPIRY_MS_MIN: i64 = 60_000;
@@ -40,7 +43,7 @@ pub(crate) struct Instances {
 
 impl Default for Instances {
     fn default() -> Self {
-        Self { by_id: FairCache::new(LIMITS), next_expiry_ms: 0 }
+        Self { by_id: FairCache::new(limits()), next_expiry_ms: 0 }
     }
 }
 
@@ -138,10 +141,11 @@ impl Instances {
     ) {
         // The previous samples are stale even if the new ones are dropped.
         self.set_samples(client, Samples::default(), 0, now_ms);
-        if bytes > CLIENT_BYTES_MAX {
+        let bytes_max = limits().bytes / CLIENT_DIVISOR;
+        if bytes > bytes_max {
             tracing::warn!(
                 "Dropped the metrics of client {}: they take {bytes} bytes, and the limit is \
-                 {CLIENT_BYTES_MAX}; subscribe to fewer with barnabas client-metrics set",
+                 {bytes_max}; subscribe to fewer with barnabas client-metrics set",
                 client.id
             );
             return;

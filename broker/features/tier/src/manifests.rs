@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use broker_bucket::{Bucket, BucketError};
 use bytes::Bytes;
+use node_common::memory::defaults;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage::leader_epoch_cache::EpochEntry;
@@ -16,9 +17,6 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::PartitionKey;
 use crate::error::TierError;
-
-/// The memory for decoded manifests. A single larger manifest is still cached.
-const CACHE_BYTES_MAX: usize = 64 << 20;
 
 /// The estimated memory of an entry without its segments and epochs.
 const ENTRY_BYTES: usize = 256;
@@ -76,7 +74,8 @@ impl State {
         }
         self.remove(key);
         self.bytes += memory_bytes(&manifest);
-        while self.bytes > CACHE_BYTES_MAX
+        // A single larger manifest is still cached.
+        while self.bytes > defaults::TIER_MANIFESTS.bytes()
             && let Some((_, oldest)) = self.by_use.pop_first()
         {
             self.remove(oldest);
@@ -236,7 +235,8 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_manifests_are_evicted() {
-        let segments = Vec::with_capacity(CACHE_BYTES_MAX / 3 / size_of::<RemoteSegment>());
+        let segments =
+            Vec::with_capacity(defaults::TIER_MANIFESTS.bytes() / 3 / size_of::<RemoteSegment>());
         let large = Arc::new(Manifest { segments, epochs: Vec::new() });
         let mut state = State::default();
         for partition in 0..3 {

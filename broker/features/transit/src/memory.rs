@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use node_common::memory::memory_limit;
+use node_common::memory::defaults;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-/// The responses may use this fraction of the node's memory.
-const MEMORY_DIVISOR: u64 = 8;
 
 /// A budget with one permit per byte. Clones share it.
 #[derive(Clone, Debug)]
@@ -17,8 +14,7 @@ pub(crate) struct Memory {
 
 impl Memory {
     pub(crate) fn new() -> Self {
-        let bytes = usize::try_from(memory_limit() / MEMORY_DIVISOR).unwrap_or(usize::MAX);
-        let limit = bytes.min(Semaphore::MAX_PERMITS);
+        let limit = defaults::TRANSIT.bytes().min(Semaphore::MAX_PERMITS);
         Self { permits: Arc::new(Semaphore::new(limit)), limit }
     }
 

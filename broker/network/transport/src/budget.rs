@@ -1,6 +1,6 @@
 //! The memory budget for requests.
 //!
-//! The budget is `queued.max.request.bytes`, or a quarter of the memory of the machine or container. Half of it is for
+//! The budget is `queued.max.request.bytes`, or a part of the memory of the machine or container. Half of it is for
 //! the buffers of small requests, so that large ones cannot starve them. The other half, the *capacity*, is reserved
 //! for large frames as their bytes arrive. A connection that gets no memory stops reading, so TCP applies backpressure
 //! and no request is rejected. A large frame may overcommit the capacity, so that partially received frames cannot
@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker_security::context::ConnectionInfo;
-use node_common::memory::memory_limit;
+use node_common::memory::defaults;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -150,9 +150,9 @@ impl MemoryBudget {
         Self { share, ..self.clone() }
     }
 
-    /// Creates a budget of a quarter of this process's memory limit.
+    /// Creates a budget of the default size for this process's memory.
     pub fn from_system_memory() -> Self {
-        Self::new(memory_limit() / 4)
+        Self::new(defaults::REQUESTS.bytes() as u64)
     }
 
     /// Returns the bytes in use.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use node_common::memory::defaults;
 use parking_lot::Mutex;
 
 use super::budget::Reservation;
@@ -13,9 +14,6 @@ use crate::budget::SMALL_BUFFER_BYTES;
 
 /// The maximum number of pooled small buffers.
 const SMALL_POOLED_MAX: usize = 32;
-
-/// The maximum total size of pooled large buffers.
-const LARGE_POOLED_BYTES_MAX: usize = 16 << 20;
 
 /// Buffers larger than this are not pooled.
 pub const LARGE_POOLED_EACH_MAX: usize = 8 << 20;
@@ -92,7 +90,7 @@ impl LargePool {
             return;
         }
         // Evict the oldest first, so that sizes that are no longer used leave the pool.
-        while self.bytes + capacity > LARGE_POOLED_BYTES_MAX && !self.free.is_empty() {
+        while self.bytes + capacity > defaults::BUFFER_POOL.bytes() && !self.free.is_empty() {
             self.bytes -= self.free.remove(0).capacity();
         }
         self.bytes += capacity;
@@ -166,6 +164,6 @@ mod tests {
         let pool = Arc::new(BufferPool::default());
         let buffers: Vec<_> = (0..40).map(|_| pool.take_large(1 << 20)).collect();
         drop(buffers);
-        assert!(pool.large.lock().bytes <= LARGE_POOLED_BYTES_MAX);
+        assert!(pool.large.lock().bytes <= defaults::BUFFER_POOL.bytes());
     }
 }

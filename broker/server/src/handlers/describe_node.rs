@@ -52,7 +52,10 @@ fn describe_self(broker: &Broker) -> Response {
     let log = broker.log_levels().recent_lines().into_iter().map(|line| line + "\n");
     Response {
         configs: configs.collect::<String>().into(),
-        metrics: broker.metrics().scrape(Instant::now()).into(),
+        metrics: broker
+            .metrics()
+            .scrape(Instant::now(), broker.config().http.metrics_max_bytes)
+            .into(),
         log: log.collect::<String>().into(),
         ..version(broker)
     }

@@ -1,8 +1,11 @@
 //! Samples the lag of the groups that this broker coordinates, and publishes it with its causes.
 //!
-//! Each round takes a sample of every group, completes it with one DescribeLag request per leader, and passes it to
+//! Each round takes a sample of every group, completes it with DescribeLag requests to the leaders, and passes it to
 //! [`broker_coordinator::lag`]. Requests and scrapes read only the published result. The samples also decide which
 //! overdue offsets expire.
+//!
+//! A sample is larger than the offsets that it copies, so a round works in batches. The samples, the histories and the
+//! findings each have a third of [`defaults::LAG_SAMPLES`].
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use broker_coordinator::group::view::GroupView;
 use broker_coordinator::lag::{
     Cause, Finding, GroupHistory, GroupSample, LeaderSample, PartitionKey, PartitionSample, Round,
 };
@@ -20,6 +24,7 @@ use node_common::blocking;
 use node_common::clock::Clock;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::load_history::{GroupLags, RESOURCES_MAX, SAMPLE_INTERVAL_MS};
+use node_common::memory::defaults;
 use node_common::sort::OrderBy as _;
 use node_common::task::{TaskSet, spawn};
 use protocol_codec::messages::describe_lag::{
@@ -46,8 +51,14 @@ const INTERVALS_MAX: usize = 12;
 /// A round starts this long before the web console takes its sample, which includes the result.
 const LEAD_MS: i64 = 300;
 
-/// The number of partitions, summed over the groups, whose history is kept. Each takes up to 700 bytes.
+/// The number of partitions, summed over the groups, whose history is kept on a node with enough memory.
 const HISTORIES_MAX: usize = 50_000;
+
+/// The approximate memory for one partition of one group.
+const HISTORY_BYTES: usize = 700;
+const SAMPLE_BYTES: usize = 300;
+/// The findings of the previous round remain until the current one is published.
+const FINDING_BYTES: usize = 2 * size_of::<Finding>();
 
 /// The lag is unknown if a leader or a share coordinator takes longer to respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -64,6 +75,29 @@ struct Query {
 }
 
 type Queries = BTreeMap<PartitionKey, Query>;
+
+/// The results of the batches of a round so far.
+#[derive(Default)]
+struct Results {
+    histories: BTreeMap<StrBytes, GroupHistory>,
+    /// The numbers of further partitions for which a history and a finding can be kept.
+    history_room: usize,
+    finding_room: usize,
+    causes: BTreeMap<StrBytes, Vec<Finding>>,
+    lags: Vec<GroupLags>,
+    /// The lag of all running groups, and whether a part of it is unknown.
+    total: i64,
+    is_partial: bool,
+}
+
+/// Returns the number of partitions, summed over the groups, whose offsets may be copied at a time.
+pub(super) fn batch_size() -> usize {
+    capacity(SAMPLE_BYTES)
+}
+
+fn capacity(item_bytes: usize) -> usize {
+    defaults::LAG_SAMPLES.bytes() / 3 / item_bytes
+}
 
 /// Starts the task, which ends with the node.
 pub(super) fn start(broker: &Arc<Broker>) {
@@ -104,17 +138,59 @@ async fn round(
     histories: &mut BTreeMap<StrBytes, GroupHistory>,
     is_long: bool,
 ) -> usize {
-    let image = broker.image();
-    let mut groups = blocking::allow_if(is_long, || broker.groups().samples(&image, HISTORIES_MAX));
-    for group in &mut groups {
-        if let Some(history) = histories.get(&group.id) {
-            history.prepare(group);
+    let were_loaded = are_groups_loaded(broker);
+    // A group without a history can only be found stopped or inactive, so the most active groups get theirs first.
+    let rank =
+        |group: &GroupView<'_>| (group.member_count() > 0, group.last_commit_ms().unwrap_or(-1));
+    let batches = blocking::allow_if(is_long, || broker.groups().batches(batch_size(), rank));
+    let is_long = is_long || batches.len() > 1;
+    let mut results = Results {
+        history_room: capacity(HISTORY_BYTES).min(HISTORIES_MAX),
+        finding_room: capacity(FINDING_BYTES),
+        ..Results::default()
+    };
+    let mut cost = 0;
+    for ids in batches {
+        let image = broker.image();
+        let uncommitted_max = batch_size().min(HISTORIES_MAX);
+        let mut groups =
+            blocking::allow_if(is_long, || broker.groups().samples(&image, &ids, uncommitted_max));
+        for group in &mut groups {
+            if let Some(history) = histories.get(&group.id) {
+                history.prepare(group);
+            }
+        }
+        measure(broker, &image, &mut groups, is_long).await;
+        blocking::allow_if(is_long, || {
+            broker.groups().expire_finished_offsets(&groups);
+            results.add(broker, histories, &mut groups);
+        });
+        for group in &groups {
+            cost +=
+                group.partitions.len() + group.assignment_bytes / ASSIGNMENT_BYTES_PER_PARTITION;
         }
     }
-    add_share_offsets(broker, &image, &mut groups).await;
+    // An incomplete total would look as if the consumers had caught up.
+    let is_complete = were_loaded && are_groups_loaded(broker) && !results.is_partial;
+    *histories = results.histories;
+    broker.lag().causes.store(Arc::new(results.causes));
+    let mut load = broker.metrics().load.write();
+    load.groups = results.lags;
+    load.lag = is_complete.then_some(results.total);
+    cost
+}
+
+/// Completes the samples with the responses of the share coordinators and the leaders.
+async fn measure(
+    broker: &Broker,
+    image: &MetadataImage,
+    groups: &mut [GroupSample],
+    is_long: bool,
+) {
+    add_share_offsets(broker, image, groups).await;
     let (mut queries, requests) = blocking::allow_if(is_long, || {
-        let queries = queries(&groups);
-        let requests = requests(&image, &queries);
+        let queries = queries(groups);
+        let requests = requests(image, &queries);
         (queries, requests)
     });
     let responses = query_leaders(broker, requests).await;
@@ -122,7 +198,7 @@ async fn round(
         for (request, response) in responses {
             record(&mut queries, request, response);
         }
-        for group in &mut groups {
+        for group in groups {
             for (key, partition) in &mut group.partitions {
                 // A share partition lacks its offset only if its coordinator has not responded.
                 let query =
@@ -130,14 +206,7 @@ async fn round(
                 partition.leader = query.and_then(|query| query.sample_for(partition));
             }
         }
-        broker.groups().expire_finished_offsets(&groups);
-        publish_causes(broker, histories, &mut groups);
-        publish_lag(broker, &image, &groups);
     });
-    let cost = |group: &GroupSample| {
-        group.partitions.len() + group.assignment_bytes / ASSIGNMENT_BYTES_PER_PARTITION
-    };
-    groups.iter().map(cost).sum()
 }
 
 /// Adds the start offsets of share groups, and removes their partitions that have none yet.
@@ -255,58 +324,66 @@ impl Query {
     }
 }
 
-fn publish_causes(
-    broker: &Broker,
-    histories: &mut BTreeMap<StrBytes, GroupHistory>,
-    groups: &mut [GroupSample],
-) {
-    let round = Round {
-        now_ms: broker.clock().monotonic_ms(),
-        wall_ms: broker.clock().wall_ms(),
-        timeout_ms: broker.config().offsets.stall_timeout_ms,
-    };
-    // A group without a history can only be found stopped or inactive, so the most active groups get theirs first.
-    groups.order_by_key(|group| Reverse((group.members > 0, group.last_commit_ms)));
-    let mut before = std::mem::take(histories);
-    let mut room = HISTORIES_MAX;
-    let mut causes = BTreeMap::new();
-    for group in &*groups {
-        let mut history = before.remove(&group.id).unwrap_or_default();
-        let findings = history.observe(group, round);
-        if let Some(habit) = history.habit.clone().filter(|_| history.habit != group.habit) {
-            broker.groups().set_habit(&group.id, habit);
+impl Results {
+    /// Adds a batch. Its histories move out of `before`.
+    fn add(
+        &mut self,
+        broker: &Broker,
+        before: &mut BTreeMap<StrBytes, GroupHistory>,
+        groups: &mut [GroupSample],
+    ) {
+        let round = Round {
+            now_ms: broker.clock().monotonic_ms(),
+            wall_ms: broker.clock().wall_ms(),
+            timeout_ms: broker.config().offsets.stall_timeout_ms,
+        };
+        groups.order_by_key(|group| Reverse((group.members > 0, group.last_commit_ms)));
+        for group in &*groups {
+            let mut history = before.remove(&group.id).unwrap_or_default();
+            let findings = history.observe(group, round);
+            if let Some(habit) = history.habit.clone().filter(|_| history.habit != group.habit) {
+                broker.groups().set_habit(&group.id, habit);
+            }
+            if let Some(left) = self.history_room.checked_sub(1 + group.partitions.len()) {
+                self.history_room = left;
+                self.histories.insert(group.id.clone(), history);
+            }
+            self.add_lag(group, &findings);
+            self.add_findings(&group.id, findings);
         }
-        if !findings.is_empty() {
-            causes.insert(group.id.clone(), findings);
-        }
-        if let Some(left) = room.checked_sub(1 + group.partitions.len()) {
-            room = left;
-            histories.insert(group.id.clone(), history);
-        }
+        self.lags.sort_by_cached_key(|group| (group.is_inactive, Reverse(total_lag(group))));
+        self.lags.truncate(RESOURCES_MAX);
     }
-    broker.lag().causes.store(Arc::new(causes));
-}
 
-fn publish_lag(broker: &Broker, image: &MetadataImage, groups: &[GroupSample]) {
-    let mut lags: Vec<GroupLags> = groups.iter().filter_map(group_lags).collect();
-    let causes = broker.lag().causes.load();
-    for group in &mut lags {
+    fn add_lag(&mut self, group: &GroupSample, findings: &[Finding]) {
+        let Some(mut lags) = group_lags(group) else { return };
         let is_inactive = |finding: &Finding| finding.diagnosis.cause == Cause::Inactive;
-        group.is_inactive = causes.get(&group.group).is_some_and(|it| it.iter().all(is_inactive));
+        lags.is_inactive = !findings.is_empty() && findings.iter().all(is_inactive);
+        if !lags.is_inactive {
+            self.total = self.total.saturating_add(total_lag(&lags));
+            self.is_partial |= lags.is_partial;
+        }
+        self.lags.push(lags);
     }
-    let running = || lags.iter().filter(|group| !group.is_inactive);
-    // An incomplete total would look as if the consumers had caught up.
-    let is_complete = are_groups_loaded(broker, image) && !running().any(|it| it.is_partial);
-    let total = running().map(total_lag).fold(0, i64::saturating_add);
-    lags.sort_by_cached_key(|group| (group.is_inactive, Reverse(total_lag(group))));
-    lags.truncate(RESOURCES_MAX);
-    let mut history = broker.metrics().load.write();
-    history.groups = lags;
-    history.lag = is_complete.then_some(total);
+
+    fn add_findings(&mut self, group: &StrBytes, mut findings: Vec<Finding>) {
+        if findings.len() > self.finding_room {
+            // One partition stands for its neighbours with the same cause, so that the group is still reported.
+            findings.dedup_by_key(|it| {
+                (it.partition.0.clone(), it.diagnosis.cause.name(), it.diagnosis.is_problem)
+            });
+        }
+        findings.shrink_to_fit();
+        self.finding_room = self.finding_room.saturating_sub(findings.len());
+        if !findings.is_empty() {
+            self.causes.insert(group.clone(), findings);
+        }
+    }
 }
 
 /// Returns whether every group has a coordinator, and this broker has loaded its own groups.
-fn are_groups_loaded(broker: &Broker, image: &MetadataImage) -> bool {
+fn are_groups_loaded(broker: &Broker) -> bool {
+    let image = broker.image();
     let (_, loading) = broker.groups().partitions();
     let has_leaders = image
         .topics

@@ -8,7 +8,7 @@ use broker_coordinator::runtime::budget::PRODUCER_BYTES;
 use broker_data_plane::net::NetSettings;
 use broker_data_plane::net::open_connections::ConnectionLimits;
 use broker_transport::budget::MemoryBudget;
-use node_common::memory::memory_limit;
+use node_common::memory::{defaults, memory_limit};
 use node_common::rlimit;
 use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
 
@@ -35,8 +35,8 @@ pub(super) fn budget(config: &BrokerConfig) -> MemoryBudget {
 
 /// Returns the value of `barnabas.state.max.bytes`.
 pub(super) fn state_max_bytes(config: &BrokerConfig) -> usize {
-    let bytes = config.coordinators.state_max_bytes.unwrap_or_else(|| memory_limit() / 2);
-    usize::try_from(bytes).unwrap_or(usize::MAX)
+    let bytes = config.coordinators.state_max_bytes;
+    bytes.map_or(defaults::STATE.bytes(), |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {

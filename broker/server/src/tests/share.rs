@@ -214,7 +214,7 @@ async fn records_are_delivered_exclusively_until_accepted() {
         persister::summarize(node.broker().share_context(), &key(topic_id)).await.unwrap();
     assert_eq!((summary.start_offset, summary.complete_count), (11, 18));
     // The group has no sessions left, and the lag is the one released record.
-    let metrics = node.broker().metrics().scrape(Instant::now());
+    let metrics = node.broker().metrics().scrape(Instant::now(), usize::MAX);
     let lag = r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 1"#;
     assert!(metrics.lines().any(|line| line == lag), "{metrics}");
 

@@ -22,10 +22,7 @@ use parking_lot::Mutex;
 use crate::caller::Caller;
 use crate::{HttpState, guard, scraper};
 
-/// The limit for the responses with metrics that are still being sent.
-const UNSENT_BYTES_MAX: usize = 64 << 20;
-
-/// The number of such responses that are kept regardless of their size, for a pair of Prometheus servers.
+/// The number of unsent responses that are kept regardless of their size, for a pair of Prometheus servers.
 const UNSENT_MIN: usize = 2;
 
 /// Limits the CPU time and the memory of `/metrics`, which may be public.
@@ -57,16 +54,14 @@ impl Scrapes {
         Self { turns: FairSemaphore::new(1, 0), unsent: Mutex::default() }
     }
 
-    /// Returns the body for `scrape`, and closes the connections of the oldest unsent responses beyond the limit.
-    fn track(&self, scrape: Scrape) -> Bytes {
+    /// Returns the body for `scrape`, and closes the connections of the oldest unsent responses beyond `bytes_max`.
+    fn track(&self, scrape: Scrape, bytes_max: usize) -> Bytes {
         let scrape = Arc::new(scrape);
         let mut unsent = self.unsent.lock();
         unsent.retain(|it| it.strong_count() > 0);
         unsent.push_back(Arc::downgrade(&scrape));
         let bytes = |it: &Weak<Scrape>| it.upgrade().map_or(0, |it| it.text.len());
-        while unsent.len() > UNSENT_MIN
-            && unsent.iter().map(bytes).sum::<usize>() > UNSENT_BYTES_MAX
-        {
+        while unsent.len() > UNSENT_MIN && unsent.iter().map(bytes).sum::<usize>() > bytes_max {
             if let Some(oldest) = unsent.pop_front().and_then(|it| it.upgrade()) {
                 oldest.connection.close();
             }
@@ -100,8 +95,9 @@ async fn metrics(
         Err(rejection) => return rejection.into_response(),
     };
     let _turn = scrapes.turns.acquire(caller.addrs.peer.ip()).await;
-    let text = blocking::allow(|| broker.metrics().scrape(Instant::now()));
-    let body = scrapes.track(Scrape { text, connection });
+    let bytes_max = broker.config().http.metrics_max_bytes;
+    let text = blocking::allow(|| broker.metrics().scrape(Instant::now(), bytes_max));
+    let body = scrapes.track(Scrape { text, connection }, bytes_max);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], body).into_response()
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use node_common::fair_pool::{Charge, FairPool};
 use node_common::fair_semaphore::{FairPermit, FairSemaphore};
 use node_common::fair_share::ShareExceeded;
+use node_common::memory::defaults;
 
 use super::error::ApiError;
 
@@ -16,9 +17,6 @@ const CONCURRENT_REQUESTS: usize = 4;
 
 /// One user may have only one of this many requests, so that another user does not have to wait.
 const RESERVED_REQUESTS: usize = 2;
-
-/// The limit for unsent responses. One user's share is enough for the largest record that the console decompresses.
-const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// A response of up to this size is sent even if the user's share is exhausted. The limit on connections bounds their total.
 const SMALL_RESPONSE_BYTES: usize = 16 << 10;
@@ -39,7 +37,7 @@ struct ChargedBody {
 
 impl RecordMemory {
     pub(super) fn new() -> Self {
-        let responses = FairPool::new(RESPONSE_BYTES_MAX);
+        let responses = FairPool::new(defaults::CONSOLE_RESPONSES.bytes());
         Self {
             requests: FairSemaphore::new(
                 RESERVED_REQUESTS,
@@ -74,7 +72,8 @@ impl RecordMemory {
     ) -> Result<Bytes, ApiError> {
         // A response that is larger than a whole share must still fit at some time.
         let is_checked = is_repeatable && bytes.len() > SMALL_RESPONSE_BYTES;
-        let required = if is_checked { bytes.len().min(RESPONSE_BYTES_MAX / 2) } else { 0 };
+        let required =
+            if is_checked { bytes.len().min(defaults::CONSOLE_RESPONSES.bytes() / 2) } else { 0 };
         let mut charge = self.responses.try_charge(user, required).map_err(share_exceeded)?;
         charge.set_amount(bytes.len());
         Ok(Bytes::from_owner(ChargedBody { bytes, _charge: charge }))

@@ -20,6 +20,7 @@ use broker_transport::budget::MemoryBudget;
 use controller::BoxFuture;
 use node_common::logging::repeats;
 use node_common::logging::repeats::Client;
+use node_common::memory::defaults;
 use node_common::principal::Principal;
 use node_common::sasl_mechanism::SaslMechanism;
 use parking_lot::Mutex;
@@ -33,9 +34,6 @@ use super::caller::Caller;
 use super::error::ApiError;
 use super::per_user::PerUser;
 use super::sessions::{Credential, Sessions};
-
-/// The memory budget for Kafka responses, of which each console user gets a share.
-const RESPONSE_MEMORY_BYTES: u64 = 64 << 20;
 
 /// Every failed login takes this long, so that timing does not reveal which users exist.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
@@ -109,7 +107,7 @@ impl ConsoleUsers {
             request_timeout: Duration::from_secs(15),
             lost_after: Duration::from_secs(3),
             startup_grace: Duration::ZERO,
-            budget: MemoryBudget::new(RESPONSE_MEMORY_BYTES),
+            budget: MemoryBudget::new(defaults::CONSOLE_FETCHES.bytes() as u64),
             ..ClientConfig::default()
         };
         Self {

@@ -13,14 +13,19 @@ use super::call_all;
 const MINUTES_PER_DAY: i64 = 24 * 60;
 
 /// Creates the topic `t`, and returns its partitions once they accept records.
-fn writable_topic(client: &mut Client, count: i32) -> Vec<i32> {
+pub(super) fn writable_topic(client: &mut Client, count: i32) -> Vec<i32> {
     let _ = create_topic(client, "t", count, &[]);
     let partitions: Vec<i32> = (0..count).collect();
-    let request = produce_request(BatchBuilder::new(), ("t", &partitions), &record());
+    append(client, "t", &partitions);
+    partitions
+}
+
+/// Appends at least one record to each partition.
+pub(super) fn append(client: &mut Client, topic: &str, partitions: &[i32]) {
+    let request = produce_request(BatchBuilder::new(), (topic, partitions), &record());
     wait_until("all partitions have a leader", || {
         (first_error(&client.call(9, &request)) == 0).then_some(())
     });
-    partitions
 }
 
 fn record() -> [(i64, Vec<u8>); 1] {
@@ -35,11 +40,19 @@ fn first_error(response: &produce::Response) -> i16 {
 /// Sends one batch to each of `partition_count` partitions from each of `count` idempotent producers.
 fn produce_once_each(bootstrap: &str, count: i64, partition_count: i32) {
     let partitions = writable_topic(&mut Client::connect(bootstrap), partition_count);
-    let requests = (0..count).map(|id| {
-        let batch = BatchBuilder::new().producer(id, 0, 0);
-        produce::Request { acks: 1, ..produce_request(batch, ("t", &partitions), &record()) }
-    });
+    let requests = one_batch_each(count, &partitions);
     call_all(bootstrap, 9, requests, |response| assert_eq!(first_error(&response), 0));
+}
+
+/// Returns a request to these partitions of the topic `t` from each of `count` idempotent producers.
+pub(super) fn one_batch_each(
+    count: i64,
+    partitions: &[i32],
+) -> impl Iterator<Item = produce::Request> {
+    (0..count).map(move |id| {
+        let batch = BatchBuilder::new().producer(id, 0, 0);
+        produce::Request { acks: 1, ..produce_request(batch, ("t", partitions), &record()) }
+    })
 }
 
 /// A job that starts every minute and writes to 200 partitions. KIP-936 reports such applications.

@@ -192,6 +192,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.log.format", "tests/tests/it/startup.rs", "startup_errors_use_the_json_log_format"),
     ("barnabas.http.listeners", "tests/tests/it/startup.rs", "serves_metrics_when_configured"),
     ("barnabas.http.metrics.listeners", "tests/tests/it/security/metrics.rs", "each_listener_serves_only_its_role"),
+    ("barnabas.http.metrics.max.bytes", "tests/tests/it/workloads/series.rs", "totals_replace_the_series_of_partitions_at_the_limit"),
     ("barnabas.http.metrics.public", "tests/tests/it/security/metrics.rs", "authentications_and_decisions_are_counted"),
     ("barnabas.http.names", "broker/network/http/src/guard.rs", "rejects_unknown_host_names"),
     ("barnabas.http.registry.url",

@@ -1,8 +1,10 @@
 //! A read-only view of the groups for metrics and backups. It may include uncommitted changes.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use controller::MetadataImage;
+use node_common::sort::OrderBy as _;
 use protocol_codec::{StrBytes, Uuid};
 
 use super::GroupCoordinator;
@@ -69,11 +71,52 @@ impl GroupCoordinator {
         self.visit_machines(|machine| views(machine).for_each(&mut visit));
     }
 
-    /// Returns a sample of every group that this broker coordinates. Together, they have at most `uncommitted_max`
-    /// assigned partitions without an offset.
-    pub fn samples(&self, image: &MetadataImage, mut uncommitted_max: usize) -> Vec<GroupSample> {
+    /// Divides the IDs of all groups into batches, so that a copy of one batch's partitions takes bounded memory.
+    ///
+    /// A batch has at most `size_max` groups and partitions, or a single group. Groups with a higher `rank` are in earlier
+    /// batches.
+    pub fn batches(
+        &self,
+        size_max: usize,
+        rank: fn(&GroupView<'_>) -> (bool, i64),
+    ) -> Vec<BTreeSet<StrBytes>> {
+        let mut groups = Vec::new();
+        self.visit(|view| {
+            groups.push((
+                Reverse(rank(&view)),
+                view.group.id().clone(),
+                1 + view.partition_count(),
+            ));
+        });
+        groups.order_by(Ord::cmp);
+        let mut batches: Vec<BTreeSet<StrBytes>> = Vec::new();
+        let mut room = 0_usize;
+        for (_, id, size) in groups {
+            if size > room {
+                batches.push(BTreeSet::new());
+                room = size_max;
+            }
+            room = room.saturating_sub(size);
+            if let Some(batch) = batches.last_mut() {
+                batch.insert(id);
+            }
+        }
+        batches
+    }
+
+    /// Returns a sample of each group in `ids`. Together, they have at most `uncommitted_max` assigned partitions without
+    /// an offset.
+    pub fn samples(
+        &self,
+        image: &MetadataImage,
+        ids: &BTreeSet<StrBytes>,
+        mut uncommitted_max: usize,
+    ) -> Vec<GroupSample> {
         let mut samples = Vec::new();
         self.visit(|GroupView { group, offsets, machine }| {
+            if !ids.contains(group.id()) {
+                return;
+            }
             let sample = sample((self.config(), image), group, offsets, &mut uncommitted_max);
             samples.push(GroupSample { habit: machine.habit(group.id()).cloned(), ..sample });
         });
@@ -133,6 +176,21 @@ impl GroupView<'_> {
     /// Returns the number of committed offsets.
     pub fn offset_count(&self) -> usize {
         self.offsets.into_iter().flatten().map(|(_, partitions)| partitions.len()).sum()
+    }
+
+    /// Returns the number of committed offsets and share partitions.
+    fn partition_count(&self) -> usize {
+        let Group::Share(group) = self.group else { return self.offset_count() };
+        group.specific.states.initialized.values().map(|topic| topic.partitions.len()).sum()
+    }
+
+    /// Returns the time of a client's last commit, in milliseconds since the Unix epoch.
+    pub fn last_commit_ms(&self) -> Option<i64> {
+        let topics = self.offsets.into_iter().flatten();
+        topics
+            .flat_map(|(_, commits)| commits.values())
+            .filter_map(|it| it.client_commit_ms())
+            .max()
     }
 
     /// Returns the topic name, topic ID, partition, offset and metadata of each commit, ordered by topic name.

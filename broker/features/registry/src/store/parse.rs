@@ -4,13 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use broker_schema::definition::{Format, ParsedSchema};
+use node_common::memory::defaults;
 
 use super::{Comparison, Content, Store, Version, digest};
 use crate::error::{Result, fail};
 use crate::records::Reference;
 use crate::subject;
 
-const CACHE_BYTES_MAX: usize = 64 << 20;
+/// The limit for the memory of the parsed schemas that one schema references.
+const PARSED_BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of versions that a schema references, directly or indirectly. It also ends cycles.
 const REFERENCES_MAX: usize = 200;
@@ -99,7 +101,7 @@ impl Store {
         let size = parsed.estimated_bytes();
         let mut cache = self.cache.lock();
         cache.bytes += size;
-        while cache.bytes > CACHE_BYTES_MAX
+        while cache.bytes > defaults::SCHEMA_CACHE.bytes()
             && let Some((_, evicted)) = cache.schemas.pop_front()
         {
             cache.bytes -= evicted;
@@ -140,10 +142,10 @@ impl Store {
             }
             let parsed = self.load(target, resolution)?;
             resolution.parsed_bytes += parsed.estimated_bytes();
-            if resolution.parsed_bytes > CACHE_BYTES_MAX {
+            if resolution.parsed_bytes > PARSED_BYTES_MAX {
                 fail!(
                     INVALID_SCHEMA,
-                    "The referenced schemas need more than {CACHE_BYTES_MAX} bytes of memory. Use fewer references."
+                    "The referenced schemas need more than {PARSED_BYTES_MAX} bytes of memory. Use fewer references."
                 );
             }
             imports.push((reference.name.clone(), ParsedSchema::clone(&parsed)));

@@ -5,6 +5,7 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_common::memory::defaults;
 use storage::Export;
 use storage::remote::{FooterBuilder, ObjectId, PART_BYTES, RemoteSegment};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -15,8 +16,7 @@ use crate::Tier;
 use crate::error::TierError;
 use crate::leadership::LedPartition;
 
-/// The memory for the record batches that are being uploaded.
-const MEMORY_BYTES_MAX: usize = 256 << 20;
+const _: () = assert!(PART_BYTES <= defaults::TIER_UPLOADS.min_bytes(), "a part must fit");
 
 /// The maximum number of concurrent requests for one segment. One request is too slow for a busy partition.
 const PARTS_IN_FLIGHT_MAX: usize = 4;
@@ -27,7 +27,7 @@ pub(crate) struct PartMemory(Arc<Semaphore>);
 
 impl Default for PartMemory {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(MEMORY_BYTES_MAX)))
+        Self(Arc::new(Semaphore::new(defaults::TIER_UPLOADS.bytes())))
     }
 }
 

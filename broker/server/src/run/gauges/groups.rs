@@ -3,26 +3,31 @@
 //! Coordinators report these, so they also cover empty groups, where lag matters most. A share group has a coordinator
 //! per partition, so its lag for a topic is the sum over all brokers.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use broker_coordinator::group::metrics;
 use broker_coordinator::group::metrics::GroupGauges;
-use broker_coordinator::group::view::PROTOCOLS;
+use broker_coordinator::group::view::{GroupView, PROTOCOLS};
 use broker_coordinator::lag::Finding;
 use broker_coordinator::runtime::budget::StateBudget;
 use broker_coordinator::share::state::NO_OFFSET;
 use broker_data_plane::broker::Broker;
 use broker_metrics::kafka;
+use broker_metrics::lag::{LagSeries, PartitionLag};
 use node_common::prometheus::exposition::Exposition;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::{Offset, StrBytes, Uuid};
 use storage::lag;
+
+use crate::run::lag_monitor::batch_size;
 
 /// A group's offsets in one topic.
 #[derive(Debug)]
 struct TopicProgress {
-    group: String,
-    topic: String,
+    group: StrBytes,
+    topic: StrBytes,
     partitions: Vec<PartitionProgress>,
 }
 
@@ -35,19 +40,28 @@ struct PartitionProgress {
     done: i64,
 }
 
-/// Returns the offsets of the groups and share partitions that this broker coordinates.
-fn group_progress(broker: &Broker) -> Vec<TopicProgress> {
-    let mut progress = share_group_progress(broker);
+/// Running groups and then small ones are the first to get a series per partition. The order rarely changes, so the
+/// series do not come and go.
+fn rank(group: &GroupView<'_>) -> (bool, i64) {
+    (group.member_count() > 0, -i64::try_from(group.offset_count()).unwrap_or(i64::MAX))
+}
+
+/// Returns the offsets of the groups in `ids`, ordered by [`rank`].
+fn group_progress(broker: &Broker, ids: &BTreeSet<StrBytes>) -> Vec<TopicProgress> {
+    let mut groups = Vec::new();
     let partition =
         |(partition, committed_offset)| PartitionProgress { partition, committed_offset, done: 0 };
     broker.groups().visit(|group| {
-        progress.extend(group.committed().map(|(topic, offsets)| TopicProgress {
-            group: group.id().to_owned(),
-            topic: topic.to_owned(),
+        let Some(id) = ids.get(group.id()) else { return };
+        let topics = group.committed().map(|(topic, offsets)| TopicProgress {
+            group: id.clone(),
+            topic: topic.into(),
             partitions: offsets.map(partition).collect(),
-        }));
+        });
+        groups.push((Reverse(rank(&group)), topics.collect::<Vec<_>>()));
     });
-    progress
+    groups.order_by_key(|(rank, _)| *rank);
+    groups.into_iter().flat_map(|(_, topics)| topics).collect()
 }
 
 pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
@@ -57,9 +71,12 @@ pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
         kafka::group_members(out, group.id(), group.member_count());
     });
     // Computing the lag reads the logs, so it is done outside the coordinator to avoid blocking groups.
-    for entry in &group_progress(broker) {
-        lag(broker, entry, out);
+    let mut series = LagSeries::new(out);
+    add_lag(broker, share_group_progress(broker), &mut series);
+    for ids in broker.groups().batches(batch_size(), rank) {
+        add_lag(broker, group_progress(broker, &ids), &mut series);
     }
+    series.finish();
     time_lags(broker, out);
     causes(broker, out);
     totals.collect(&PROTOCOLS, out);
@@ -90,7 +107,11 @@ fn causes(broker: &Broker, out: &mut Exposition) {
     let count_help = "The partitions in which the group's lag has this cause.";
     let stall_help =
         "The time for which records have waited without progress. Only problems have a series.";
-    for (group, findings) in broker.lag().causes.load_full().iter() {
+    let causes = broker.lag().causes.load_full();
+    let mut groups: Vec<_> = causes.iter().collect();
+    // A scrape that is too large keeps the first series.
+    groups.sort_by_cached_key(|(_, findings)| !findings.iter().any(|it| it.diagnosis.is_problem));
+    for (group, findings) in groups {
         let mut totals: BTreeMap<(&str, &str), (u32, Option<i64>)> = BTreeMap::new();
         for Finding { partition, stalled_ms, diagnosis, .. } in findings {
             let (count, longest_ms) =
@@ -147,29 +168,37 @@ fn share_group_progress(broker: &Broker) -> Vec<TopicProgress> {
     });
     let image = broker.image();
     let progress = by_topic.into_iter().filter_map(|((group, topic_id), partitions)| {
-        let topic = image.topics.by_id(&topic_id)?.name.to_string();
-        Some(TopicProgress { group: group.to_string(), topic, partitions })
+        let topic = StrBytes::from(&*image.topics.by_id(&topic_id)?.name);
+        Some(TopicProgress { group, topic, partitions })
     });
     progress.collect()
 }
 
-fn lag(
-    broker: &Broker,
-    TopicProgress { group, topic, partitions }: &TopicProgress,
-    out: &mut Exposition,
-) {
-    let mut lag_sum = 0_i64;
-    for PartitionProgress { partition, committed_offset, done } in partitions {
-        let partition = *partition;
-        let committed_offset = *committed_offset;
-        let replica = broker.replicas().partition(topic, partition);
-        // Computing the lag may read the log, which would block on a hung disk.
-        let log =
-            replica.as_ref().filter(|replica| !replica.is_hung()).and_then(|replica| replica.log());
-        let lag = log.map(|log| (lag::consumer_lag(log, Offset(committed_offset)) - done).max(0));
-        let offset = kafka::GroupOffset { group, topic, partition, committed_offset, lag };
-        offset.collect(out);
-        lag_sum = lag_sum.saturating_add(lag.unwrap_or(0));
+fn add_lag(broker: &Broker, progress: Vec<TopicProgress>, series: &mut LagSeries<'_>) {
+    let sampled = sampled_lags(broker, &progress);
+    for (TopicProgress { group, topic, partitions }, sampled) in progress.into_iter().zip(sampled) {
+        let measure = |PartitionProgress { partition, committed_offset, done }| {
+            let replica = broker.replicas().partition(&topic, partition);
+            // Computing the lag may read the log, which would block on a hung disk.
+            let log = replica.as_ref().filter(|it| !it.is_hung()).and_then(|it| it.log());
+            let lag =
+                log.map(|log| (lag::consumer_lag(log, Offset(committed_offset)) - done).max(0));
+            PartitionLag { partition, committed_offset, lag }
+        };
+        let partitions: Vec<_> = partitions.into_iter().map(measure).collect();
+        series.add((group, topic), &partitions, sampled);
     }
-    kafka::group_lag_sum(out, group, topic, lag_sum);
+}
+
+/// Returns the lag of each entry in the last background sample, which covers the partitions on all brokers, or 0.
+fn sampled_lags(broker: &Broker, progress: &[TopicProgress]) -> Vec<i64> {
+    let history = broker.metrics().load.read();
+    let groups: BTreeMap<_, _> =
+        history.groups.iter().map(|it| (&it.group, &it.topics)).collect_btree();
+    let lag = |entry: &TopicProgress| {
+        let topics = groups.get(&entry.group)?;
+        let index = topics.binary_search_by_key(&&entry.topic, |(topic, _)| topic).ok()?;
+        Some(topics.get(index)?.1)
+    };
+    progress.iter().map(|entry| lag(entry).unwrap_or(0)).collect()
 }

@@ -32,7 +32,7 @@ fn sent_offsets(data: &share_fetch::PartitionData) -> Vec<i64> {
 
 fn has_metric(node: &TestNode, name: &str, value: u32) -> bool {
     let line = format!(r#"{name}{{group="g",topic="t",partition="0"}} {value}"#);
-    node.broker().metrics().scrape(Instant::now()).lines().any(|found| found == line)
+    node.broker().metrics().scrape(Instant::now(), usize::MAX).lines().any(|found| found == line)
 }
 
 #[tokio::test(flavor = "multi_thread")]
