@@ -31,17 +31,19 @@ impl Run {
     }
 }
 
-/// Returns the first habit of a group that has followed the producers until `wall_ms`.
-pub(super) fn first(group: &GroupSample, timeout_ms: i64, wall_ms: i64) -> Habit {
-    // A consumer that uses `assign()` cannot show that it ends on purpose.
-    let trial_ms = if group.members > 0 { timeout_ms - FOLLOWING_MS } else { 0 };
-    Habit { steady_from_ms: wall_ms + trial_ms, wait_ms: 0 }
+/// Returns the first habit of a group that has followed the producers until `wall_ms`. It is a service once it has run
+/// for `timeout_ms` in total.
+pub(super) fn first(timeout_ms: i64, wall_ms: i64) -> Habit {
+    Habit { steady_from_ms: wall_ms + timeout_ms - FOLLOWING_MS, wait_ms: 0 }
 }
 
 /// Applies a pause. A group that pauses for longer than it runs is a job, but an outage leaves an old service its status.
-pub(super) fn pause(habit: &mut Habit, from_ms: i64, to_ms: i64) {
+pub(super) fn pause(habit: &mut Habit, timeout_ms: i64, from_ms: i64, to_ms: i64) {
     let credit_ms = from_ms.saturating_sub(habit.steady_from_ms).clamp(0, ABANDONED_MS);
-    habit.steady_from_ms = to_ms + (to_ms - from_ms - credit_ms).min(ABANDONED_MS);
+    // A short pause must not shorten the time that a new group still has to run.
+    let remaining_ms = habit.steady_from_ms.saturating_sub(from_ms).min(timeout_ms);
+    let delay_ms = (to_ms - from_ms - credit_ms).max(remaining_ms);
+    habit.steady_from_ms = to_ms + delay_ms.min(ABANDONED_MS);
 }
 
 /// Applies the usual time until the group commits a record. Small changes are not worth a write.

@@ -205,7 +205,7 @@ impl GroupHistory {
             && self.partitions.values().any(|it| !it.was_caught_up(round.now_ms))
         {
             self.run = Run::default();
-            self.habit.iter_mut().for_each(|it| habit::pause(it, from_ms, to_ms));
+            self.habit.iter_mut().for_each(|it| habit::pause(it, round.timeout_ms, from_ms, to_ms));
         }
     }
 
@@ -223,7 +223,7 @@ impl GroupHistory {
         let hung_ms = round.now_ms - RECENT_MS.max(self.poll_interval_ms - PAUSE_MS);
         let has_hung = waiting_ms.is_some_and(|ms| ms.max(advanced_ms) <= hung_ms);
         if let Some(active_ms) = self.active_ms.filter(|_| self.run.has_followed) {
-            let habit = self.habit.get_or_insert(habit::first(group, round.timeout_ms, active_ms));
+            let habit = self.habit.get_or_insert(habit::first(round.timeout_ms, active_ms));
             if self.has_emptied && (group.rebalances.is_timeout || has_hung) {
                 habit.steady_from_ms = habit.steady_from_ms.min(active_ms);
             }

@@ -71,11 +71,13 @@ pub(crate) fn expire<P: Protocol>(
     member_id: &StrBytes,
     reason: &str,
 ) {
+    // A static member that has closed cleanly also stays until its session expires.
+    let epoch = group.members.get(member_id).map(|member| member.assignment.epochs.current);
     if group.members.contains_key(member_id) {
         info!("[GroupId {}] Member {member_id} fenced from the group because {reason}", group.id);
         let reason = reason.trim_end_matches('.');
         group.live.rebalances.record(&format!("member {member_id} was removed because {reason}"));
-        group.live.rebalances.record_departure(true);
+        group.live.rebalances.record_departure(epoch != Some(STATIC_LEAVE_EPOCH));
         remove(ctx, group, std::slice::from_ref(member_id));
     }
 }

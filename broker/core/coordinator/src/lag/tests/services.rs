@@ -91,6 +91,35 @@ fn consumer_that_closes_is_stopped_only_if_it_was_a_service() {
 }
 
 #[test]
+fn consumer_that_commits_and_closes_is_stopped_only_after_five_minutes() {
+    for members in [0, 1] {
+        for run_s in (5..300).step_by(5).chain([320]) {
+            let mut world = World::new(1);
+            world.group.members = members;
+            world.stays_healthy(run_s, World::keep_up);
+            // The next sample has the last commit, but no longer the member.
+            world.keep_up();
+            if members > 0 {
+                world.rebalance(0, LEFT);
+            }
+            let is_stopped = world.run(600, World::hang).contains(&Cause::Stopped);
+            assert_eq!(is_stopped, run_s > 300, "{members} members for {run_s} s");
+        }
+    }
+}
+
+#[test]
+fn short_pause_does_not_make_a_new_group_a_service() {
+    for (run_s, cause) in [(120, Cause::Inactive), (300, Cause::Stopped)] {
+        let mut world = World::healthy(1);
+        assert_eq!(world.end(LEFT, 50), Cause::Inactive);
+        world.drain();
+        world.stays_healthy(run_s, World::keep_up);
+        assert_eq!(world.end(LEFT, 60), cause);
+    }
+}
+
+#[test]
 fn consumer_without_membership_is_stopped_after_three_commit_intervals() {
     for interval_s in [5, 60, 600] {
         let mut world = World::new(1);

@@ -82,6 +82,20 @@ fn a_join_is_a_rebalance_reason_but_a_heartbeat_is_not() {
 }
 
 #[test]
+fn an_expired_static_member_has_failed_only_if_it_has_not_left() {
+    for has_left in [false, true] {
+        let (mut world, _) = joined();
+        if has_left {
+            world.send(heartbeat(STATIC_LEAVE_EPOCH), 0);
+        }
+        world.advance(60_000);
+        let rebalances = format!("{:?}", group(&world).live.rebalances);
+        let expected = format!("departures: 1, is_timeout: {}", !has_left);
+        assert!(rebalances.contains(&expected), "{rebalances}");
+    }
+}
+
+#[test]
 fn a_config_change_bumps_the_epoch_only_while_the_group_has_members() {
     let (mut world, first) = joined();
     world.set_group_config("streams.num.standby.replicas", "1");
