@@ -120,6 +120,11 @@ impl AclBindingFilter {
         is_unknown(OPERATIONS, self.operation) || is_unknown(PERMISSION_TYPES, self.permission_type)
     }
 
+    /// Returns the resource name of every ACL that matches, if they must all have the same.
+    pub(crate) fn exact_name(&self) -> Option<&Arc<str>> {
+        self.resource_name.as_ref().filter(|_| self.pattern_type != MATCH)
+    }
+
     /// Returns whether `acl` matches this filter.
     pub fn matches(&self, acl: &AclBinding) -> bool {
         let code = |wanted: i8, code: i8| wanted == ANY || wanted == code;

@@ -148,9 +148,7 @@ impl MetadataImage {
 
     /// Returns whether any topic has `barnabas.replication.transport=bucket`.
     pub fn has_bucket_transport(&self) -> bool {
-        let mut values =
-            self.configs.iter().filter_map(|(_, it)| it.get(configs::REPLICATION_TRANSPORT));
-        values.any(|value| value.trim() == "bucket")
+        self.configs.bucket_transports > 0
     }
 
     /// Returns whether a registered broker sets `barnabas.registry.listeners`.

@@ -165,10 +165,8 @@ impl ChangeDecision<'_> {
 
     fn add_acls(&mut self, name: &str, acls: &[AclBinding]) -> Result<(), ApiError> {
         let mirror = self.acl_owner(name)?;
-        let mut missing: BTreeSet<&AclBinding> = acls.iter().collect();
-        for entry in self.image.acls.iter() {
-            missing.remove(&entry.binding);
-        }
+        let missing: BTreeSet<&AclBinding> =
+            acls.iter().filter(|acl| !self.image.acls.contains(acl)).collect();
         for acl in missing {
             acl.validate(self.image)?;
             let id = self.random.topic_id();
@@ -183,9 +181,9 @@ impl ChangeDecision<'_> {
         let mirror = self.acl_owner(name)?;
         if !self.image.mirrors.has_begun_cutover(name) {
             let ids: BTreeSet<&Uuid> = ids.iter().collect();
-            let owned = self.image.acls.iter().filter(|entry| mirror.owns_acl(entry));
-            let found = owned.map(|entry| entry.id).filter(|id| ids.contains(id));
-            self.out.extend(found.map(|id| MetadataRecord::RemoveAccessControlEntry { id }));
+            let found = ids.into_iter().filter_map(|id| self.image.acls.get(id));
+            let owned = found.filter(|entry| mirror.owns_acl(entry)).map(|entry| entry.id);
+            self.out.extend(owned.map(|id| MetadataRecord::RemoveAccessControlEntry { id }));
         }
         Ok(())
     }

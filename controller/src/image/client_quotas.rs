@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 
 /// The entity type of user quotas.
 pub const USER: &str = "user";
@@ -52,6 +53,8 @@ pub struct QuotaScope {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientQuotasImage {
     by_entity: OrdMap<QuotaEntity, Quotas>,
+    /// The number of entities that have each [`QuotaKey`].
+    counts: [usize; QuotaKey::ALL.len()],
 }
 
 impl QuotaKey {
@@ -108,7 +111,19 @@ impl ClientQuotasImage {
 
     /// Returns whether any entity has a quota with this key.
     pub fn has(&self, key: QuotaKey) -> bool {
-        self.by_entity.values().any(|quotas| quotas.contains_key(key.name()))
+        self.counts[key as usize] > 0
+    }
+
+    /// Returns the entities whose quotas were set, changed or removed since `previous`.
+    pub fn changed_since<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = &'a QuotaEntity> {
+        previous.by_entity.diff(&self.by_entity).map(|item| match item {
+            DiffItem::Add(entity, _)
+            | DiffItem::Update { new: (entity, _), .. }
+            | DiffItem::Remove(entity, _) => entity,
+        })
     }
 
     /// Returns the most specific quota that matches a client, in Kafka's order of precedence. As in Kafka, only user
@@ -147,10 +162,14 @@ impl ClientQuotasImage {
     /// Sets or removes a quota. As in Kafka, removing a missing quota has no effect.
     pub(super) fn set(&mut self, entity: &QuotaEntity, key: &Arc<str>, value: Option<f64>) {
         let mut quotas = self.by_entity.get(entity).cloned().unwrap_or_default();
-        match value {
+        let before = match value {
             Some(value) => quotas.insert(key.clone(), value),
             None => quotas.remove(key),
         };
+        if let Some(key) = QuotaKey::from_name(key) {
+            self.counts[key as usize] += usize::from(value.is_some());
+            self.counts[key as usize] -= usize::from(before.is_some());
+        }
         if quotas.is_empty() {
             self.by_entity.remove(entity);
         } else {

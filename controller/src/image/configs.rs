@@ -30,6 +30,11 @@ fn enables_protection(value: &str) -> bool {
     !value.trim().eq_ignore_ascii_case("false")
 }
 
+/// Returns whether this config makes its topic replicate through the bucket.
+fn is_bucket_transport(name: &str, value: Option<&Arc<str>>) -> bool {
+    name == REPLICATION_TRANSPORT && value.is_some_and(|value| value.trim() == "bucket")
+}
+
 /// The estimated memory of one config, apart from its strings.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
@@ -60,6 +65,8 @@ pub struct ConfigsImage {
     by_resource: OrdMap<ConfigResource, ResourceConfigs>,
     topic_bytes: usize,
     group_bytes: usize,
+    /// The number of topics that replicate through the bucket.
+    pub(super) bucket_transports: usize,
 }
 
 impl ConfigResourceType {
@@ -131,6 +138,15 @@ impl ConfigsImage {
         self.by_resource.iter()
     }
 
+    /// Returns the resources of one type that have configs, in order.
+    pub fn of_type(
+        &self,
+        kind: ConfigResourceType,
+    ) -> impl Iterator<Item = (&ConfigResource, &ResourceConfigs)> {
+        let from = self.by_resource.range(ConfigResource::new(kind, "")..);
+        from.take_while(move |(resource, _)| resource.kind == kind)
+    }
+
     /// Returns the accounted size of all topic configs, in bytes.
     pub fn topic_bytes(&self) -> usize {
         self.topic_bytes
@@ -155,21 +171,30 @@ impl ConfigsImage {
         name: &Arc<str>,
         value: Option<&Arc<str>>,
     ) {
-        let removed = resource.entry_bytes(name, self.value(resource, name));
-        self.account(resource, removed, resource.entry_bytes(name, value));
+        let before = self.value(resource, name).cloned();
+        self.account(resource, name, before.as_ref(), value);
         match value {
             Some(value) => self.set(resource, name, value),
             None => self.remove(resource, name),
         }
     }
 
-    fn account(&mut self, resource: &ConfigResource, removed: usize, added: usize) {
+    /// Updates the totals for one config that changes from `old` to `new`.
+    fn account(
+        &mut self,
+        resource: &ConfigResource,
+        name: &str,
+        old: Option<&Arc<str>>,
+        new: Option<&Arc<str>>,
+    ) {
+        self.bucket_transports += usize::from(is_bucket_transport(name, new));
+        self.bucket_transports -= usize::from(is_bucket_transport(name, old));
         let total = match resource.kind {
             ConfigResourceType::Topic => &mut self.topic_bytes,
             ConfigResourceType::Group => &mut self.group_bytes,
             ConfigResourceType::Broker | ConfigResourceType::ClientMetrics => return,
         };
-        *total = *total + added - removed;
+        *total = *total + resource.entry_bytes(name, new) - resource.entry_bytes(name, old);
     }
 
     fn set(&mut self, resource: &ConfigResource, name: &Arc<str>, value: &Arc<str>) {
@@ -186,7 +211,8 @@ impl ConfigsImage {
 
     pub(super) fn remove_all(&mut self, resource: &ConfigResource) {
         let Some(configs) = self.by_resource.remove(resource) else { return };
-        let sizes = configs.iter().map(|(name, value)| resource.entry_bytes(name, Some(value)));
-        self.account(resource, sizes.sum(), 0);
+        for (name, value) in &configs {
+            self.account(resource, name, Some(value), None);
+        }
     }
 }

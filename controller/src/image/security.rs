@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::is_default;
 
 use super::ApplyError;
-use crate::acl::AclBinding;
+use crate::acl::{AclBinding, AclBindingFilter};
 
 /// An access control entry, as in Kafka's `AccessControlEntryRecord`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,11 +72,21 @@ const REMOVED_MAX: usize = 100_000;
 const TOKEN_OVERHEAD_BYTES: usize = 224;
 const PRINCIPAL_OVERHEAD_BYTES: usize = 48;
 
-/// All access control entries by id.
+/// All access control entries. Each map contains the same entries.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclsImage {
     by_id: OrdMap<Uuid, Arc<AccessControlEntry>>,
+    /// By principal and then by resource name.
+    by_principal: AclsByNames,
+    /// By resource name and then by principal.
+    by_resource: AclsByNames,
 }
+
+/// ACLs by two of their names and their ID.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct AclsByNames(OrdMap<AclKey, Arc<AccessControlEntry>>);
+
+type AclKey = (Arc<str>, Arc<str>, Uuid);
 
 /// All SCRAM credentials by user and mechanism.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -131,15 +141,69 @@ impl fmt::Debug for ScramCredential {
 /// Builds an image from bindings that are not in the metadata, with sequential IDs.
 impl FromIterator<AclBinding> for AclsImage {
     fn from_iter<I: IntoIterator<Item = AclBinding>>(bindings: I) -> Self {
-        let entry = |(number, binding): (u128, AclBinding)| {
+        let mut acls = Self::default();
+        for (number, binding) in (1_u128..).zip(bindings) {
             let id = Uuid::from_bytes(number.to_be_bytes());
-            (id, Arc::new(AccessControlEntry { id, binding, origin: None }))
-        };
-        Self { by_id: (1..).zip(bindings).map(entry).collect() }
+            acls.set(&AccessControlEntry { id, binding, origin: None });
+        }
+        acls
+    }
+}
+
+impl AccessControlEntry {
+    fn principal_key(&self) -> AclKey {
+        (self.binding.principal.clone(), self.binding.resource_name.clone(), self.id)
+    }
+
+    fn resource_key(&self) -> AclKey {
+        (self.binding.resource_name.clone(), self.binding.principal.clone(), self.id)
+    }
+}
+
+impl AclsByNames {
+    /// Returns the ACLs with this first name, and with the second one if it is given.
+    fn find<'a>(
+        &'a self,
+        first: &Arc<str>,
+        second: Option<&Arc<str>>,
+    ) -> impl Iterator<Item = &'a Arc<AccessControlEntry>> {
+        let start: AclKey = (first.clone(), second.cloned().unwrap_or_default(), Uuid::ZERO);
+        self.0.range(start..).map_while(move |(key, entry)| {
+            (key.0 == *first && second.is_none_or(|second| key.1 == *second)).then_some(entry)
+        })
     }
 }
 
 impl AclsImage {
+    /// Returns the number of ACLs.
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Returns the ACL with this ID.
+    pub fn get(&self, id: &Uuid) -> Option<&Arc<AccessControlEntry>> {
+        self.by_id.get(id)
+    }
+
+    /// Returns whether an ACL has exactly this binding.
+    pub fn contains(&self, binding: &AclBinding) -> bool {
+        let mut similar = self.by_principal.find(&binding.principal, Some(&binding.resource_name));
+        similar.any(|entry| entry.binding == *binding)
+    }
+
+    /// Returns the ACLs that match `filter`, in ID order. It visits all ACLs only if the filter has neither a principal nor
+    /// an exact resource name.
+    pub fn matching(&self, filter: &AclBindingFilter) -> Vec<&Arc<AccessControlEntry>> {
+        let is_match = |entry: &&Arc<AccessControlEntry>| filter.matches(&entry.binding);
+        let mut found: Vec<_> = match (&filter.principal, filter.exact_name()) {
+            (Some(user), name) => self.by_principal.find(user, name).filter(is_match).collect(),
+            (None, Some(name)) => self.by_resource.find(name, None).filter(is_match).collect(),
+            (None, None) => self.iter().filter(is_match).collect(),
+        };
+        found.sort_unstable_by_key(|entry| entry.id);
+        found
+    }
+
     /// Returns all ACLs in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<AccessControlEntry>> {
         self.by_id.values()
@@ -159,11 +223,23 @@ impl AclsImage {
     }
 
     pub(super) fn set(&mut self, entry: &AccessControlEntry) {
-        self.by_id.insert(entry.id, Arc::new(entry.clone()));
+        let entry = Arc::new(entry.clone());
+        if let Some(replaced) = self.by_id.insert(entry.id, entry.clone()) {
+            self.remove_from_indexes(&replaced);
+        }
+        self.by_principal.0.insert(entry.principal_key(), entry.clone());
+        self.by_resource.0.insert(entry.resource_key(), entry);
     }
 
     pub(super) fn remove(&mut self, id: &Uuid) -> Result<(), ApplyError> {
-        self.by_id.remove(id).map(drop).ok_or(ApplyError::UnknownAcl(*id))
+        let entry = self.by_id.remove(id).ok_or(ApplyError::UnknownAcl(*id))?;
+        self.remove_from_indexes(&entry);
+        Ok(())
+    }
+
+    fn remove_from_indexes(&mut self, entry: &AccessControlEntry) {
+        self.by_principal.0.remove(&entry.principal_key());
+        self.by_resource.0.remove(&entry.resource_key());
     }
 }
 
@@ -280,6 +356,17 @@ impl DelegationTokensImage {
     /// Returns all tokens in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<DelegationToken>> {
         self.by_id.values()
+    }
+
+    /// Returns the tokens that this image has and `other` lacks, in ID order.
+    pub fn missing_in<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = &'a Arc<DelegationToken>> {
+        self.by_id.diff(&other.by_id).filter_map(|item| match item {
+            DiffItem::Remove(_, token) => Some(token),
+            DiffItem::Add(..) | DiffItem::Update { .. } => None,
+        })
     }
 
     /// Returns the accounted size of all tokens, in bytes.

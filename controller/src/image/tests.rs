@@ -1,5 +1,7 @@
 //! Tests image replay, snapshots and deltas against a model of plain maps.
 
+mod indexes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

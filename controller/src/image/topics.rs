@@ -40,6 +40,8 @@ pub struct TopicsImage {
     /// Names that hold '.' or '_', keyed by the form in which they collide.
     collisions: OrdSet<(Arc<str>, Arc<str>)>,
     partition_count: usize,
+    /// Brokers without replicas have no entry.
+    replica_counts: OrdMap<BrokerId, usize>,
     /// The IDs of the most recently deleted topics, oldest first.
     deleted: Vector<Uuid>,
 }
@@ -319,6 +321,28 @@ impl TopicsImage {
         self.partition_count
     }
 
+    /// Returns the number of replicas that are assigned to a broker.
+    pub fn replica_count(&self, broker_id: BrokerId) -> usize {
+        self.replica_counts.get(&broker_id).copied().unwrap_or(0)
+    }
+
+    /// Updates the counts for one partition whose replicas change from `old` to `new`.
+    fn count_replicas(&mut self, old: &[BrokerId], new: &[BrokerId]) {
+        // Elections and ISR changes are far more frequent than reassignments.
+        if old == new {
+            return;
+        }
+        for broker_id in new {
+            *self.replica_counts.entry(*broker_id).or_default() += 1;
+        }
+        for broker_id in old {
+            match self.replica_count(*broker_id) {
+                0 | 1 => self.replica_counts.remove(broker_id),
+                count => self.replica_counts.insert(*broker_id, count - 1),
+            };
+        }
+    }
+
     /// Returns whether no topic or partition has been created or deleted since `earlier`.
     pub fn has_same_partitions(&self, earlier: &Self) -> bool {
         // A topic never loses partitions, so the total reveals any growth.
@@ -363,6 +387,9 @@ impl TopicsImage {
             self.collisions.remove(&(unify_collision_chars(&topic.name), topic.name.clone()));
         }
         self.partition_count -= topic.partitions.len();
+        for partition in topic.partitions() {
+            self.count_replicas(&partition.replicas, &[]);
+        }
         self.remember_deleted(*id);
         Ok(topic.name.clone())
     }
@@ -379,10 +406,13 @@ impl TopicsImage {
         let topic = Arc::make_mut(topic);
         let registration = topic.share(index, registration);
         if index == topic.partitions.len() {
-            topic.partitions.push_back(registration);
+            topic.partitions.push_back(registration.clone());
             self.partition_count += 1;
+            self.count_replicas(&[], &registration.replicas);
         } else {
-            *topic.partitions.get_mut(index).ok_or(unknown)? = registration;
+            let current = topic.partitions.get_mut(index).ok_or(unknown)?;
+            let before = std::mem::replace(current, registration.clone());
+            self.count_replicas(&before.replicas, &registration.replicas);
         }
         Ok(())
     }

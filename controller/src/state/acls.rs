@@ -58,12 +58,11 @@ pub(crate) fn create(
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<Result<(), ApiError>> {
     let mut random = SeededRandom::new(context.seed);
-    let mut existing: HashSet<&AclBinding> =
-        image.acls.iter().map(|entry| &entry.binding).collect();
+    let mut requested: HashSet<&AclBinding> = HashSet::new();
     let mut results = Vec::with_capacity(acls.len());
     for acl in acls {
         let result = check(image, acl);
-        if result.is_ok() && existing.insert(acl) {
+        if result.is_ok() && requested.insert(acl) && !image.acls.contains(acl) {
             let id = random.topic_id();
             let entry = AccessControlEntry { id, binding: acl.clone(), origin: None };
             out.push(MetadataRecord::AccessControlEntry(entry));
@@ -153,15 +152,19 @@ pub(super) fn remove_for_users(
         return;
     }
     // `User:*` stands for all users.
-    let is_deleted =
-        |user: &str| users.contains(user) && user != WILDCARD && !rules.keeps_acls_of(user);
-    let granted = image.acls.iter().filter(|entry| {
-        let AccessControlEntry { binding, origin, .. } = &***entry;
-        binding.permission_type == ALLOW
-            && origin.is_none()
-            && binding.principal.strip_prefix("User:").is_some_and(is_deleted)
-    });
-    out.extend(granted.map(|entry| MetadataRecord::RemoveAccessControlEntry { id: entry.id }));
+    for user in users.iter().filter(|user| **user != WILDCARD && !rules.keeps_acls_of(user)) {
+        let granted = image.acls.matching(&AclBindingFilter {
+            resource_type: ANY,
+            resource_name: None,
+            pattern_type: ANY,
+            principal: Some(format!("User:{user}").into()),
+            host: None,
+            operation: ANY,
+            permission_type: ALLOW,
+        });
+        let own = granted.into_iter().filter(|entry| entry.origin.is_none());
+        out.extend(own.map(|entry| MetadataRecord::RemoveAccessControlEntry { id: entry.id }));
+    }
 }
 
 /// Deletes the ACLs that match any of the filters.
@@ -192,7 +195,7 @@ fn delete(
         let error = ApiError::new(ErrorCode::InvalidRequest, message);
         vec![Err(error); filters.len()]
     };
-    let entries = image.acls.iter().count();
+    let entries = image.acls.count();
     if filters.len().saturating_mul(entries) > COMPARISONS_MAX {
         let count = filters.len();
         return reject_all(format!("Too many filters for one request: {count} for {entries} acls"));
@@ -205,9 +208,8 @@ fn delete(
             results.push(Err(error));
             continue;
         }
-        let matches = image.acls.iter().filter(|entry| filter.matches(&entry.binding));
+        let matches = image.acls.matching(filter);
         // An ACL that matches several filters counts once for each of them.
-        let matches: Vec<_> = matches.take(RECORDS_PER_USER_OP_MAX + 1 - matched).collect();
         matched += matches.len();
         if matched > RECORDS_PER_USER_OP_MAX {
             return reject_all(format!(

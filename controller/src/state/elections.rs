@@ -1,6 +1,6 @@
 //! ElectLeaders and the controller's periodic partition maintenance.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode};
@@ -11,6 +11,7 @@ use super::{
     Decide, Decision, DecisionContext, Flags, internal_topics, leadership, unclean_recovery,
 };
 use crate::error::ApiError;
+use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::leader_racks::{LEADER_RACKS, LeaderRacks, spread_replicas};
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{PartitionRegistration, TopicImage};
@@ -125,26 +126,32 @@ pub(crate) fn apply_min_isr_change(
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) {
-    let changes_min_isr = |record: &MetadataRecord| matches!(record, MetadataRecord::Config { name, .. } if &**name == "min.insync.replicas");
-    if !out.iter().any(changes_min_isr) {
+    let changed = out.iter().filter_map(|record| match record {
+        MetadataRecord::Config { resource, name, .. } if &**name == "min.insync.replicas" => {
+            Some(resource)
+        }
+        _ => None,
+    });
+    let changed: BTreeSet<&ConfigResource> = changed.collect();
+    if changed.is_empty() {
         return;
     }
+    // Any topic may inherit the value of the brokers.
+    let topics: Vec<_> = if changed.iter().all(|it| it.kind == ConfigResourceType::Topic) {
+        changed.iter().filter_map(|it| image.topics.by_name(&it.name)).collect()
+    } else {
+        image.topics.iter().collect()
+    };
     let mut next = image.clone();
     for record in out.iter() {
         if let MetadataRecord::Config { resource, name, value } = record {
             next.configs.change(resource, name, value.as_ref());
         }
     }
-    for (topic, partition_id, partition) in leadership::partitions(image) {
-        if partition.has_elr() {
-            let change = election_change(
-                &next,
-                topic,
-                partition_id,
-                ElectionPolicy::IfNeeded,
-                None,
-                context,
-            );
+    for topic in topics {
+        for (partition_id, _) in topic.numbered_partitions().filter(|(_, it)| it.has_elr()) {
+            let election = ElectionPolicy::IfNeeded;
+            let change = election_change(&next, topic, partition_id, election, None, context);
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }

@@ -22,8 +22,6 @@ pub(crate) struct MetadataUsage<'a> {
     totals: UsageTotals,
     /// The replicas that the accepted changes add to each broker.
     added_replicas: ReplicaCounts,
-    /// The replicas of each broker in `image`. Only a cluster with more partitions than the limit counts them.
-    existing_replicas: Option<ReplicaCounts>,
 }
 
 type ReplicaCounts = BTreeMap<BrokerId, usize>;
@@ -47,7 +45,6 @@ impl<'a> MetadataUsage<'a> {
             limits: context.rules.metadata_limits(),
             totals,
             added_replicas: ReplicaCounts::new(),
-            existing_replicas: None,
         }
     }
 
@@ -86,15 +83,11 @@ impl<'a> MetadataUsage<'a> {
     }
 
     /// Rejects `new` replicas that would take a broker beyond the limit.
-    fn check_replicas(&mut self, new: &ReplicaCounts) -> Result<(), ApiError> {
-        let image = self.image;
+    fn check_replicas(&self, new: &ReplicaCounts) -> Result<(), ApiError> {
         let limit = self.limits.partitions_per_broker;
-        let existing = self.existing_replicas.get_or_insert_with(|| {
-            count_replicas(image.topics.iter().flat_map(|topic| topic.partitions()).map(|it| &**it))
-        });
         for (broker, count) in new {
-            let of = |counts: &ReplicaCounts| counts.get(broker).copied().unwrap_or(0);
-            let total = of(existing) + of(&self.added_replicas) + count;
+            let added = self.added_replicas.get(broker).copied().unwrap_or(0);
+            let total = self.image.topics.replica_count(*broker) + added + count;
             if total > limit {
                 let message = format!(
                     "Broker {broker} would have {total} partition replicas, but the limit is {limit}. Delete topics, \

@@ -29,10 +29,8 @@ pub struct Subscription {
 pub fn for_client(configs: &ConfigsImage, client: &TelemetryClient) -> Subscription {
     let mut metrics = BTreeSet::new();
     let mut interval_ms = DEFAULT_INTERVAL_MS;
-    let subscriptions = configs
-        .iter()
-        .filter(|(resource, _)| resource.kind == ConfigResourceType::ClientMetrics)
-        .map(|(_, configs)| configs);
+    let subscriptions =
+        configs.of_type(ConfigResourceType::ClientMetrics).map(|(_, configs)| configs);
     for subscription in subscriptions.filter(|subscription| matches(subscription, client)) {
         metrics.extend(list(subscription, "metrics"));
         let interval = subscription.get("interval.ms").and_then(|text| text.trim().parse().ok());

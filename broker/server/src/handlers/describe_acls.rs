@@ -33,7 +33,7 @@ pub(crate) async fn handle(
     };
     let image = broker.image();
     let mut matching: Vec<&AclBinding> =
-        image.acls.iter().map(|entry| &entry.binding).filter(|acl| filter.matches(acl)).collect();
+        image.acls.matching(&filter).into_iter().map(|entry| &entry.binding).collect();
     matching.sort_unstable();
     Response { resources: by_resource(&matching), ..Response::default() }
 }
