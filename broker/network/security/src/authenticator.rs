@@ -31,7 +31,7 @@ use super::sasl::plain::{KnownPasswords, PlainServer};
 use super::sasl::revocations::{Revocations, Revoked};
 use super::sasl::scram::ScramServer;
 use crate::context::{ConnectionInfo, ListenerKind};
-use crate::delegation_tokens::is_orphaned;
+use crate::delegation_tokens::{TokenIndex, is_orphaned};
 use crate::kerberos::{Acceptor, GssapiServer};
 use crate::metrics::NO_MECHANISM;
 use crate::metrics::{LoginMetrics, LoginOutcome};
@@ -59,6 +59,7 @@ pub struct Authenticator {
     kerberos: Arc<Acceptor>,
     slow_steps: SlowSteps,
     known_passwords: Arc<KnownPasswords>,
+    tokens: TokenIndex,
 }
 
 /// The reason why a SaslHandshake is rejected.
@@ -89,6 +90,7 @@ impl Authenticator {
             kerberos: Arc::default(),
             slow_steps: SlowSteps::default(),
             known_passwords: Arc::default(),
+            tokens: TokenIndex::default(),
         }
     }
 
@@ -100,6 +102,11 @@ impl Authenticator {
     /// Returns the validators of the OAUTHBEARER listeners.
     pub fn validators(&self) -> &TokenValidators {
         &self.validators
+    }
+
+    /// Returns the index of the delegation tokens by their HMAC.
+    pub fn tokens(&self) -> &TokenIndex {
+        &self.tokens
     }
 
     /// Records that the node has caught up with the metadata after startup, and therefore knows all credentials.

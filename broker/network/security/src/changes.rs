@@ -57,22 +57,15 @@ pub fn log_revoked_access(
     };
     let principal = request.connection.principal();
     let host = request.connection.peer.ip();
-    let remaining: HashSet<_> =
-        after.acls.iter().filter(|it| is_deleted(&it.binding.principal)).map(|it| it.id).collect();
-    for entry in before
-        .acls
-        .iter()
-        .filter(|it| is_deleted(&it.binding.principal) && !remaining.contains(&it.id))
-    {
+    let removed = after.acls.changes_since(&before.acls).filter(|(_, new)| new.is_none());
+    for entry in removed.filter_map(|(old, _)| old).filter(|it| is_deleted(&it.binding.principal)) {
         let acl = audit::Acl(&entry.binding);
         tracing::info!("{principal} from {host} removed the ACL {acl} by deleting its user");
     }
-    for token in before.delegation_tokens.iter() {
+    for token in before.delegation_tokens.missing_in(&after.delegation_tokens) {
         let id = &token.token_id;
         let owner = &token.owner;
-        if (is_deleted(owner) || is_deleted(&token.requester))
-            && after.delegation_tokens.get(id).is_none()
-        {
+        if is_deleted(owner) || is_deleted(&token.requester) {
             tracing::info!(
                 "{principal} from {host} removed the delegation token {id} of {owner} by deleting its owner or requester"
             );

@@ -177,7 +177,7 @@ impl Authorizer for StandardAuthorizer {
     }
 
     fn collect(&self, now: Instant, out: &mut Exposition) {
-        let acls = self.loaded.load().as_ref().map_or(0, |loaded| loaded.acls.iter().count());
+        let acls = self.loaded.load().as_ref().map_or(0, |loaded| loaded.acls.count());
         self.metrics.collect(now, acls, out);
     }
 }

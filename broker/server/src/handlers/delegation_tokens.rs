@@ -55,7 +55,8 @@ pub(super) async fn change(
         return Err(ApiError::bare(ErrorCode::DelegationTokenAuthDisabled));
     };
     let image = broker.image();
-    let Some(token) = secret.find(&image.delegation_tokens, hmac) else {
+    let index = broker.authenticator().tokens();
+    let Some(token) = index.find(&secret, &image.delegation_tokens, hmac) else {
         return Err(ApiError::bare(ErrorCode::DelegationTokenNotFound));
     };
     let mut requester: Arc<str> = context.connection.principal().to_string().into();
