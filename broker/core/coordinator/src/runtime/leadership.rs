@@ -44,7 +44,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 }
 
-/// Returns whether a delta affects the state machines: topics, replica assignments, brokers, features, security,
+/// Returns whether a delta affects the state machines: topics, replica assignments, brokers, features, ACLs,
 /// mirrors, or the configs of groups, brokers or `own_topic`. Leader and ISR changes are frequent and do not.
 fn affects_machines(delta: &MetadataDelta, image: &MetadataImage, own_topic: &str) -> bool {
     let has_moved = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| {
@@ -63,7 +63,7 @@ fn affects_machines(delta: &MetadataDelta, image: &MetadataImage, own_topic: &st
         || !delta.topics_deleted.is_empty()
         || !delta.brokers_changed.is_empty()
         || delta.features_changed
-        || delta.security_changed
+        || delta.previous.acls != image.acls
         || delta.mirrors_changed
         || delta.configs_changed.keys().any(is_relevant)
         || delta.partitions_changed.iter().any(has_moved)
@@ -71,6 +71,7 @@ fn affects_machines(delta: &MetadataDelta, image: &MetadataImage, own_topic: &st
 
 #[cfg(test)]
 mod tests {
+    use controller::image::security::AccessControlEntry;
     use controller::image::topics::PartitionRegistration;
     use controller::{LogPosition, MetadataRecord};
 
@@ -101,6 +102,7 @@ mod tests {
         ];
         let at = LogPosition::default();
         let before = Arc::new(controller::apply(&MetadataImage::default(), at, &records).unwrap());
+        let acl = AccessControlEntry { id: Uuid::ONE, binding: Default::default(), origin: None };
         for (record, expected) in [
             (partition(0, [1, 2], 2), false),
             (partition(0, [1, 3], 1), true),
@@ -108,6 +110,8 @@ mod tests {
             (topic("new", Uuid::from_bytes([3; 16])), true),
             (MetadataRecord::RemoveTopic { topic_id }, true),
             (MetadataRecord::FeatureLevel { name: "group.version".into(), level: 1 }, true),
+            (MetadataRecord::AccessControlEntry(acl), true),
+            (MetadataRecord::RemoveUserScramCredential { user: "u".into(), mechanism: 1 }, false),
             (config(ConfigResourceType::Group, "g"), true),
             (config(ConfigResourceType::Broker, ""), true),
             (config(ConfigResourceType::Topic, "own"), true),
