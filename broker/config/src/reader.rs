@@ -182,6 +182,8 @@ impl<'a> Reader<'a> {
                 .size("max.incremental.fetch.session.cache.slots"),
             session_cache_max_bytes: self
                 .budget("barnabas.session.cache.max.bytes", defaults::SESSION_CACHE.bytes()),
+            share_partitions_max_bytes: self
+                .budget("barnabas.session.cache.max.bytes", defaults::SHARE_PARTITIONS.bytes()),
         }
     }
 

@@ -90,7 +90,7 @@ pub(crate) fn start<'a>(
         client_id,
         connection: connection.clone(),
         received: Instant::now(),
-        response_bytes_max: broker.net().response_budget.capacity_bytes(),
+        response_bytes_max: broker.net().response_bytes_max,
     };
     if let Some(reason) = broker.pending_restore()
         && broker_restore::waits_for_restore(api, is_own_tool(&context))

@@ -39,6 +39,8 @@ pub struct NetSettings {
     pub receive_buffer_bytes: Option<usize>,
     /// Whether busy connections may get larger socket buffers. Only the value at startup applies.
     pub buffers_may_grow: bool,
+    /// The size that one response may have even if it exceeds the budget. Only the value at startup applies.
+    pub response_limit_min_bytes: usize,
 }
 
 /// The state shared by all connections.
@@ -50,6 +52,8 @@ pub struct NetContext {
     pub unauth_budget: MemoryBudget,
     /// The budget for unsent responses. Its capacity equals that for large requests.
     pub response_budget: MemoryBudget,
+    /// The size limit for the encoded part of one response.
+    pub response_bytes_max: usize,
     /// The budget for decoding and processing requests. Its capacity equals that for large requests.
     pub processing: ProcessingBudget,
     /// The turns of principals at slow work.
@@ -111,6 +115,7 @@ impl Default for NetSettings {
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
             buffers_may_grow: false,
+            response_limit_min_bytes: 0,
         }
     }
 }
@@ -130,6 +135,7 @@ impl NetContext {
                 2 * budget.capacity_bytes() as u64 / UNAUTH_BUDGET_DIVISOR,
             ),
             response_budget: MemoryBudget::new(2 * budget.capacity_bytes() as u64),
+            response_bytes_max: budget.capacity_bytes().max(settings.response_limit_min_bytes),
             cpu: Arc::new(CpuTurns::new(node_common::blocking::parallelism())),
             processing: ProcessingBudget::new(budget.capacity_bytes()),
             socket_buffers: SocketBuffers::new(socket_bytes),

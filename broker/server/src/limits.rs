@@ -94,7 +94,7 @@ fn state(broker: &Broker) -> [Limit; 2] {
             name: "share_partitions_bytes",
             config: SESSION_CACHE_BYTES,
             used: broker.shares().loaded_bytes(),
-            max: single_share(broker.config().fetch.session_cache_max_bytes),
+            max: single_share(broker.config().fetch.share_partitions_max_bytes),
             rejects: true,
             advice: "share consumers receive no records from further partitions",
         },

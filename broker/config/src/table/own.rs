@@ -128,9 +128,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
          use three quarters of the space that the others leave. Set it on the controllers. \
          The default is lower if they are also brokers and have less than 8 GiB of memory."),
     long("barnabas.metadata.max.partitions.per.broker").default("-1").min(-1).implemented(
-        "The maximum number of partition replicas on a broker, checked for new partitions. -1 allows one per \
-         16 KiB of the active controller's memory, which is 65,536 per GiB, or 21,504 per GiB if it is also a \
-         broker and has less than 8 GiB. Internal topics are always created. Set it on the controllers."),
+        "The maximum number of partition replicas on a broker, checked for new partitions. -1 allows 21,504 \
+         per GiB of the active controller's memory, or 65,536 if it is a dedicated controller. Internal topics are always created. Set it on the controllers."),
     string("barnabas.mirror.config.dir").default("/etc/barnabas/mirrors").implemented(
         "The directory with one NAME.properties file per mirror, which holds bootstrap.servers and the \
          client configs for the source cluster. Every broker needs the file. Changes to it need no restart."),

@@ -275,6 +275,7 @@ mod tests {
             fetch_max_bytes: 0,
             max_incremental_fetch_session_cache_slots: slots,
             session_cache_max_bytes: 1_000 * PARTITION_BYTES,
+            share_partitions_max_bytes: 0,
         })
     }
 

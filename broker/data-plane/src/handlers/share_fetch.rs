@@ -342,7 +342,9 @@ fn max_bytes(lookup: &ShareLookup<'_>, request: &Request) -> usize {
         .client_quotas()
         .fetch_bytes_max(connection, client_id.as_deref().unwrap_or_default());
     let configured = lookup.broker.config().fetch.fetch_max_bytes.min(quota.max(1));
-    usize::try_from(request.max_bytes).unwrap_or(0).min(configured)
+    // The records are copied into the response. If that failed, they would stay acquired and lose a delivery.
+    let encodable = lookup.context.response_bytes_max / 2;
+    usize::try_from(request.max_bytes).unwrap_or(0).min(configured).min(encodable)
 }
 
 /// Acquires records from all partitions in one pass. The locks are held until they expire, even if the response is

@@ -83,7 +83,7 @@ impl ShareManager {
         let max_bytes = config.load().fetch.session_cache_max_bytes;
         let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
         let (leaders, timers, work, dlq_queue, copy_limits, archive_metrics) = Default::default();
-        let memory = LeaderMemory::new(max_bytes);
+        let memory = LeaderMemory::new(config.load().fetch.share_partitions_max_bytes);
         let wake = Notify::new();
         Self {
             coordinator,

@@ -31,7 +31,7 @@ pub(crate) async fn handle(
 fn describe_all(broker: &Broker, context: &RequestContext, request: &Request) -> Response {
     let image = broker.image();
     let mut requested = merge_resources(&request.resources);
-    let mut remaining = broker.net().response_budget.capacity_bytes() / CONFIG_BYTES;
+    let mut remaining = broker.net().response_bytes_max / CONFIG_BYTES;
     let mut results = Vec::with_capacity(requested.len());
     for resource in &request.resources {
         let Some(keys) = requested.remove(&key(resource)) else { continue };

@@ -4,11 +4,11 @@
 //! [`broker_coordinator::lag`]. Requests and scrapes read only the published result. The samples also decide which
 //! overdue offsets expire.
 //!
-//! A sample is larger than the offsets that it copies, so a round works in batches. The samples, the histories and the
-//! findings each have a third of [`defaults::LAG_SAMPLES`].
+//! A sample is larger than the offsets that it copies, so a round works in batches. The samples and the findings each
+//! have half of [`defaults::LAG_SAMPLES`].
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -96,7 +96,7 @@ pub(super) fn batch_size() -> usize {
 }
 
 fn capacity(item_bytes: usize) -> usize {
-    defaults::LAG_SAMPLES.bytes() / 3 / item_bytes
+    defaults::LAG_SAMPLES.bytes() / 2 / item_bytes
 }
 
 /// Starts the task, which ends with the node.
@@ -145,11 +145,12 @@ async fn round(
     let batches = blocking::allow_if(is_long, || broker.groups().batches(batch_size(), rank));
     let is_long = is_long || batches.len() > 1;
     let mut results = Results {
-        history_room: capacity(HISTORY_BYTES).min(HISTORIES_MAX),
+        history_room: (defaults::LAG_HISTORIES.bytes() / HISTORY_BYTES).min(HISTORIES_MAX),
         finding_room: capacity(FINDING_BYTES),
         ..Results::default()
     };
     let mut cost = 0;
+    let mut silent = BTreeSet::new();
     for ids in batches {
         let image = broker.image();
         let uncommitted_max = batch_size().min(HISTORIES_MAX);
@@ -160,7 +161,7 @@ async fn round(
                 history.prepare(group);
             }
         }
-        measure(broker, &image, &mut groups, is_long).await;
+        measure(broker, &image, &mut groups, &mut silent, is_long).await;
         blocking::allow_if(is_long, || {
             broker.groups().expire_finished_offsets(&groups);
             results.add(broker, histories, &mut groups);
@@ -180,11 +181,13 @@ async fn round(
     cost
 }
 
-/// Completes the samples with the responses of the share coordinators and the leaders.
+/// Completes the samples with the responses of the share coordinators and the leaders. `silent` has the leaders that
+/// have not responded in this round, so that a hung one delays only one batch.
 async fn measure(
     broker: &Broker,
     image: &MetadataImage,
     groups: &mut [GroupSample],
+    silent: &mut BTreeSet<BrokerId>,
     is_long: bool,
 ) {
     add_share_offsets(broker, image, groups).await;
@@ -193,7 +196,7 @@ async fn measure(
         let requests = requests(image, &queries);
         (queries, requests)
     });
-    let responses = query_leaders(broker, requests).await;
+    let responses = query_leaders(broker, requests, silent).await;
     blocking::allow_if(is_long, || {
         for (request, response) in responses {
             record(&mut queries, request, response);
@@ -283,6 +286,7 @@ fn requests(image: &MetadataImage, queries: &Queries) -> BTreeMap<BrokerId, Requ
 async fn query_leaders(
     broker: &Broker,
     requests: BTreeMap<BrokerId, Request>,
+    silent: &mut BTreeSet<BrokerId>,
 ) -> Vec<(Request, Response)> {
     let mut tasks = TaskSet::default();
     let mut local = None;
@@ -290,10 +294,12 @@ async fn query_leaders(
     for (leader, request) in requests {
         if leader == broker.node_id() {
             local = Some(request);
-        } else if let Some(client) = broker.lag().client(leader) {
+        } else if let Some(client) = broker.lag().client(leader)
+            && silent.insert(leader)
+        {
             tasks.spawn(async move {
                 let response = timeout(TIMEOUT, client.call(0, &request)).await.ok()?.ok()?;
-                Some((request, response))
+                Some((leader, request, response))
             });
         }
     }
@@ -302,7 +308,10 @@ async fn query_leaders(
         responses.push((request, response));
     }
     while let Some(result) = tasks.join_next().await {
-        responses.extend(result.ok().flatten());
+        if let Ok(Some((leader, request, response))) = result {
+            silent.remove(&leader);
+            responses.push((request, response));
+        }
     }
     responses
 }

@@ -15,6 +15,9 @@ use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
 /// Stands in for "never" where a timer needs a finite duration.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
+/// With the default budget, a single response may take this fraction of the memory, so that large listings succeed.
+const RESPONSE_LIMIT_DIVISOR: u64 = 8;
+
 pub(super) fn net(config: &BrokerConfig) -> NetSettings {
     let idle = config.connections.connections_max_idle_ms;
     NetSettings {
@@ -23,6 +26,10 @@ pub(super) fn net(config: &BrokerConfig) -> NetSettings {
         send_buffer_bytes: config.network.socket_send_buffer_bytes,
         receive_buffer_bytes: config.network.socket_receive_buffer_bytes,
         buffers_may_grow: config.network.socket_buffers_may_grow,
+        response_limit_min_bytes: match config.network.queued_max_request_bytes {
+            Some(_) => 0,
+            None => usize::try_from(memory_limit() / RESPONSE_LIMIT_DIVISOR).unwrap_or(usize::MAX),
+        },
     }
 }
 
