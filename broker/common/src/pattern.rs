@@ -38,7 +38,7 @@ pub struct Pattern(Regex);
 /// The expression is invalid or too large.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PatternError {
-    #[error(transparent)]
+    #[error("{}", reason(.0))]
     Invalid(#[from] regex::Error),
     #[error("a case-insensitive expression may have at most {WIDE_CLASSES_MAX} non-ASCII classes")]
     TooWide,
@@ -51,6 +51,11 @@ pub enum PatternError {
     /// RE2 has no `x` flag, and it would change the meaning of the whole expression.
     #[error("unrecognized flag")]
     IgnoresSpaces,
+}
+
+/// Returns the last line of the error. The others repeat the expression, which can contain line breaks.
+fn reason(error: &regex::Error) -> String {
+    error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }
 
 impl Pattern {

@@ -138,12 +138,7 @@ impl ToolOptions for Groups {
 fn validate_regex(text: &str) -> String {
     let verdict = match Pattern::new(text) {
         Ok(_) => "valid".to_owned(),
-        Err(error) => {
-            // The lines before the last one point to the position in the expression.
-            let error = error.to_string();
-            let reason = error.lines().last().unwrap_or_default();
-            format!("invalid: {}", reason.trim_start_matches("error: "))
-        }
+        Err(error) => format!("invalid: {error}"),
     };
     format!("The regular expression `{text}` is {verdict}.\n")
 }

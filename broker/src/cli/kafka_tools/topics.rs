@@ -85,8 +85,7 @@ impl ToolOptions for Topics {
         let result = self.nodes.run(async |cluster| Ok(self.execute(&cluster).await));
         let failure = match result {
             Ok(Ok(())) => return Ok(()),
-            // The error in a regular expression has several lines.
-            Ok(Err(TopicsError::Message(message))) => Failure::new(message).keep_lines(),
+            Ok(Err(TopicsError::Message(message))) => Failure::new(message),
             Ok(Err(TopicsError::Cluster(error))) => error.into(),
             Err(failure) => failure,
         };

@@ -54,11 +54,11 @@ fn parse_rate(text: &str) -> Result<u64, String> {
 /// Returns a function that tests whether a name is selected.
 pub(super) fn matcher(selection: &Selection) -> Result<impl Fn(&str) -> bool + use<>, Failure> {
     let compile = |patterns: &[String]| {
-        patterns
-            .iter()
-            .map(|pattern| Pattern::new(pattern))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| Failure::usage(format!("invalid pattern: {error}")).keep_lines())
+        let one = |pattern: &String| {
+            Pattern::new(pattern)
+                .map_err(|error| Failure::usage(format!("invalid pattern {pattern}: {error}")))
+        };
+        patterns.iter().map(one).collect::<Result<Vec<_>, _>>()
     };
     let include = compile(&selection.include)?;
     let exclude = compile(&selection.exclude)?;

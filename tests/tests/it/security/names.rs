@@ -90,20 +90,21 @@ fn a_name_cannot_forge_a_line_of_an_error_or_of_a_kafka_tool() {
         "kafka-configs --describe --entity-type client-metrics",
         "kafka-acls --add --allow-principal User:NAME --operation Read --group NAME",
         "kafka-acls --list",
+        "acl check --principal other --operation read --group NAME",
     ] {
         let output = run(line, "");
         let output = output.stdout + &output.stderr;
         assert!(output.contains(r"a\nforged") && !output.contains("\nforged"), "{line}: {output}");
     }
 
-    // Files and records are data, and the line breaks in the CLI's own messages are not names.
+    // Files and records are data, and the CLI's own messages have no escapes.
     let csv = run(&format!("{reset} --group other --export"), "").ok();
     assert!(csv.contains("\"a\nforged\",t,0,0"), "{csv}");
     let _ = run("produce t --whole", "a\nb\x1b").ok();
     let consume = "kafka-console-consumer --topic t --from-beginning --max-messages 1";
     assert_eq!(run(consume, "").ok(), "a\nb\x1b\n");
     let error = run("kafka-topics --list --topic (", "");
-    assert!(error.stdout.lines().count() > 1 && error.stderr.lines().count() > 1, "{error:?}");
+    assert!(error.stderr.contains("unclosed group") && !error.stderr.contains(r"\n"), "{error:?}");
 }
 
 #[test]

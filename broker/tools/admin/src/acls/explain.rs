@@ -12,7 +12,7 @@ use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{ALLOW, AclBinding, LITERAL, PREFIXED, WILDCARD};
 use controller::image::security::AclsImage;
 use node_common::principal::{Groups, Principal};
-use node_common::shell;
+use node_common::{shell, terminal};
 
 use super::operation_name;
 
@@ -124,7 +124,7 @@ fn describe_decision(check: &AccessCheck, rule: MatchingRule<'_>) -> String {
         ResourceType::Cluster => "the cluster".to_owned(),
         kind => format!("{} {name}", option(*kind).trim_start_matches('-')),
     };
-    let action = format!("{} {resource}", operation_name(operation.code()));
+    let action = format!("{} {}", operation_name(operation.code()), terminal::escape(&resource));
     match rule {
         MatchingRule::SuperUser => format!("Yes: {principal} is one of super.users.\n"),
         MatchingRule::DefaultAllow => format!(
@@ -225,6 +225,7 @@ impl AccessCheck {
         } else {
             return None;
         };
+        let reason = terminal::escape(&reason);
         Some(format!("This ACL nearly allows it, but it {reason}:\n  {}\n", arguments(acl)))
     }
 
