@@ -110,8 +110,14 @@ impl Input {
                 runtime.block_on(task).unwrap_or(RecordLimit::ASSUMED)
             };
             let send = |block| blocks.blocking_send(Ok(block)).is_ok();
-            let mut reader =
-                Reader { framing, expansion, limit: None, look_up: &look_up, send: &send };
+            let mut reader = Reader {
+                framing,
+                expansion,
+                limit: None,
+                looked_up: false,
+                look_up: &look_up,
+                send: &send,
+            };
             if let Err(error) = reader.read_all(files) {
                 let _ = blocks.blocking_send(Err(error));
             }
@@ -131,6 +137,8 @@ struct Reader<'a> {
     expansion: usize,
     /// The last result of `look_up`.
     limit: Option<RecordLimit>,
+    /// Whether `limit` was read for the unfinished record.
+    looked_up: bool,
     look_up: &'a dyn Fn() -> RecordLimit,
     send: &'a dyn Fn(InputBlock) -> bool,
 }
@@ -220,14 +228,17 @@ impl Reader<'_> {
 
     /// Checks the length of an unfinished record.
     fn check_size(&mut self, length: usize) -> Result<(), String> {
-        if length <= self.input_bytes_max().max(UNCHECKED_BYTES_MAX) {
+        if length <= self.limit.map_or(0, |limit| limit.bytes).max(UNCHECKED_BYTES_MAX) {
+            self.looked_up = false;
             return Ok(());
         }
         if length > INPUT_BYTES_MAX {
             return Err("the input for one record exceeds 1 GiB; split the record".to_owned());
         }
         // A known limit is read again, because it may have been raised since.
-        let limit = *self.limit.insert((self.look_up)());
+        let limit = self.limit.filter(|_| self.looked_up).unwrap_or_else(self.look_up);
+        self.limit = Some(limit);
+        self.looked_up = true;
         if length <= self.input_bytes_max() { Ok(()) } else { Err(limit.refusal()) }
     }
 
@@ -316,8 +327,14 @@ mod tests {
             true
         };
         let look_up = || -> RecordLimit { panic!("short records need no request") };
-        let mut reader =
-            Reader { framing, expansion: 1, limit: None, look_up: &look_up, send: &send };
+        let mut reader = Reader {
+            framing,
+            expansion: 1,
+            limit: None,
+            looked_up: false,
+            look_up: &look_up,
+            send: &send,
+        };
         assert!(reader.read(None, &mut Pieces(pieces.iter())).unwrap());
         blocks.into_inner()
     }
