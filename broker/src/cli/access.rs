@@ -12,7 +12,7 @@ use std::sync::{Arc, Once, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use broker_client::Security;
-use broker_client::properties::{self, BOOTSTRAP_SERVERS, MECHANISM};
+use broker_client::properties::{self, BOOTSTRAP_SERVERS, JAAS, MECHANISM};
 use broker_config::tls::StoreSource;
 use broker_config::{BrokerConfig, SaslIdentity, SecurityProtocol};
 use broker_security::oauth::source::TokenSource;
@@ -20,7 +20,6 @@ use broker_security::tls::ClientTls;
 use clap::Args;
 use node_common::sasl_mechanism::SaslMechanism;
 
-use self::jaas_file::JAAS_CONFIG;
 pub(super) use self::security_args::SecurityArgs;
 use super::bootstrap::{self, ClusterSelection};
 use super::local_node;
@@ -197,12 +196,11 @@ impl ClientAccess {
             .ok_or_else(|| format!("security.protocol={name} is not a valid protocol"))?;
         let mut access = Self::default();
         if protocol.has_sasl() {
-            let from_file = match (value(JAAS_CONFIG), value(MECHANISM)) {
+            let from_file = match (value(JAAS), value(MECHANISM)) {
                 (None, Some(mechanism)) => jaas_file::client_config(mechanism)?,
                 _ => None,
             };
-            let with_file =
-                |key: &str| value(key).or(from_file.as_deref().filter(|_| key == JAAS_CONFIG));
+            let with_file = |key: &str| value(key).or(from_file.as_deref().filter(|_| key == JAAS));
             access.set_login(properties::java_identity(&with_file)?)?;
         }
         if protocol.has_tls() {

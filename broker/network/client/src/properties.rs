@@ -10,6 +10,7 @@ use std::fmt;
 use std::path::Path;
 
 use broker_config::hint::nearest;
+use broker_config::jvm::SystemProperties;
 use broker_config::kerberos::SERVICE_NAME;
 use broker_config::{LoginModules, SecurityProtocol, properties};
 use node_common::bounded_file;
@@ -21,7 +22,8 @@ pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const USERNAME: &str = "sasl.username";
 pub const PASSWORD: &str = "sasl.password";
 pub const MECHANISM: &str = "sasl.mechanism";
-const JAAS: &str = "sasl.jaas.config";
+pub const OAUTH_CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
+pub const JAAS: &str = "sasl.jaas.config";
 pub const CA_FILE: &str = "ssl.truststore.location";
 pub const CERTIFICATE_FILE: &str = "ssl.certificate.location";
 pub const KEY_FILE: &str = "ssl.key.location";
@@ -61,7 +63,7 @@ const PUBLIC_KEYS: [&str; 22] = [
     "ssl.enabled.protocols",
     "ssl.cipher.suites",
     "sasl.oauthbearer.token.endpoint.url",
-    "sasl.oauthbearer.client.credentials.client.id",
+    OAUTH_CLIENT_ID,
     "sasl.oauthbearer.scope",
 ];
 
@@ -92,7 +94,7 @@ const SYNONYMS: [(&str, &str); 14] = [
     ("ssl.ca.pem", CA_PEM),
     ("ssl.certificate.pem", CERTIFICATE_PEM),
     ("ssl.key.pem", KEY_PEM),
-    ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
+    ("sasl.oauthbearer.client.id", OAUTH_CLIENT_ID),
     ("sasl.oauthbearer.client.secret", "sasl.oauthbearer.client.credentials.client.secret"),
 ];
 
@@ -397,6 +399,20 @@ fn escape_non_ascii(text: &str) -> String {
         _ => format!("\\u{unit:04x}"),
     };
     text.encode_utf16().map(escape).collect()
+}
+
+/// Returns the path and the `KafkaClient` section of the JAAS file that the JVM options name, if there is one.
+///
+/// # Errors
+/// The file cannot be read or is malformed.
+pub fn jaas_client_section() -> Result<Option<(String, LoginModules)>, String> {
+    let properties = SystemProperties::of_process();
+    let Some(path) = properties.path("java.security.auth.login.config") else { return Ok(None) };
+    let text = bounded_file::read_to_string(path)
+        .map_err(|error| format!("cannot read the JAAS file {path}: {error}"))?;
+    let mut sections =
+        LoginModules::parse_file(&text).map_err(|error| format!("{path}: {error}"))?;
+    Ok(sections.remove("KafkaClient").map(|section| (path.to_owned(), section)))
 }
 
 #[cfg(test)]

@@ -2,12 +2,8 @@
 //!
 //! Only commands read it. A node's mirrors must not send the credentials in the node's own file to their sources.
 
-use broker_config::LoginModules;
-use broker_config::jvm::SystemProperties;
-use node_common::bounded_file;
+use broker_client::properties::jaas_client_section;
 use node_common::sasl_mechanism::SaslMechanism::{self, Gssapi, OauthBearer, Plain, ScramSha512};
-
-pub(super) const JAAS_CONFIG: &str = "sasl.jaas.config";
 
 /// Returns the section's login module for a mechanism as a value of `sasl.jaas.config`, if there is one.
 ///
@@ -22,12 +18,7 @@ pub(super) fn client_config(mechanism: &str) -> Result<Option<String>, String> {
         Some(Plain) => &[Plain, ScramSha512],
         Some(_) => &[ScramSha512, Plain],
     };
-    let properties = SystemProperties::of_process();
-    let Some(path) = properties.path("java.security.auth.login.config") else { return Ok(None) };
-    let text = bounded_file::read_to_string(path)
-        .map_err(|error| format!("cannot read the JAAS file {path}: {error}"))?;
-    let sections = LoginModules::parse_file(&text).map_err(|error| format!("{path}: {error}"))?;
-    let Some(section) = sections.get("KafkaClient") else { return Ok(None) };
+    let Some((path, section)) = jaas_client_section()? else { return Ok(None) };
     let mut modules = candidates.iter().map(|it| (it.module(), section.only(it.module())));
     let Some((class, module)) = modules.find(|(_, it)| !it.is_empty()) else { return Ok(None) };
     if module.has_placeholder() {

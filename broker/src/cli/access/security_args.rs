@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use broker_client::properties::{
-    BOOTSTRAP_SERVERS, CA_FILE, CERTIFICATE_FILE, ClientConfigs, KEY_FILE, MECHANISM, PASSWORD,
-    canonical, open_tls,
+    BOOTSTRAP_SERVERS, CA_FILE, CERTIFICATE_FILE, ClientConfigs, JAAS, KEY_FILE, MECHANISM,
+    OAUTH_CLIENT_ID, PASSWORD, canonical, open_tls,
 };
 use broker_config::env::{PASSWORD_VARIABLE, USER_VARIABLE};
 use clap::Args;
 use node_common::sasl_mechanism::SaslMechanism;
 
-use super::jaas_file::{self, JAAS_CONFIG};
+use super::jaas_file;
 use super::{ClientAccess, MechanismChoice};
 use crate::cli::prompt::{self, HiddenInput};
 
@@ -168,13 +168,14 @@ impl SecurityArgs {
             access.choice = Some(MechanismChoice { allows_plain: is_server_verified, selected });
         }
         let mut configs = configs.clone();
-        if configs.get(JAAS_CONFIG).is_none()
-            && configs.user().is_none()
-            && !configs.uses_kerberos()
-        {
+        // With flags or a profile, nobody has chosen the file's password for this server.
+        let has_no_login = configs.user().is_none()
+            && configs.password().is_none()
+            && [JAAS, OAUTH_CLIENT_ID].iter().all(|key| configs.get(key).is_none());
+        if self.command_config.is_some() && has_no_login && !configs.uses_kerberos() {
             let mechanism = configs.get(MECHANISM).unwrap_or(SaslMechanism::ScramSha512.name());
             if let Some(config) = jaas_file::client_config(mechanism)? {
-                configs.set(JAAS_CONFIG, &config);
+                configs.set(JAAS, &config);
             }
         }
         let login = configs.identity(&|user| self.prompt_once(user))?.ok_or(

@@ -106,6 +106,12 @@ fn commands_log_in_with_the_client_section_of_a_jaas_file() {
             assert!(output.stderr.contains(error.unwrap_or_default()), "{jaas}: {output:?}");
         }
     }
+    // A forgotten --user must not send the file's password to a server.
+    let path = save(node.scratch(), "jaas.conf", section("a\"b").as_bytes());
+    let mut command = Command::new(barnabas_binary());
+    command.args(["topic", "list", "-b", &at, "--sasl-mechanism", "PLAIN"]);
+    command.env("KAFKA_OPTS", format!("-Djava.security.auth.login.config={path}"));
+    assert!(output_of(&mut command, "").failed().contains("SASL requires a user"));
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! The Kerberos credentials of a client, from the configs of the Java client or librdkafka.
 
-use broker_config::jvm::SystemProperties;
 use broker_config::kerberos::{KerberosLogin, Keytab, SERVICE_NAME, TicketSource};
 use broker_config::{LoginModules, SaslIdentity};
 use node_common::sasl_mechanism::SaslMechanism;
 
-use super::{JAAS, KERBEROS_KEYTAB, KERBEROS_PRINCIPAL};
+use super::{JAAS, KERBEROS_KEYTAB, KERBEROS_PRINCIPAL, jaas_client_section};
 
 /// librdkafka's default for `sasl.kerberos.service.name`.
 const DEFAULT_SERVICE: &str = "kafka";
@@ -24,7 +23,9 @@ pub(super) fn identity<'a>(
     }
     let jaas = match value(JAAS) {
         Some(text) => Some(LoginModules::parse(text).map_err(|error| format!("{JAAS}: {error}"))?),
-        None => client_section()?,
+        None => jaas_client_section()?
+            .map(|(_, section)| section.only(SaslMechanism::Gssapi.module()))
+            .filter(|modules| !modules.is_empty()),
     };
     let login = match jaas {
         Some(jaas) => KerberosLogin::from_jaas(&jaas, value(SERVICE_NAME))
@@ -32,15 +33,4 @@ pub(super) fn identity<'a>(
         None => KerberosLogin { tickets: TicketSource::Cache { name: None, principal }, service },
     };
     Ok(login.into())
-}
-
-/// Returns the Kerberos module in the `KafkaClient` section of the JAAS file that the JVM options name.
-fn client_section() -> Result<Option<LoginModules>, String> {
-    let properties = SystemProperties::of_process();
-    let Some(path) = properties.get("java.security.auth.login.config") else { return Ok(None) };
-    let text = node_common::bounded_file::read_to_string(path)
-        .map_err(|error| format!("cannot read {path}: {error}"))?;
-    let sections = LoginModules::parse_file(&text).map_err(|error| format!("{path}: {error}"))?;
-    let modules = sections.get("KafkaClient").map(|all| all.only(SaslMechanism::Gssapi.module()));
-    Ok(modules.filter(|modules| !modules.is_empty()))
 }
