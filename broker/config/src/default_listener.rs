@@ -7,6 +7,9 @@ use super::value::split_list;
 
 const LISTENERS: &str = "listeners";
 
+/// What a node binds without `listeners`. The table has Kafka's default, which applies if another host is advertised.
+pub const DEFAULT_LISTENER: &str = "PLAINTEXT://localhost:9092";
+
 /// The keys that name the controllers of a broker.
 const QUORUM_KEYS: [&str; 2] = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 
@@ -27,7 +30,7 @@ pub(super) fn add(settings: &mut Settings) -> Result<(), ConfigError> {
                       machines, set listeners=PLAINTEXT://:9092";
         return Err(ConfigError::rejected(LISTENERS, None, reason));
     }
-    let value = "PLAINTEXT://localhost:9092".to_owned();
+    let value = DEFAULT_LISTENER.to_owned();
     settings.insert(LISTENERS.to_owned(), Setting { value, origin: Origin::BuiltIn });
     Ok(())
 }

@@ -72,6 +72,7 @@ pub use bucket::BucketConfig;
 use controller::command::NewTopic;
 use controller::config_rules::{LeaderBalance, MetadataLimits};
 pub use coordinators::{AddPartitionsRetry, CoordinatorLogConfig, CoordinatorsConfig};
+pub use default_listener::DEFAULT_LISTENER;
 pub use error::ConfigError;
 pub use group_protocols::GroupProtocols;
 pub use jaas::LoginModules;
@@ -196,8 +197,10 @@ pub struct FetchConfig {
     pub fetch_max_bytes: usize,
     /// The maximum number of cached incremental fetch sessions (KIP-227).
     pub max_incremental_fetch_session_cache_slots: usize,
-    /// `barnabas.session.cache.max.bytes`: applies separately to fetch sessions, share sessions and share partitions.
+    /// `barnabas.session.cache.max.bytes`: applies separately to fetch sessions and share sessions.
     pub session_cache_max_bytes: usize,
+    /// The same key for loaded share partitions. Its default is higher, because they cannot be evicted.
+    pub share_partitions_max_bytes: usize,
 }
 
 /// The configuration of replica fetchers and of ISR lag detection.

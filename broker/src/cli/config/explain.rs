@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use broker_config::IMMUTABLE_TOPIC_KEYS;
 use broker_config::hint::nearest;
 use broker_config::table;
 use broker_config::table::{ConfigKey, Scope, Support, UpdateMode};
 use broker_config::value::allowed;
+use broker_config::{DEFAULT_LISTENER, IMMUTABLE_TOPIC_KEYS};
 use clap::Args;
 use node_common::sort::CollectBTree as _;
 use serde::Serialize;
@@ -17,9 +17,6 @@ use crate::cli::session::{OutputArgs, Printable};
 use crate::cli::table::{Row, heading, table as write_table};
 
 const SCOPES: [Scope; 4] = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics];
-
-/// What a node binds without `listeners`. The table has Kafka's default, which applies if another host is advertised.
-const DEFAULT_LISTENER: &str = "PLAINTEXT://localhost:9092";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExplainArgs {
