@@ -122,7 +122,7 @@ impl fmt::Display for ImportErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("this data cannot be imported; nothing was changed:")?;
         for message in self.0.iter().take(ERRORS_SHOWN_MAX) {
-            write!(f, "\n  - {message}")?;
+            write!(f, "\n  - {}", node_common::terminal::escape(message))?;
         }
         match self.0.len().saturating_sub(ERRORS_SHOWN_MAX) {
             0 => Ok(()),
