@@ -37,6 +37,7 @@ mod readiness;
 mod reassignment;
 mod rejoin;
 mod repair;
+mod replaced_leader;
 mod roles;
 mod runbooks;
 mod shutdown;

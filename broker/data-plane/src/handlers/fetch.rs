@@ -7,6 +7,7 @@
 //! | `fetch/reader.rs` | distinguishes consumers from followers |
 //! | `fetch/replica_selector.rs` | selects a replica in the consumer's rack (KIP-392) |
 //! | `fetch/read.rs` | one read pass over the active partitions |
+//! | `fetch/beyond_end.rs` | confirms that an offset is beyond the end of the log |
 //! | `fetch/response.rs` | builds the response |
 //! | `fetch/transport.rs` | sends a follower's response through the bucket |
 //!
@@ -17,6 +18,7 @@
 //! A partition whose records must first be downloaded from tiered storage counts as empty until then, so it does not
 //! delay the other partitions.
 
+mod beyond_end;
 pub(crate) mod pipeline;
 pub(crate) mod read;
 pub(crate) mod reader;
@@ -139,6 +141,9 @@ pub(crate) async fn handle(
         // Reads keep files open, so drop them while waiting.
         drop(reads);
         reads = fetch.wait_for_enough(context, deadline, keeps_session).await;
+    }
+    if !is_broker && reads.iter().any(|read| read.error == ErrorCode::OffsetOutOfRange) {
+        Box::pin(beyond_end::confirm(broker, opened.session(), &mut reads)).await;
     }
     // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
     if is_broker && !may_replicate() {

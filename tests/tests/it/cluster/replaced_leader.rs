@@ -1,0 +1,56 @@
+//! A leader that has been replaced without knowing it must not make a consumer reset its position.
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{fetch, produce};
+use protocol_codec::records::BatchBuilder;
+use tests::client::Client;
+use tests::cluster::{Cluster, wait_until};
+use tests::topics::create_topic_on;
+use tests::transactions::produce_request;
+
+use super::others;
+
+const TOPIC: &str = "orders";
+const VERSION: i16 = 11;
+
+/// Returns the request of a consumer whose committed offset has no leader epoch.
+fn fetch_from(fetch_offset: i64) -> fetch::Request {
+    let partitions = vec![fetch::FetchPartition { fetch_offset, ..Default::default() }];
+    let topic = fetch::FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() };
+    fetch::Request { topics: vec![topic], ..Default::default() }
+}
+
+fn error_of(response: &fetch::Response) -> i16 {
+    response.responses[0].partitions[0].error_code
+}
+
+#[test]
+fn only_the_current_leader_reports_an_offset_beyond_its_log_as_out_of_range() {
+    let properties =
+        [("broker.heartbeat.interval.ms", "100"), ("broker.session.timeout.ms", "2000")];
+    let mut cluster = Cluster::start(&properties);
+    let [leader, successor] = others(cluster.active_controller(-1))[..] else { unreachable!() };
+    let [mut old, mut new] =
+        [leader, successor].map(|id| Client::connect(&cluster.bootstrap_of(id)));
+    create_topic_on(&mut old, TOPIC, &[leader, successor]);
+    let wait_for_out_of_range = |client: &mut Client, offset| {
+        wait_until("the leader rejects the offset", || {
+            let error = error_of(&client.call(VERSION, &fetch_from(offset)));
+            (error == ErrorCode::OffsetOutOfRange.code()).then_some(())
+        });
+    };
+    wait_for_out_of_range(&mut old, 1);
+
+    cluster.freeze(leader);
+    let record = produce_request(BatchBuilder::new(), (TOPIC, &[0]), &[(0, vec![0])]);
+    let record = produce::Request { acks: -1, ..record };
+    wait_until("the successor commits a record", || {
+        (new.call(9, &record).responses[0].partition_responses[0].error_code == 0).then_some(())
+    });
+    // The old leader finds this request before it learns of the election.
+    old.send(VERSION, &fetch_from(1));
+    cluster.thaw(leader);
+    let error = error_of(&old.receive::<fetch::Request>(VERSION).unwrap());
+    assert_ne!(error, ErrorCode::OffsetOutOfRange.code());
+    wait_for_out_of_range(&mut new, 1_000);
+}
