@@ -164,13 +164,12 @@ impl Default for LogManagerConfig {
 /// Owns all partition logs of a node.
 #[derive(Debug)]
 pub struct LogManager {
-    config: LogManagerConfig,
+    shared: Arc<SharedState>,
     dirs: Vec<ManagedDir>,
-    logs: RwLock<LogTable>,
+    logs: Arc<RwLock<LogTable>>,
     open_files: OpenFiles,
     producer_count: Arc<ProducerCount>,
     schedule: Mutex<TickSchedule>,
-    producer_id_expiration_ms: AtomicI64,
     /// The threads of [`LogManager::start_ticking`].
     ticker: Mutex<Option<(ThreadGroup, FlushTimerThread)>>,
     cleaners: Cleaners,
@@ -178,17 +177,33 @@ pub struct LogManager {
     flush_timer: FlushTimer,
     /// The number of calls of [`LogManager::request_scrub`] that no complete scrub has followed.
     pub(crate) scrub_requests: AtomicUsize,
-    is_bucket_verified: AtomicBool,
-    closed: AtomicBool,
     /// Released when the manager is dropped.
     _locks: Vec<DirLock>,
 }
 
-/// The manager's state for one log directory.
+/// The settings and flags that apply to all log directories.
+#[derive(Debug)]
+struct SharedState {
+    config: LogManagerConfig,
+    producer_id_expiration_ms: AtomicI64,
+    is_bucket_verified: AtomicBool,
+    closed: AtomicBool,
+}
+
+impl SharedState {
+    fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+}
+
+/// One log directory, with its checkpoints and its removals.
 #[derive(Debug)]
 struct ManagedDir {
     /// The position in [`LogManager::dirs`]. The tables refer to a directory by this index, which is always valid.
     index: usize,
+    shared: Arc<SharedState>,
+    /// The logs of all directories.
+    logs: Arc<RwLock<LogTable>>,
     context: Arc<LogContext>,
     directory_id: Option<Uuid>,
     /// `None` once the manager is closed.
@@ -433,7 +448,7 @@ impl LogManager {
 
     /// Updates `producer.id.expiration.ms`. The next expiration check uses the new value.
     pub fn set_producer_id_expiration_ms(&self, expiration_ms: i64) {
-        self.producer_id_expiration_ms.store(expiration_ms, Ordering::Relaxed);
+        self.shared.producer_id_expiration_ms.store(expiration_ms, Ordering::Relaxed);
     }
 
     /// Returns the number of sealed segment files that the scrub found corrupt.
@@ -465,6 +480,6 @@ impl LogManager {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::Acquire)
+        self.shared.is_closed()
     }
 }

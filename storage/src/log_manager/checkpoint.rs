@@ -16,64 +16,53 @@ use crate::recovery::OpenLogParams;
 use crate::{Log, TopicPartition, tiering};
 
 impl LogManager {
-    /// Writes the recovery points of all logs.
-    pub fn checkpoint_recovery_points(&self) {
-        for dir in &self.dirs {
-            self.write_recovery_points(dir);
-        }
-    }
-
     /// Writes the log start offsets that lie inside the first segment of their log.
     pub fn checkpoint_log_start_offsets(&self) {
         for dir in &self.dirs {
-            self.write_log_start_offsets(dir);
+            dir.write_log_start_offsets();
         }
     }
+}
 
+impl ManagedDir {
     /// Removes the local start offsets that the last shutdown has listed for tiered logs. After a crash during a full
     /// truncation, such an entry would restart the log there without its producer state.
     pub(super) fn remove_redundant_start_offsets(&self) {
-        for dir in &self.dirs {
-            dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
-                let mut offsets = previous.clone();
-                let logs = self.logs.read();
-                offsets.retain(|partition, _| {
-                    let log = logs.log_in(partition, dir.index);
-                    log.is_none_or(|log| log.start_offsets().needs_checkpoint())
-                });
-                offsets
+        self.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
+            let mut offsets = previous.clone();
+            let logs = self.logs.read();
+            offsets.retain(|partition, _| {
+                let log = logs.log_in(partition, self.index);
+                log.is_none_or(|log| log.start_offsets().needs_checkpoint())
             });
-        }
+            offsets
+        });
     }
 
-    /// Writes all checkpoint files of `dir`. Returns whether that succeeded.
-    pub(super) fn write_checkpoints(&self, dir: &ManagedDir) -> bool {
+    /// Writes all checkpoint files. Returns whether that succeeded.
+    pub(super) fn write_checkpoints(&self) -> bool {
         // The start offsets go first, so that a crash cannot restart a repaired, empty log at its former start offset.
-        self.write_log_start_offsets(dir)
-            && self.write_recovery_points(dir)
-            && self.write_cleaner_offsets(dir)
-            && self.write_high_watermarks(dir, None)
+        self.write_log_start_offsets()
+            && self.write_recovery_points()
+            && self.write_cleaner_offsets()
+            && self.write_high_watermarks(None)
     }
 
-    /// Writes the high watermarks in `dir` that startup cannot derive from the log end offset. With `changed`, the
+    /// Writes the high watermarks that startup cannot derive from the log end offset. With `changed`, the
     /// other partitions keep their entries, so that idle logs are not locked.
-    fn write_high_watermarks(
-        &self,
-        dir: &ManagedDir,
-        changed: Option<&HashSet<TopicPartition>>,
-    ) -> bool {
-        dir.write_checkpoint(REPLICATION_CHECKPOINT, |previous| {
+    fn write_high_watermarks(&self, changed: Option<&HashSet<TopicPartition>>) -> bool {
+        self.write_checkpoint(REPLICATION_CHECKPOINT, |previous| {
             let mut offsets = previous.clone();
             let table = self.logs.read();
             let logs: Vec<_> = match changed {
                 Some(changed) => {
-                    let stale = changed.iter().filter(|it| !table.keeps_entry(it, dir.index));
+                    let stale = changed.iter().filter(|it| !table.keeps_entry(it, self.index));
                     stale.for_each(|partition| _ = offsets.remove(partition));
-                    changed.iter().filter_map(|it| table.log_in(it, dir.index)).cloned().collect()
+                    changed.iter().filter_map(|it| table.log_in(it, self.index)).cloned().collect()
                 }
                 None => {
-                    offsets.retain(|partition, _| table.keeps_entry(partition, dir.index));
-                    table.logs_in(dir.index).cloned().collect()
+                    offsets.retain(|partition, _| table.keeps_entry(partition, self.index));
+                    table.logs_in(self.index).cloned().collect()
                 }
             };
             // A log may be blocked on its disk.
@@ -90,52 +79,49 @@ impl LogManager {
     /// Checkpoints the high watermarks of the logs that have changed since the last call. A failed write is retried by
     /// the next call.
     pub(super) fn update_high_watermarks(&self) {
-        for dir in &self.dirs {
-            let mut stale = dir.stale_high_watermarks.lock();
-            let is_current = stale.as_ref().is_some_and(HashSet::is_empty);
-            if is_current || self.write_high_watermarks(dir, stale.as_ref()) {
-                *stale = Some(HashSet::new());
-            }
+        let mut stale = self.stale_high_watermarks.lock();
+        let is_current = stale.as_ref().is_some_and(HashSet::is_empty);
+        if is_current || self.write_high_watermarks(stale.as_ref()) {
+            *stale = Some(HashSet::new());
         }
     }
 
-    /// Writes the checkpoint `name` with the `offset` of each log in `dir`. `offset` runs under the lock of the map, so
+    /// Writes the checkpoint `name` with the `offset` of each log. `offset` runs under the lock of the map, so
     /// it must not block.
     fn write_offsets(
         &self,
-        dir: &ManagedDir,
         name: &'static str,
         mut offset: impl FnMut(&Arc<Log>) -> Option<Offset>,
     ) -> bool {
-        dir.write_checkpoint(name, |previous| {
+        self.write_checkpoint(name, |previous| {
             let logs = self.logs.read();
             let kept =
-                previous.iter().filter(|(partition, _)| logs.keeps_entry(partition, dir.index));
+                previous.iter().filter(|(partition, _)| logs.keeps_entry(partition, self.index));
             let kept = kept.map(|(partition, entry)| (partition.clone(), *entry));
             let entry = |log: &Arc<Log>| {
                 offset(log).map(|it| (log.topic_partition().clone(), entry_of(log, it)))
             };
-            kept.chain(logs.logs_in(dir.index).filter_map(entry)).collect()
+            kept.chain(logs.logs_in(self.index).filter_map(entry)).collect()
         })
     }
 
-    pub(super) fn write_recovery_points(&self, dir: &ManagedDir) -> bool {
+    pub(super) fn write_recovery_points(&self) -> bool {
         // A missing entry means 0.
-        self.write_offsets(dir, RECOVERY_POINT_CHECKPOINT, |log| {
+        self.write_offsets(RECOVERY_POINT_CHECKPOINT, |log| {
             Some(log.recovery_point()).filter(|it| *it > Offset::ZERO)
         })
     }
 
-    /// Writes the log start offsets in `dir` that the names of the segments do not durably record.
+    /// Writes the log start offsets that the names of the segments do not durably record.
     ///
     /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `storage verify`
     /// would conclude from those epochs that the first segment is missing.
-    fn write_log_start_offsets(&self, dir: &ManagedDir) -> bool {
+    fn write_log_start_offsets(&self) -> bool {
         let mut listed = Vec::new();
-        let is_written = self.write_offsets(dir, LOG_START_CHECKPOINT, |log| {
+        let is_written = self.write_offsets(LOG_START_CHECKPOINT, |log| {
             // A closed log has no append for which `has_remote_epochs` could wait.
             let is_needed = log.start_offsets().needs_checkpoint()
-                || self.is_closed() && tiering::has_remote_epochs(log);
+                || self.shared.is_closed() && tiering::has_remote_epochs(log);
             let start = is_needed.then(|| log.stored_start_offset())?;
             listed.push((Arc::clone(log), start));
             Some(start)
@@ -146,14 +132,12 @@ impl LogManager {
         is_written
     }
 
-    /// Writes the first dirty offsets in `dir`. The log start offsets are written first; see `cleaning.rs`.
-    pub(super) fn write_cleaner_offsets(&self, dir: &ManagedDir) -> bool {
-        self.write_log_start_offsets(dir)
-            && self.write_offsets(dir, CLEANER_CHECKPOINT, |log| log.first_dirty_offset())
+    /// Writes the first dirty offsets. The log start offsets are written first; see `cleaning.rs`.
+    pub(super) fn write_cleaner_offsets(&self) -> bool {
+        self.write_log_start_offsets()
+            && self.write_offsets(CLEANER_CHECKPOINT, |log| log.first_dirty_offset())
     }
-}
 
-impl ManagedDir {
     /// See [`crate::LogDir::write_checkpoint`].
     pub(super) fn write_checkpoint(
         &self,

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage_types::CleanerConfig;
 
-use super::LogManager;
+use super::{LogManager, ManagedDir};
 use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
 use crate::cleaner::run::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
@@ -153,7 +153,7 @@ impl LogManager {
         log_summary::store_compacted_offset(log, offset);
         log.set_first_dirty_offset(offset);
         if let Some(dir) = self.dir_of(log) {
-            self.write_cleaner_offsets(dir);
+            dir.write_cleaner_offsets();
         }
     }
 
@@ -295,7 +295,7 @@ impl LogManager {
         // Recovery at the next startup must not begin before `offset`.
         let before_replacing = |offset: Offset| {
             ensure_durable(log)
-                && self.dir_of(log).is_some_and(|dir| self.write_recovery_points(dir))
+                && self.dir_of(log).is_some_and(ManagedDir::write_recovery_points)
                 && log.recovery_point() >= offset
         };
         let cleaning = CompactionRun {

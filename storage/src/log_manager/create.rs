@@ -84,7 +84,7 @@ impl LogManager {
                 let manager = Arc::clone(self);
                 let partition = partition.clone();
                 let index = dir.index;
-                let purge = move || manager.purge_earlier_log(&partition, topic_id, index);
+                let purge = move || manager.dirs[index].purge_earlier_log(&partition, topic_id);
                 dir.log_dir().io().run_job(purge).transpose()?;
             }
         }
@@ -176,44 +176,6 @@ impl LogManager {
         Ok(())
     }
 
-    /// Removes an earlier log with this name from the checkpoint files and the journal of the log directory at `index`.
-    /// Otherwise the next startup would apply its offsets and its journaled bytes to the new log.
-    pub(super) fn purge_earlier_log(
-        &self,
-        partition: &TopicPartition,
-        topic_id: Uuid,
-        index: usize,
-    ) -> Result<(), CreateLogError> {
-        self.logs.write().unchecked_losses.remove(partition);
-        let Some(dir) = self.dirs.get(index).filter(|dir| dir.is_online()) else { return Ok(()) };
-        // A power failure must not restore the earlier log, because the new one may be in another log directory.
-        if dir.has_unsynced_rename.swap(false, Ordering::SeqCst) {
-            dir.sync_entries();
-            if !dir.is_online() {
-                return Ok(());
-            }
-        }
-        if dir.checkpoints_contain(partition) && !self.write_checkpoints(dir) {
-            // The replica would stay offline until a restart.
-            if dir.log_dir().is_full() {
-                reserve::release(dir.fs(), dir.log_dir());
-            }
-            if !self.write_checkpoints(dir) {
-                return Err(CreateLogError::NotCheckpointed { dir: dir.path().to_owned() });
-            }
-        }
-        let key = PartitionKey { topic_id, partition: partition.partition };
-        let Some(journal) = dir.context.sync_queue.journal() else { return Ok(()) };
-        // If the partition is dirty, a concurrent call has created the new log, and the bytes belong to it.
-        let is_stale = || journal.may_contain(key) && !journal.is_dirty(key);
-        if is_stale()
-            && let Err(CommitError::Full) = dir.invalidate_journal(key, &partition.topic, &is_stale)
-        {
-            return Err(CreateLogError::JournalFull { dir: dir.path().to_owned() });
-        }
-        Ok(())
-    }
-
     /// Returns the index of the log directory for a new log.
     fn choose_dir(
         &self,
@@ -246,7 +208,47 @@ impl LogManager {
 }
 
 impl ManagedDir {
-    /// Returns whether [`LogManager::purge_earlier_log`] may have work here. This does not wait for the disk.
+    /// Removes an earlier log with this name from the checkpoint files and the journal.
+    /// Otherwise the next startup would apply its offsets and its journaled bytes to the new log.
+    pub(super) fn purge_earlier_log(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+    ) -> Result<(), CreateLogError> {
+        self.logs.write().unchecked_losses.remove(partition);
+        if !self.is_online() {
+            return Ok(());
+        }
+        // A power failure must not restore the earlier log, because the new one may be in another log directory.
+        if self.has_unsynced_rename.swap(false, Ordering::SeqCst) {
+            self.sync_entries();
+            if !self.is_online() {
+                return Ok(());
+            }
+        }
+        if self.checkpoints_contain(partition) && !self.write_checkpoints() {
+            // The replica would stay offline until a restart.
+            if self.log_dir().is_full() {
+                reserve::release(self.fs(), self.log_dir());
+            }
+            if !self.write_checkpoints() {
+                return Err(CreateLogError::NotCheckpointed { dir: self.path().to_owned() });
+            }
+        }
+        let key = PartitionKey { topic_id, partition: partition.partition };
+        let Some(journal) = self.context.sync_queue.journal() else { return Ok(()) };
+        // If the partition is dirty, a concurrent call has created the new log, and the bytes belong to it.
+        let is_stale = || journal.may_contain(key) && !journal.is_dirty(key);
+        if is_stale()
+            && let Err(CommitError::Full) =
+                self.invalidate_journal(key, &partition.topic, &is_stale)
+        {
+            return Err(CreateLogError::JournalFull { dir: self.path().to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Returns whether [`Self::purge_earlier_log`] may have work here. This does not wait for the disk.
     fn may_need_purge(&self, partition: &TopicPartition, key: PartitionKey) -> bool {
         self.checkpoints_may_contain(partition)
             || self.has_unsynced_rename.load(Ordering::SeqCst)

@@ -113,7 +113,7 @@ impl LogManager {
         disposal: Disposal,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
         let mut is_unsynced = !location.has_topic_id;
-        let mut delay_ms = self.config.default_log_config.file_delete_delay_ms;
+        let mut delay_ms = self.shared.config.default_log_config.file_delete_delay_ms;
         let mut dir = &self.dirs[location.dir];
         let mut path = location.path.as_path();
         if let Some(log) = &location.log {
@@ -208,33 +208,6 @@ impl LogManager {
         }
         copies.map(|(dir, _)| unopened(dir, self.dirs[dir].path_of(partition))).collect()
     }
-
-    /// Removes the deleted partition directories whose delay has expired.
-    pub(super) fn remove_due(&self, now_ms: i64) {
-        self.expire_leftovers(Some(now_ms));
-        for dir in &self.dirs {
-            let is_full = dir.log_dir().is_full();
-            let is_due =
-                |removal: &mut PendingRemoval| removal.delay.has_elapsed(now_ms) || is_full;
-            let due: Vec<PendingRemoval> = dir.removals.lock().extract_if(.., is_due).collect();
-            if due.is_empty() || !dir.is_online() {
-                dir.removals.lock().extend(due);
-                continue;
-            }
-            // Make the renames durable, so that a power failure cannot restore a partly removed partition.
-            dir.sync_entries();
-            if is_full && dir.is_online() {
-                // Free some space first, because writing the checkpoints needs it.
-                due.iter().for_each(|removal| dir.remove_files(&removal.path, None));
-            }
-            // Write the checkpoints first, or startup would report a checkpointed partition as missing.
-            if self.write_checkpoints(dir) {
-                due.iter().for_each(|removal| dir.remove(&removal.path));
-            } else {
-                dir.removals.lock().extend(due);
-            }
-        }
-    }
 }
 
 impl LogTable {
@@ -260,6 +233,30 @@ struct LogLocation {
 }
 
 impl ManagedDir {
+    /// Removes the deleted partition directories whose delay has expired.
+    pub(super) fn remove_due(&self, now_ms: i64) {
+        self.expire_leftovers(Some(now_ms));
+        let is_full = self.log_dir().is_full();
+        let is_due = |removal: &mut PendingRemoval| removal.delay.has_elapsed(now_ms) || is_full;
+        let due: Vec<PendingRemoval> = self.removals.lock().extract_if(.., is_due).collect();
+        if due.is_empty() || !self.is_online() {
+            self.removals.lock().extend(due);
+            return;
+        }
+        // Make the renames durable, so that a power failure cannot restore a partly removed partition.
+        self.sync_entries();
+        if is_full && self.is_online() {
+            // Free some space first, because writing the checkpoints needs it.
+            due.iter().for_each(|removal| self.remove_files(&removal.path, None));
+        }
+        // Write the checkpoints first, or startup would report a checkpointed partition as missing.
+        if self.write_checkpoints() {
+            due.iter().for_each(|removal| self.remove(&removal.path));
+        } else {
+            self.removals.lock().extend(due);
+        }
+    }
+
     /// Fsyncs the log directory. This must precede reusing the name of a partition directory that may lack
     /// `partition.metadata`: if a power failure restored it, it would be mistaken for the new topic's.
     pub(super) fn sync_entries(&self) {

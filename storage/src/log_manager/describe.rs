@@ -105,13 +105,6 @@ impl LogManager {
         }
         monitor
     }
-
-    /// Warns about low disk space, and resumes appends to full directories that have space again.
-    pub(super) fn check_disk_space(&self) {
-        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            dir.check_disk_space();
-        }
-    }
 }
 
 impl ManagedDir {
@@ -131,7 +124,11 @@ impl ManagedDir {
         }
     }
 
-    fn check_disk_space(&self) {
+    /// Warns about low disk space, and resumes appends if a full directory has space again.
+    pub(super) fn check_disk_space(&self) {
+        if !self.is_online() {
+            return;
+        }
         if let Err(error) = reserve::maintain(self.fs(), self.log_dir()) {
             tracing::debug!(%error, "Failed to check or recreate barnabas-reserve, which reserves disk space");
         }

@@ -70,7 +70,7 @@ impl LogManager {
         }
         drop(logs);
         // The creation of a later log repeats this.
-        if let Err(error) = self.purge_earlier_log(partition, topic_id, other.dir) {
+        if let Err(error) = self.dirs[other.dir].purge_earlier_log(partition, topic_id) {
             tracing::warn!(%partition, %error, "Cannot remove the entries of a stray log");
         }
     }

@@ -17,7 +17,7 @@ use super::open_dir::OpenedLog;
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
-use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir};
+use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir, SharedState};
 use crate::commit::flush_timer::FlushTimer;
 use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
@@ -39,11 +39,33 @@ pub enum OpenError {
 }
 
 /// The resources that the log directories of a node share.
-struct DirResources<'a> {
-    open_files: &'a OpenFiles,
-    flush_timer: &'a FlushTimer,
-    producer_count: &'a Arc<ProducerCount>,
+struct DirResources {
+    shared: Arc<SharedState>,
+    logs: Arc<RwLock<LogTable>>,
+    open_files: OpenFiles,
+    flush_timer: FlushTimer,
+    producer_count: Arc<ProducerCount>,
     round_threads: usize,
+}
+
+impl DirResources {
+    fn new(config: LogManagerConfig, dirs: usize) -> Self {
+        let producer_count =
+            ProducerCount::new(config.producers_max, config.producer_id_min_idle_ms);
+        Self {
+            logs: Arc::default(),
+            open_files: OpenFiles::new(config.open_files_max),
+            flush_timer: FlushTimer::default(),
+            producer_count: Arc::new(producer_count),
+            round_threads: round_threads(&config, dirs),
+            shared: Arc::new(SharedState {
+                producer_id_expiration_ms: AtomicI64::new(config.producer_id_expiration_ms),
+                is_bucket_verified: AtomicBool::new(false),
+                closed: AtomicBool::new(false),
+                config,
+            }),
+        }
+    }
 }
 
 impl LogManager {
@@ -62,28 +84,21 @@ impl LogManager {
             may_miss_logs: !data_dirs.is_new && data_dirs.log_dirs.iter().any(|dir| dir.is_new),
             ..RecoveryReport::default()
         };
-        let open_files = OpenFiles::new(config.open_files_max);
-        let flush_timer = FlushTimer::default();
-        let producer_count =
-            Arc::new(ProducerCount::new(config.producers_max, config.producer_id_min_idle_ms));
-        let resources = DirResources {
-            open_files: &open_files,
-            flush_timer: &flush_timer,
-            producer_count: &producer_count,
-            round_threads: round_threads(&config, data_dirs.log_dirs.len()),
-        };
+        let resources = DirResources::new(config, data_dirs.log_dirs.len());
         let mut dirs = Vec::new();
         for (index, dir) in data_dirs.log_dirs.into_iter().enumerate() {
-            let dir = ManagedDir::new(&config, index, dir, &fs, &resources);
-            dirs.push(dir.map_err(OpenError::Thread)?);
+            dirs.push(ManagedDir::new(index, dir, &fs, &resources).map_err(OpenError::Thread)?);
         }
+        let DirResources { shared, logs: table, open_files, flush_timer, producer_count, .. } =
+            resources;
+        let config = &shared.config;
         dirs.iter().for_each(ManagedDir::enable_sync_all);
         let copies = complete_committed_moves(&mut dirs);
         let online = dirs.iter().filter(|dir| dir.is_online());
         let loaders: Vec<_> =
             online.filter_map(|dir| dir.prepare_load(now_ms, &mut report)).collect();
         let opened =
-            for_each(loaders.iter().collect(), dirs.len(), |it| it.run(&config, now_ms, progress));
+            for_each(loaders.iter().collect(), dirs.len(), |it| it.run(config, now_ms, progress));
         assert_eq!(opened.len(), loaders.len(), "a thread panicked while loading a log directory");
         report.has_lost_writes =
             loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
@@ -108,12 +123,17 @@ impl LogManager {
             let reasons: Vec<_> = report.offline.into_iter().map(|(_, reason)| reason).collect();
             return Err(OpenError::AllOffline { reasons: reasons.join("; ") });
         }
+        *table.write() = logs;
+        for dir in &dirs {
+            dir.check_disk_space();
+            dir.remove_redundant_start_offsets();
+            dir.load_arrival_limits();
+        }
         let manager = Self {
-            schedule: Mutex::new(TickSchedule::new(&config)),
-            producer_id_expiration_ms: AtomicI64::new(config.producer_id_expiration_ms),
-            config,
+            schedule: Mutex::new(TickSchedule::new(config)),
+            shared,
             dirs,
-            logs: RwLock::new(logs),
+            logs: table,
             open_files,
             producer_count,
             ticker: Mutex::default(),
@@ -121,13 +141,8 @@ impl LogManager {
             mover: Mover::default(),
             flush_timer,
             scrub_requests: 0.into(),
-            is_bucket_verified: AtomicBool::new(false),
-            closed: AtomicBool::new(false),
             _locks: data_dirs.locks,
         };
-        manager.check_disk_space();
-        manager.remove_redundant_start_offsets();
-        manager.load_arrival_limits();
         Ok((Arc::new(manager), report))
     }
 }
@@ -136,13 +151,13 @@ impl ManagedDir {
     /// Replays the directory's journal. This must happen before any log is opened and before the clean shutdown marker
     /// is removed.
     fn new(
-        config: &LogManagerConfig,
         index: usize,
         dir: DataDir,
         fs: &Arc<dyn Fs>,
-        resources: &DirResources<'_>,
+        resources: &DirResources,
     ) -> io::Result<Self> {
-        let &DirResources { open_files, flush_timer, producer_count, round_threads } = resources;
+        let DirResources { shared, logs, open_files, flush_timer, producer_count, .. } = resources;
+        let config = &shared.config;
         let watched = WatchedFs::wrap(fs, dir.log_dir.io(), dir.log_dir.path());
         let fs = &watched.unwrap_or_else(|error| {
             dir.log_dir.take_offline(&format!("cannot open the directory: {error}"));
@@ -182,9 +197,11 @@ impl ManagedDir {
         }
         let sync_queue = SyncQueue::with(started.journal, flush_timer.clone());
         let count = config.sync_threads_per_data_dir;
-        let threads = SyncThreads::start(&sync_queue, count, round_threads)?;
+        let threads = SyncThreads::start(&sync_queue, count, resources.round_threads)?;
         Ok(Self {
             index,
+            shared: Arc::clone(shared),
+            logs: Arc::clone(logs),
             is_clean: is_clean(&dir),
             context: Arc::new(LogContext {
                 fs: Arc::clone(fs),

@@ -200,7 +200,7 @@ impl LogManager {
         logs.insert(LogEntry::unclaimed(log, Some(*topic_id), dir.index));
         drop(logs);
         // With the old offsets, the next startup would report the truncation as new damage.
-        if let Err(error) = self.purge_earlier_log(partition, *topic_id, dir.index) {
+        if let Err(error) = dir.purge_earlier_log(partition, *topic_id) {
             tracing::warn!(%partition, %error, "Cannot remove the old offsets of a damaged log");
         }
         Ok(true)

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use protocol_codec::Offset;
 use storage_types::LogConfig;
 
-use super::{LogEntry, LogManager, LogTable, ManagedDir};
+use super::{LogEntry, LogManager, LogTable, ManagedDir, SharedState};
 use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
 use crate::files::envelope::Envelope;
@@ -59,7 +59,7 @@ impl LogManager {
     /// Sets whether this broker knows that its bucket has the uploaded records. Until then, tiered logs delete only the
     /// records below their log start offset.
     pub fn set_bucket_verified(&self, is_verified: bool) {
-        self.is_bucket_verified.store(is_verified, Ordering::Relaxed);
+        self.shared.is_bucket_verified.store(is_verified, Ordering::Relaxed);
     }
 
     /// Sets whether the bucket lacks the last upload of `partition`, whose log then keeps its copies of uploaded records.
@@ -74,33 +74,6 @@ impl LogManager {
     pub fn record_arrival_limit(&self, partition: &TopicPartition) {
         if let Some(entry) = self.logs.write().by_partition.get_mut(partition) {
             entry.record_arrival_limit();
-        }
-    }
-
-    /// Reads the [`ArrivalLimits`] of all logs. Without them, a lower retention can only take effect later.
-    pub(super) fn load_arrival_limits(&self) {
-        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            let Ok(Some(text)) = FILE.read(dir.fs(), &dir.path().join(FILE.name)) else { continue };
-            let mut logs = self.logs.write();
-            text.lines().for_each(|line| _ = load_line(&mut logs, line));
-        }
-    }
-
-    /// Writes the [`ArrivalLimits`] of the logs in `dir`. A failure is only logged, because the disk may be full.
-    pub(super) fn store_arrival_limits(&self, dir: &ManagedDir) {
-        let mut text = String::new();
-        for entry in self.logs.write().by_partition.values_mut().filter(|it| it.dir == dir.index) {
-            entry.record_arrival_limit();
-            let TopicPartition { topic, partition } = entry.log.topic_partition();
-            let Some(id) = entry.topic_id else { continue };
-            let line = |(end, limit_ms)| format!("{topic} {partition} {id} {end} {limit_ms}\n");
-            text.extend(entry.retention.arrival_limits.iter().map(line));
-        }
-        let path = dir.path().join(FILE.name);
-        if !text.is_empty()
-            && let Err(error) = replace_file(dir.fs(), &path, &FILE.wrap(text))
-        {
-            tracing::warn!(path = %path.display(), %error, "Failed to store the retention of the logs");
         }
     }
 
@@ -131,20 +104,57 @@ impl LogManager {
 
     /// Returns the inputs for a retention check of `log` at `now`.
     pub fn retention_inputs(&self, log: &Log, now: ClockReading) -> RetentionInputs {
-        let logs = self.logs.read();
-        let entry =
-            logs.by_partition.get(log.topic_partition()).filter(|it| ptr::eq(&*it.log, log));
-        let exceptions = entry.map(|entry| entry.retention).unwrap_or_default();
-        let after_accepting = |jump_ms| {
-            let is_accepted = jump_ms == Some(now.jumped_to_ms);
-            if is_accepted { ClockReading { earliest_ms: now.wall_ms, ..now } } else { now }
-        };
-        RetentionInputs {
-            now: after_accepting(exceptions.accepted_jump_ms),
-            local_now: after_accepting(exceptions.accepted_local_jump_ms),
-            has_uploads: self.is_bucket_verified.load(Ordering::Relaxed)
-                && entry.is_some_and(|entry| !entry.retention.is_upload_missing),
-            arrival_limits: exceptions.arrival_limits,
+        retention_inputs(&self.logs.read(), &self.shared, log, now)
+    }
+}
+
+pub(super) fn retention_inputs(
+    logs: &LogTable,
+    shared: &SharedState,
+    log: &Log,
+    now: ClockReading,
+) -> RetentionInputs {
+    let entry = logs.by_partition.get(log.topic_partition()).filter(|it| ptr::eq(&*it.log, log));
+    let exceptions = entry.map(|entry| entry.retention).unwrap_or_default();
+    let after_accepting = |jump_ms| {
+        let is_accepted = jump_ms == Some(now.jumped_to_ms);
+        if is_accepted { ClockReading { earliest_ms: now.wall_ms, ..now } } else { now }
+    };
+    RetentionInputs {
+        now: after_accepting(exceptions.accepted_jump_ms),
+        local_now: after_accepting(exceptions.accepted_local_jump_ms),
+        has_uploads: shared.is_bucket_verified.load(Ordering::Relaxed)
+            && entry.is_some_and(|entry| !entry.retention.is_upload_missing),
+        arrival_limits: exceptions.arrival_limits,
+    }
+}
+
+impl ManagedDir {
+    /// Reads the [`ArrivalLimits`] of the logs. Without them, a lower retention can only take effect later.
+    pub(super) fn load_arrival_limits(&self) {
+        if self.is_online()
+            && let Ok(Some(text)) = FILE.read(self.fs(), &self.path().join(FILE.name))
+        {
+            let mut logs = self.logs.write();
+            text.lines().for_each(|line| _ = load_line(&mut logs, line));
+        }
+    }
+
+    /// Writes the [`ArrivalLimits`] of the logs. A failure is only logged, because the disk may be full.
+    pub(super) fn store_arrival_limits(&self) {
+        let mut text = String::new();
+        for entry in self.logs.write().by_partition.values_mut().filter(|it| it.dir == self.index) {
+            entry.record_arrival_limit();
+            let TopicPartition { topic, partition } = entry.log.topic_partition();
+            let Some(id) = entry.topic_id else { continue };
+            let line = |(end, limit_ms)| format!("{topic} {partition} {id} {end} {limit_ms}\n");
+            text.extend(entry.retention.arrival_limits.iter().map(line));
+        }
+        let path = self.path().join(FILE.name);
+        if !text.is_empty()
+            && let Err(error) = replace_file(self.fs(), &path, &FILE.wrap(text))
+        {
+            tracing::warn!(path = %path.display(), %error, "Failed to store the retention of the logs");
         }
     }
 }

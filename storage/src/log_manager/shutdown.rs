@@ -27,17 +27,17 @@ impl LogManager {
         self.stop_cleaner();
         let ticker = self.ticker.lock().take();
         drop(ticker);
-        self.expire_leftovers(None);
+        self.dirs.iter().for_each(|dir| dir.expire_leftovers(None));
         {
             // Setting the flag under this lock prevents new logs from being created.
             let _logs = self.logs.write();
-            if self.closed.swap(true, Ordering::AcqRel) {
+            if self.shared.closed.swap(true, Ordering::AcqRel) {
                 return false;
             }
         }
         // A concurrent config change may have restarted the cleaner.
         self.stop_cleaner();
-        let workers = self.config.recovery_threads_per_data_dir;
+        let workers = self.shared.config.recovery_threads_per_data_dir;
         let closed = for_each(self.dirs.iter().collect(), self.dirs.len(), |dir| {
             let logs = self.logs.read().logs_in(dir.index).cloned().collect();
             close_logs(dir, logs, workers).then_some(dir.index)
@@ -50,7 +50,7 @@ impl LogManager {
         }
         let mut all_clean = true;
         for dir in &self.dirs {
-            let clean = closed.contains(&Some(dir.index)) && self.mark_clean(dir, broker_epoch);
+            let clean = closed.contains(&Some(dir.index)) && dir.mark_clean(broker_epoch);
             if !clean {
                 tracing::warn!(
                     dir = %dir.path().display(),
@@ -61,21 +61,23 @@ impl LogManager {
         }
         all_clean
     }
+}
 
+impl ManagedDir {
     /// Writes the checkpoints and then the clean shutdown marker, and returns whether that succeeded. A directory with
     /// a failed log gets no marker, so that the log is recovered again.
-    fn mark_clean(&self, dir: &ManagedDir, broker_epoch: i64) -> bool {
-        let path = dir.path();
-        let any_failed = self.logs.read().failed.values().any(|log| log.dir == dir.index);
-        if any_failed || !self.write_checkpoints(dir) || !dir.close_journal() {
+    fn mark_clean(&self, broker_epoch: i64) -> bool {
+        let path = self.path();
+        let any_failed = self.logs.read().failed.values().any(|log| log.dir == self.index);
+        if any_failed || !self.write_checkpoints() || !self.close_journal() {
             return false;
         }
-        self.store_arrival_limits(dir);
-        write_empty_recovery_points(dir)
-            .and_then(|()| offsets::export_durably(dir.fs(), path))
-            .and_then(|()| clean_shutdown::write(dir.fs(), path, broker_epoch))
+        self.store_arrival_limits();
+        write_empty_recovery_points(self)
+            .and_then(|()| offsets::export_durably(self.fs(), path))
+            .and_then(|()| clean_shutdown::write(self.fs(), path, broker_epoch))
             .inspect_err(|error| {
-                dir.log_dir().handle_write_error(error, "write of the clean shutdown marker");
+                self.log_dir().handle_write_error(error, "write of the clean shutdown marker");
             })
             .is_ok()
     }

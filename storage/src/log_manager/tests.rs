@@ -43,14 +43,18 @@ impl LogManager {
     /// Checkpoints the high watermarks as the tick does, but leaves the other work for the next tick.
     pub(crate) fn checkpoint_high_watermarks(&self) {
         self.take_changed_logs().iter().for_each(|log| log.set_changed(true));
-        self.update_high_watermarks();
+        self.dirs.iter().for_each(ManagedDir::update_high_watermarks);
+    }
+
+    pub(crate) fn checkpoint_recovery_points(&self) {
+        self.dirs.iter().for_each(|dir| _ = dir.write_recovery_points());
     }
 
     /// Runs the periodic pass of the writeback threads.
     fn checkpoint_logs(&self) {
         for dir in &self.dirs {
-            self.checkpoint_idle_logs(dir, &self.logs_to_checkpoint(dir.index));
-            self.write_progress(dir);
+            dir.checkpoint_idle_logs(&dir.logs_to_checkpoint());
+            dir.write_progress();
         }
     }
 }

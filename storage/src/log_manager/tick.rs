@@ -90,20 +90,28 @@ impl LogManager {
         });
         self.delete_segments(logs, now);
         catch_panic("eviction of open files", || self.open_files.evict_ahead());
-        catch_panic("the removal of deleted logs", || self.remove_due(now.wall_ms));
+        catch_panic("the removal of deleted logs", || {
+            self.dirs.iter().for_each(|dir| dir.remove_due(now.wall_ms))
+        });
         catch_panic("journal maintenance", || self.maintain_journals(recovery_points));
         if recovery_points {
-            catch_panic("the recovery point checkpoint", || self.checkpoint_recovery_points());
+            catch_panic("the recovery point checkpoint", || {
+                self.dirs.iter().for_each(|dir| _ = dir.write_recovery_points())
+            });
         }
         // On a full disk, DeleteRecords may have failed to write the checkpoint.
         if log_starts || is_full {
             catch_panic("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
         }
         if high_watermarks {
-            catch_panic("the high watermark checkpoint", || self.update_high_watermarks());
+            catch_panic("the high watermark checkpoint", || {
+                self.dirs.iter().for_each(|dir| dir.update_high_watermarks())
+            });
         }
         if space || needs_space() {
-            catch_panic("the disk space check", || self.check_disk_space());
+            catch_panic("the disk space check", || {
+                self.dirs.iter().for_each(|dir| dir.check_disk_space())
+            });
         }
         self.report()
     }
@@ -156,7 +164,7 @@ impl LogManager {
     ) -> bool {
         log.tick(now.wall_ms);
         if producers {
-            let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
+            let expiration_ms = self.shared.producer_id_expiration_ms.load(Ordering::Relaxed);
             idle_producers::remove_expired_producers(log, now, expiration_ms);
         }
         (retention || log.dir().needs_space())
@@ -169,7 +177,7 @@ impl LogManager {
     /// Each deletion waits for several fsyncs. It gets as many threads as the commits, because on a saturated volume a
     /// single one would free space more slowly than those fill it.
     fn delete_segments(&self, logs: Vec<Arc<Log>>, now: ClockReading) {
-        for_each(logs, self.config.sync_threads_per_data_dir, |log| {
+        for_each(logs, self.shared.config.sync_threads_per_data_dir, |log| {
             catch_panic(format_args!("retention of {}", log.topic_partition()), || {
                 if let Err(error) =
                     retention::apply_retention(&log, || self.retention_inputs(&log, now))
@@ -238,9 +246,9 @@ impl LogManager {
         let mut ticker = ThreadGroup::default();
         for index in 0..self.dirs.len() {
             let clock = clock.clone();
-            let mut writeback = Writeback::new(self, index);
+            let mut writeback = Writeback::new(&self.dirs[index]);
             spawn_periodic(&mut ticker, "log-writeback", self, move |manager| {
-                writeback.run(manager, clock().monotonic_ms)
+                writeback.run(&manager.dirs[index], clock().monotonic_ms)
             })?;
         }
         spawn_periodic(&mut ticker, "log-manager", self, move |manager| {

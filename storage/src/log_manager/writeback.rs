@@ -10,8 +10,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::ManagedDir;
 use super::timer::{IntervalTimer, TICK_INTERVAL};
-use super::{LogManager, ManagedDir};
 use crate::checkpoint;
 use crate::checkpoint::SAVE_BYTES_MIN;
 use crate::commit::target::{DirtyPages, SyncTarget};
@@ -35,7 +35,6 @@ const RECOVERY_POINT_BYTES: u64 = 256 << 20;
 /// The state of the thread of one log directory.
 #[derive(Debug)]
 pub(super) struct Writeback {
-    index: usize,
     timer: IntervalTimer,
     /// The directory's count of appended bytes at the last call, the last pass and the last write of the recovery
     /// points.
@@ -46,37 +45,36 @@ pub(super) struct Writeback {
 }
 
 impl Writeback {
-    pub(super) fn new(manager: &LogManager, index: usize) -> Self {
-        let timer = IntervalTimer::new(manager.config.recovery_point_checkpoint_interval_ms);
-        Self { index, timer, at_call: 0, at_pass: 0, at_recovery_points: 0, is_behind: false }
+    pub(super) fn new(dir: &ManagedDir) -> Self {
+        let timer = IntervalTimer::new(dir.shared.config.recovery_point_checkpoint_interval_ms);
+        Self { timer, at_call: 0, at_pass: 0, at_recovery_points: 0, is_behind: false }
     }
 
     /// Runs a pass if one is due, and returns the time until the next call.
-    pub(super) fn run(&mut self, manager: &LogManager, now_ms: i64) -> Duration {
-        let dir = &manager.dirs[self.index];
+    pub(super) fn run(&mut self, dir: &ManagedDir, now_ms: i64) -> Duration {
         let appended = dir.log_dir().appended_bytes();
         let is_periodic = self.timer.is_due(now_ms);
         let new_bytes = appended - self.at_pass;
-        let count = manager.logs.read().counts[self.index] as u64;
+        let count = dir.logs.read().counts[dir.index] as u64;
         let pass_bytes = PASS_BYTES + count * PASS_BYTES_PER_LOG;
         let is_due = is_periodic || self.is_behind || new_bytes >= pass_bytes;
         let is_growing =
             appended - std::mem::replace(&mut self.at_call, appended) >= SAVE_BYTES_MIN;
         if is_due {
             self.at_pass = appended;
-            let logs = manager.logs_to_checkpoint(self.index);
-            self.is_behind = manager.write_back(dir, &logs);
+            let logs = dir.logs_to_checkpoint();
+            self.is_behind = dir.write_back(&logs);
             if is_periodic {
-                manager.checkpoint_idle_logs(dir, &logs);
+                dir.checkpoint_idle_logs(&logs);
             } else {
                 // Equally busy logs become due together. The budget spreads them out, and still lets them catch up.
                 let share = (SHARED_BYTES / logs.len().max(1) as u64).max(SAVE_BYTES_MIN);
-                manager.checkpoint_some(dir, &logs, share, share, new_bytes + new_bytes / 2);
+                dir.checkpoint_some(&logs, share, share, new_bytes + new_bytes / 2);
             }
         }
         if is_periodic || appended - self.at_recovery_points >= RECOVERY_POINT_BYTES {
             self.at_recovery_points = appended;
-            manager.write_progress(dir);
+            dir.write_progress();
         }
         match (self.is_behind, is_growing) {
             (true, _) => Duration::ZERO,
@@ -86,21 +84,21 @@ impl Writeback {
     }
 }
 
-impl LogManager {
+impl ManagedDir {
     /// Checkpoints the `logs` that would take long to recover. A log that has become idle would never reach its share.
-    pub(super) fn checkpoint_idle_logs(&self, dir: &ManagedDir, logs: &[Arc<Log>]) {
-        self.checkpoint_some(dir, logs, SAVE_BYTES_MIN, 0, SHARED_BYTES);
+    pub(super) fn checkpoint_idle_logs(&self, logs: &[Arc<Log>]) {
+        self.checkpoint_some(logs, SAVE_BYTES_MIN, 0, SHARED_BYTES);
     }
 
-    fn is_in_service(&self, dir: &ManagedDir) -> bool {
-        !self.is_closed() && dir.is_online()
+    fn is_in_service(&self) -> bool {
+        !self.shared.is_closed() && self.is_online()
     }
 
     /// Returns the logs that have enough new bytes for a checkpoint, with the most bytes first.
-    pub(super) fn logs_to_checkpoint(&self, index: usize) -> Vec<Arc<Log>> {
+    pub(super) fn logs_to_checkpoint(&self) -> Vec<Arc<Log>> {
         let table = self.logs.read();
         let large = table
-            .logs_in(index)
+            .logs_in(self.index)
             .filter(|log| checkpoint::bytes_since_checkpoint(log) >= SAVE_BYTES_MIN);
         let mut logs: Vec<_> = large.cloned().collect();
         drop(table);
@@ -109,10 +107,10 @@ impl LogManager {
     }
 
     /// Writes back the dirty pages of `logs` in turn. Returns whether more remain.
-    fn write_back(&self, dir: &ManagedDir, logs: &[Arc<Log>]) -> bool {
+    fn write_back(&self, logs: &[Arc<Log>]) -> bool {
         let mut dirty: Vec<_> = logs.iter().collect();
         for _ in 0..PASS_STEPS_MAX {
-            dirty.retain(|log| self.is_in_service(dir) && log.write_back(DirtyPages::Step));
+            dirty.retain(|log| self.is_in_service() && log.write_back(DirtyPages::Step));
         }
         !dirty.is_empty()
     }
@@ -121,14 +119,13 @@ impl LogManager {
     /// the flushes have covered `budget_bytes`.
     fn checkpoint_some(
         &self,
-        dir: &ManagedDir,
         logs: &[Arc<Log>],
         interval_bytes: u64,
         overdue_bytes: u64,
         mut budget_bytes: u64,
     ) {
         let mut due = Vec::new();
-        for log in logs.iter().take_while(|_| self.is_in_service(dir)) {
+        for log in logs.iter().take_while(|_| self.is_in_service()) {
             let task = format_args!("the checkpoint of {}", log.topic_partition());
             let waiting = catch_panic(task, || checkpoint::advance_checkpoint(log, interval_bytes));
             if waiting.flatten() >= Some(overdue_bytes) && budget_bytes > 0 {
@@ -138,9 +135,9 @@ impl LogManager {
         }
         let targets: Vec<_> = due.iter().map(|log| -> &dyn SyncTarget { &***log }).collect();
         // Each of these logs has enough records for a chunk.
-        dir.context.sync_queue.run_round(&targets, 1, &|index| {
+        self.context.sync_queue.run_round(&targets, 1, &|index| {
             let log = due[index];
-            if self.is_in_service(dir)
+            if self.is_in_service()
                 && let Err(error) = checkpoint::checkpoint(log)
             {
                 tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
@@ -148,10 +145,10 @@ impl LogManager {
         });
     }
 
-    pub(super) fn write_progress(&self, dir: &ManagedDir) {
+    pub(super) fn write_progress(&self) {
         // A follower sets its first dirty offset without the cleaner when it fetches compacted records.
-        if self.is_in_service(dir) && self.write_recovery_points(dir) {
-            self.write_cleaner_offsets(dir);
+        if self.is_in_service() && self.write_recovery_points() {
+            self.write_cleaner_offsets();
         }
     }
 }

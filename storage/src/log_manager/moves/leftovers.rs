@@ -5,7 +5,6 @@
 //! the partition is deleted or recreated. Until then it may be needed to complete a move or to keep a partition offline.
 
 use std::collections::{HashMap, HashSet};
-use std::mem;
 use std::path::{Path, PathBuf};
 
 use protocol_codec::Uuid;
@@ -202,16 +201,19 @@ impl LogManager {
             }
         }
     }
+}
 
+impl ManagedDir {
     /// Schedules the removal of the confirmed leftovers whose delay has elapsed at `now_ms`, or whose disk is full.
     /// `None` ignores the delay.
     pub(in crate::log_manager) fn expire_leftovers(&self, now_ms: Option<i64>) {
         if !self.logs.read().moves.leftovers.is_empty() {
             let is_due = |leftover: &mut Leftover| {
-                let Some(delay_ms) = leftover.delay_ms else { return false };
+                let delay_ms = leftover.delay_ms.filter(|_| leftover.dir == self.index);
+                let Some(delay_ms) = delay_ms else { return false };
                 let Some(now_ms) = now_ms else { return true };
                 leftover.delay.get_or_insert(Delay::new(now_ms, delay_ms)).has_elapsed(now_ms)
-                    || self.dirs[leftover.dir].log_dir().is_full()
+                    || self.log_dir().is_full()
             };
             let mut logs = self.logs.write();
             let MoveTable { leftovers, discarded, .. } = &mut logs.moves;
@@ -226,18 +228,14 @@ impl LogManager {
 
     /// Renames the discarded directories like deleted partitions, so that no startup finds a partly removed one.
     pub(super) fn delete_discarded(&self) {
-        if self.logs.read().moves.discarded.is_empty() {
+        if self.log_dir().is_hung() || self.logs.read().moves.discarded.is_empty() {
             return;
         }
-        let discarded = mem::take(&mut self.logs.write().moves.discarded);
-        for (partition, index, path) in discarded {
-            let dir = &self.dirs[index];
-            if dir.log_dir().is_hung() {
-                self.logs.write().moves.discarded.push((partition, index, path));
-                continue;
-            }
-            match dir.rename(&path, |id| deleted_name(&partition, id)) {
-                Ok(Some(path)) => dir.schedule_removal(path, 0, 0),
+        let is_here = |(_, dir, _): &mut (TopicPartition, usize, PathBuf)| *dir == self.index;
+        let discarded: Vec<_> = self.logs.write().moves.discarded.extract_if(.., is_here).collect();
+        for (partition, _, path) in discarded {
+            match self.rename(&path, |id| deleted_name(&partition, id)) {
+                Ok(Some(path)) => self.schedule_removal(path, 0, 0),
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%partition, %error, "Cannot delete a copy of a log"),
             }

@@ -85,7 +85,7 @@ impl LogManager {
         if let Some(unused) = created {
             self.logs.write().moves.discard_copy(&unused);
         }
-        self.delete_discarded();
+        self.dirs.iter().for_each(ManagedDir::delete_discarded);
         self.start_move_workers();
         result
     }

@@ -249,6 +249,6 @@ impl LogManager {
             self.mover.failures.fetch_add(1, Ordering::Relaxed);
             tracing::error!(%partition, %error, "Failed to move a log to another log directory");
         }
-        self.delete_discarded();
+        self.dirs.iter().for_each(ManagedDir::delete_discarded);
     }
 }

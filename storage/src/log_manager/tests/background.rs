@@ -137,12 +137,12 @@ fn equally_busy_logs_are_flushed_a_few_at_a_time() {
     let (manager, _) = machine.start();
     let logs: Vec<_> = (0..32).map(|number| create(&manager, number)).collect();
     logs.iter().for_each(|log| commit(log, 1));
-    let mut writeback = Writeback::new(&manager, 0);
+    let mut writeback = Writeback::new(&manager.dirs[0]);
     // Each log has a share of 4 MiB, and is due after two shares.
     let mut pass = || {
         let before = fsyncs(&machine);
         logs.iter().for_each(|log| append_kib(log, 512));
-        writeback.run(&manager, 0);
+        writeback.run(&manager.dirs[0], 0);
         fsyncs(&machine) - before
     };
     assert!((0..15).all(|_| pass() == 0));
