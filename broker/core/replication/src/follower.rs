@@ -81,6 +81,14 @@ pub(crate) fn next_action(
             log_start_offset: response.log_start_offset,
         };
     };
+    let own_end_of = |epoch: LeaderEpoch| {
+        own_end_of(epoch).inspect(|ours| {
+            debug_assert!(
+                ours.epoch <= epoch,
+                "the truncation must remove all epochs after {epoch}"
+            );
+        })
+    };
     let to = match own_end_of(theirs.epoch) {
         // The local log has no epoch that old, so the leader's end offset is the only bound.
         None => theirs.end_offset,

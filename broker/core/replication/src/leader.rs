@@ -31,6 +31,7 @@ use crate::fetch_tags::FollowerTags;
 use crate::isr_reason::IsrReason;
 use crate::repair::Health;
 
+mod assertions;
 mod full_disks;
 mod idle_fetch;
 mod incomplete;
@@ -427,6 +428,10 @@ impl LeaderState {
                 self.joining(follower, log, now_ms)
             };
             if was_in == reason.is_none() {
+                debug_assert!(
+                    was_in || follower.is_isr_eligible && follower.recopy != Recopy::Discarding,
+                    "only an eligible follower may join the ISR: {follower:?}"
+                );
                 isr.push(InSyncReplica {
                     broker_id: follower.id,
                     broker_epoch: follower.broker_epoch,
@@ -450,7 +455,7 @@ impl LeaderState {
         // This broker's fsync does not make the log of its successor durable.
         let flushed = self.is_flushed && !resign;
         let incomplete = self.incomplete.proposed.clone();
-        IsrProposal {
+        let proposal = IsrProposal {
             leader_epoch,
             partition_epoch,
             isr,
@@ -458,7 +463,9 @@ impl LeaderState {
             resign,
             is_repeated: false,
             incomplete,
-        }
+        };
+        self.assert_proposal(&proposal);
+        proposal
     }
 
     /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or

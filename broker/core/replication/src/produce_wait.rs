@@ -132,6 +132,11 @@ impl DelayedProduce {
     /// Fails the replicated batches that are unfinished.
     fn time_out(&self) {
         let progress = &mut *self.progress.lock();
+        debug_assert_eq!(
+            progress.replicated_left + progress.replicated_finished.len(),
+            self.replicated.len(),
+            "each replicated batch must be either pending or finished"
+        );
         let unfinished =
             self.replicated.iter().filter(|number| !progress.replicated_finished.contains(number));
         progress.failed.extend(unfinished.map(|number| (*number, NotCommitted::TimedOut)));

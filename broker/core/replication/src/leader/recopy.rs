@@ -47,6 +47,7 @@ impl LeaderState {
             && self.followers.iter().all(|follower| follower.recopy != Recopy::LeavingIsr);
         let follower = self.followers.iter_mut().find(|follower| can_spare && follower.id == id);
         let Some(follower) = follower else { return false };
+        debug_assert_eq!(follower.recopy, Recopy::None, "an ISR member has no copy in progress");
         follower.recopy = Recopy::LeavingIsr;
         true
     }
@@ -59,14 +60,23 @@ impl LeaderState {
 
     /// Returns whether a follower has yet to discard its log.
     pub(crate) fn must_discard(&self, id: BrokerId) -> bool {
-        self.followers
-            .iter()
-            .any(|follower| follower.id == id && follower.recopy == Recopy::Discarding)
+        let discards =
+            self.followers.iter().any(|it| it.id == id && it.recopy == Recopy::Discarding);
+        debug_assert!(
+            !discards || !self.is_in_maximal_isr(id),
+            "broker {id} must not discard its log while it may be in the ISR"
+        );
+        discards
     }
 
     /// Records that a follower has discarded its log, so that it may rejoin the ISR.
     pub(crate) fn discarded(&mut self, id: BrokerId) {
         for follower in self.followers.iter_mut().filter(|follower| follower.id == id) {
+            debug_assert_eq!(
+                follower.recopy,
+                Recopy::Discarding,
+                "only a requested copy can begin"
+            );
             follower.recopy = Recopy::None;
         }
     }

@@ -42,6 +42,11 @@ impl Partition {
     /// Initializes the leader state, for a partition with or without followers.
     pub(super) fn init_leader_state(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
         let mut followers = self.followers.lock();
+        debug_assert_eq!(
+            registration.leader,
+            Some(self.shared.node_id),
+            "only the leader may track followers or commit alone"
+        );
         self.state.set_depends_on_full_disks(false);
         if registration.replicas.len() <= 1 {
             *followers = None;
@@ -67,6 +72,10 @@ impl Partition {
         registration: &PartitionRegistration,
     ) -> Option<IsrChanged> {
         let log = self.log.as_ref().filter(|_| self.is_leader())?;
+        debug_assert!(
+            self.state.load().role().leads(),
+            "a leader must not apply ISR changes before its log is reset"
+        );
         let mut followers = self.followers.lock();
         match &mut *followers {
             Some(state) if registration.replicas.len() > 1 => {
@@ -256,6 +265,7 @@ impl Partition {
             log.stop(&violation);
             return false;
         }
+        state.assert_limit(limit, before, min_isr);
         log.set_committed(match limit {
             leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
             leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),

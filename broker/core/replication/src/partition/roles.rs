@@ -71,6 +71,11 @@ impl Partition {
         } else {
             self.update_leader_state(registration)
         };
+        debug_assert_eq!(
+            matches!(self.state.load().role(), Role::Follower | Role::SuspendedFollower),
+            !self.is_leader(),
+            "the role must agree with {leadership:?}"
+        );
         self.waiters.wake_all();
         self.update_hwm_and_isr();
         isr_changed
@@ -145,6 +150,14 @@ impl Partition {
         // The lock keeps a concurrent fetch from moving the high watermark while the log changes its role.
         let followers = self.followers.lock();
         let state = self.state.load();
+        debug_assert!(
+            !state.role().leads() || self.is_leader(),
+            "only the elected broker may resume leading: {state:?}"
+        );
+        debug_assert!(
+            followers.is_none() || state.role().leads(),
+            "a replica that does not lead must not track followers: {state:?}"
+        );
         let role = state.role().with_suspension(suspended);
         if role == state.role() {
             return;
