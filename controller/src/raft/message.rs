@@ -20,6 +20,11 @@ pub enum MessageError {
         "a read index request must have 1 entry and term 0, but has {entries} entries and term {term}"
     )]
     ReadIndex { entries: usize, term: u64 },
+    /// Raft treats term 0 as a local message, and a candidate would adopt that term.
+    #[error("a raft message from a leader must have a term")]
+    NoTerm,
+    #[error("the entries of a raft message must follow index {0} without a gap")]
+    Gap(u64),
     #[error("invalid snapshot in a raft message: {0}")]
     Snapshot(String),
 }
@@ -88,6 +93,19 @@ pub(crate) fn decode(message: RaftMessage) -> Result<Message, MessageError> {
         let image = image.map_err(|error| MessageError::Snapshot(error.to_string()))?;
         decoded.set_snapshot(store::raft_snapshot(image.last_applied, bytes, &image.voters));
     }
+    let is_from_leader = matches!(
+        kind,
+        MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot
+    );
+    if is_from_leader && term == 0 {
+        return Err(MessageError::NoTerm);
+    }
+    let previous = decoded.index;
+    let follows =
+        |(entry, distance): (&Entry, u64)| previous.checked_add(distance) == Some(entry.index);
+    if kind == MessageType::MsgAppend && !decoded.entries.iter().zip(1..).all(follows) {
+        return Err(MessageError::Gap(previous));
+    }
     Ok(decoded)
 }
 
@@ -141,5 +159,22 @@ mod tests {
         let snapshot = Some(b"no snapshot".to_vec().into());
         let corrupt = RaftMessage { kind: 7, snapshot, ..RaftMessage::default() };
         assert!(matches!(decode(corrupt), Err(MessageError::Snapshot(_))));
+        for kind in [3, 7, 8] {
+            assert_eq!(of_kind(kind), Err(MessageError::NoTerm));
+        }
+    }
+
+    #[test]
+    fn appended_entries_must_be_consecutive() {
+        for (indexes, is_valid) in
+            [(&[][..], true), (&[5, 6], true), (&[4], false), (&[6], false), (&[5, 7], false)]
+        {
+            let entry = |index: &i64| RaftEntry { index: *index, term: 1, ..RaftEntry::default() };
+            let entries = indexes.iter().map(entry).collect();
+            let append =
+                RaftMessage { kind: 3, term: 1, index: 4, entries, ..RaftMessage::default() };
+            let expected = (!is_valid).then_some(MessageError::Gap(4));
+            assert_eq!(decode(append).err(), expected, "{indexes:?}");
+        }
     }
 }
