@@ -12,6 +12,7 @@
 //! - [`unsafe_recovery`]: continues with one voter after the majority is permanently lost.
 
 mod access_propagation;
+mod assertions;
 mod conf_change;
 mod contacts;
 pub mod driver;

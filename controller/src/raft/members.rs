@@ -265,6 +265,15 @@ impl RaftNode {
         if self.raw.raft.has_pending_conf() || speculative.voters != self.image.voters {
             return;
         }
+        let before = &speculative.voters.voters;
+        debug_assert!(
+            after.voters == *before || after.outgoing == *before,
+            "the voters {before:?} may change only through joint consensus: {after:?}"
+        );
+        debug_assert!(
+            !after.is_empty() && after.learners.iter().all(|it| !after.voters.contains(it)),
+            "the quorum needs a voter, and no voter may be a learner: {after:?}"
+        );
         let change = conf_change::between(&speculative.voters, after);
         let raft = &self.raw.raft;
         let at = LogPosition { index: raft.raft_log.last_index() + 1, term: raft.term };
@@ -273,6 +282,10 @@ impl RaftNode {
             tracing::debug!(%error, "Postponing a quorum membership change");
             return;
         }
+        debug_assert_eq!(
+            self.raw.raft.pending_conf_index, at.index,
+            "raft must not replace the change to {after:?} with an empty entry"
+        );
         speculative.voters = after.clone();
         speculative.last_applied = at;
         tracing::info!(

@@ -319,6 +319,7 @@ impl RaftNode {
             self.advance_membership();
             self.catch_up();
             if !self.raw.has_ready() {
+                self.assert_settled();
                 return Ok(());
             }
         }
@@ -330,6 +331,7 @@ impl RaftNode {
         if !matches!(self.catch_up, CatchUp::Reached | CatchUp::Done) {
             return Publication::default();
         }
+        debug_assert!(self.published.index <= self.image.last_applied.index, "images only advance");
         let is_new = self.published != self.image.last_applied;
         self.published = self.image.last_applied;
         let is_current = self.catch_up == CatchUp::Reached;
@@ -550,6 +552,7 @@ impl RaftNode {
     /// # Errors
     /// [`RaftNodeError`] if the store cannot be compacted.
     pub fn snapshot_written(&mut self, at: LogPosition, bytes: usize) -> Result<(), RaftNodeError> {
+        debug_assert!(at.index <= self.image.last_applied.index, "a snapshot has applied entries");
         self.snapshot_bytes = bytes as u64;
         let kept = self.config.entries_kept(&self.image.voters);
         self.raw.mut_store().snapshot_written();

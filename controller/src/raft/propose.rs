@@ -134,6 +134,12 @@ impl RaftNode {
             raft::Error::ProposalDropped => ControllerError::NotController { leader: None },
             error => ControllerError::Internal(error.to_string()),
         })?;
+        // A leader that has just stepped down appends nothing, and fails its proposals in the next round.
+        debug_assert!(
+            self.raw.raft.state != raft::StateRole::Leader
+                || self.raw.raft.raft_log.last_index() == at.index,
+            "the entry must be appended at {at:?}, where the speculative image has applied it"
+        );
         self.speculative = Some(next);
         Ok(())
     }

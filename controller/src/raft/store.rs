@@ -200,6 +200,9 @@ impl RaftStorage {
         entries: &[Entry],
         hard_state: Option<&HardState>,
     ) -> Result<(), StoreError> {
+        if cfg!(debug_assertions) {
+            self.assert_append(entries, hard_state);
+        }
         self.store.append(entries, hard_state)?;
         if let Some(first) = entries.first() {
             while self.recent.back().is_some_and(|entry| entry.index >= first.index) {
@@ -210,11 +213,42 @@ impl RaftStorage {
         Ok(())
     }
 
+    /// Asserts that an append keeps what this node has promised to others.
+    fn assert_append(&self, entries: &[Entry], hard_state: Option<&HardState>) {
+        let stored = self.store.hard_state();
+        if let Some(new) = hard_state {
+            debug_assert!(
+                new.term >= stored.term,
+                "the term must not decrease: {stored:?} to {new:?}"
+            );
+            debug_assert!(
+                new.term > stored.term || [raft::INVALID_ID, new.vote].contains(&stored.vote),
+                "a node must vote only once per term: {stored:?} to {new:?}"
+            );
+        }
+        let Some(first) = entries.first().map(|entry| entry.index) else { return };
+        let committed = stored.commit.max(self.store.truncated().index);
+        debug_assert!(
+            first > committed,
+            "entry {first} must not replace a committed one up to {committed}"
+        );
+        let last = self.store.last().index;
+        debug_assert!(
+            first <= last + 1
+                && entries.iter().zip(first..).all(|(entry, index)| entry.index == index),
+            "the entries from {first} on must continue the log, which ends at {last}, without a gap"
+        );
+    }
+
     pub(crate) fn install_snapshot(
         &mut self,
         at: LogPosition,
         bytes: &[u8],
     ) -> Result<(), StoreError> {
+        debug_assert!(
+            at.index >= self.store.hard_state().commit.max(self.store.truncated().index),
+            "the snapshot at {at:?} must include all committed entries"
+        );
         self.recent.clear();
         self.store.install_snapshot(at, bytes)
     }
@@ -228,6 +262,11 @@ impl RaftStorage {
 
     fn recent_entries(&self, low: u64, high: u64, bytes_max: u64) -> Option<Vec<Entry>> {
         let first = self.recent.front()?.index;
+        debug_assert_eq!(
+            first + self.recent.len() as u64,
+            self.store.last().index + 1,
+            "the cache must hold the end of the log"
+        );
         let start = low.checked_sub(first)?;
         let end = high.checked_sub(first)?;
         let start = usize::try_from(start).ok()?;

@@ -111,6 +111,10 @@ impl UnsafeRecovery {
         let hard_state = store.hard_state();
         let last = self.image.last_applied;
         let at = LogPosition { term: last.term.max(hard_state.term), ..last }.next_history();
+        debug_assert!(
+            at.history() > last.history() && at.term > hard_state.term,
+            "the recovered log at {at:?} must supersede {last:?} and {hard_state:?}"
+        );
         let records = [self.partitions(), self.cancelled_truncations()].concat();
         let voters = Arc::new(VoterSet::new(vec![self.local]));
         // The controller registrations and voter overrides belong to the old quorum.
