@@ -169,7 +169,29 @@ pub fn decide<C: Decide>(
     for feature in context.features {
         feature.observe(image, decided, &mut records);
     }
+    if cfg!(debug_assertions) {
+        assert_epochs_advance(image, &records);
+    }
     CommandDecision { records, outcome, budget }
+}
+
+/// Asserts that a record that replaces a whole partition keeps the rules that a `PartitionChange` keeps by itself.
+fn assert_epochs_advance(image: &MetadataImage, records: &[MetadataRecord]) {
+    for record in records {
+        if let MetadataRecord::Partition { topic_id, partition_id, registration: new } = record
+            && let Some(old) =
+                image.topics.by_id(topic_id).and_then(|it| it.partition(*partition_id))
+        {
+            debug_assert!(
+                new.partition_epoch > old.partition_epoch && new.leader_epoch >= old.leader_epoch,
+                "the epochs must advance from {old:?} to {new:?}"
+            );
+            debug_assert!(
+                new.leader == old.leader || new.leader_epoch > old.leader_epoch,
+                "a new leader needs a new leader epoch: {old:?} to {new:?}"
+            );
+        }
+    }
 }
 
 /// Returns the registration of a broker after checking that `broker_epoch` is current.

@@ -121,6 +121,11 @@ fn alter(
         return Err(ApiError::bare(ErrorCode::InvalidUpdateVersion));
     }
     eligible?;
+    debug_assert_eq!(
+        (change.leader_epoch, change.partition_epoch, Some(broker_id)),
+        (partition.leader_epoch, partition.partition_epoch, partition.leader),
+        "only the leader may change the ISR, and only from the current state"
+    );
 
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
@@ -141,6 +146,11 @@ fn alter(
         return Err(ApiError::bare(ErrorCode::IneligibleReplica));
     }
     let stays_leader = update.leader.is_none_or(|leader| leader == Some(broker_id));
+    debug_assert!(
+        update.isr.iter().flatten().all(|id| image.brokers.is_active(*id)),
+        "a leader must not add an inactive broker to the ISR: {update:?}"
+    );
+    debug_assert!(!change.resign || !stays_leader, "a resignation must elect another leader");
     out.push(MetadataRecord::PartitionChange(update));
     if stays_leader {
         return Ok(());

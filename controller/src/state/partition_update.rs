@@ -114,6 +114,7 @@ impl<'a> PartitionUpdate<'a> {
         self.compute_elr();
         self.elect();
         self.check(topic_id, partition_id)?;
+        self.assert_election();
         let current = self.current;
         // As in Kafka, removing replicas increments the leader epoch, so that the removed replicas stop fetching.
         let lost_replicas = current.replicas.iter().any(|id| !self.replicas.contains(id));
@@ -181,6 +182,39 @@ impl<'a> PartitionUpdate<'a> {
         } else {
             None
         }
+    }
+
+    /// Asserts the rules that [`Self::check`] does not enforce in release builds.
+    fn assert_election(&self) {
+        let Self { current, leader, isr, elr, last_known_elr, recovery, .. } = self;
+        debug_assert!(
+            recovery.is_some() || leader.is_none_or(self.may_lead),
+            "the leader {leader:?} of {current:?} must be able to lead"
+        );
+        debug_assert!(
+            recovery.is_none() || current.leader.is_none(),
+            "unclean recovery must not replace the leader of {current:?}"
+        );
+        debug_assert!(
+            recovery.is_none() || leader.is_some_and(|id| self.brokers.is_active(id)),
+            "unclean recovery must elect an active broker, not {leader:?}"
+        );
+        debug_assert!(
+            !self.is_isr_sufficient() || elr.is_empty() && last_known_elr.is_empty(),
+            "the sufficient ISR {isr:?} must clear both ELRs, which block commits"
+        );
+        let is_listed =
+            |id: &BrokerId| [isr, elr, last_known_elr].iter().any(|ids| ids.contains(id));
+        debug_assert!(
+            self.is_isr_sufficient()
+                || recovery.is_some()
+                || self.replicas.iter().filter(|id| current.is_holder(**id)).all(is_listed),
+            "no copy of the committed records of {current:?} may be forgotten while the ISR is {isr:?}"
+        );
+        debug_assert!(
+            self.lost.is_none_or(|id| !elr.contains(&id)),
+            "a replica that may have lost records must leave the ELR {elr:?}"
+        );
     }
 
     /// Completes a reassignment whose replicas are in sync.

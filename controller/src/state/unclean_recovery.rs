@@ -107,6 +107,10 @@ fn change_for_report(
     let mut update = PartitionUpdate::new(partition, config, &image.brokers, &may_lead);
     if partition.leader.is_none() {
         update.recovery = Some(choose(image, topic, log.partition_id, config.unclean, context)?);
+        debug_assert!(
+            config.unclean || !matches!(update.recovery, Some(RecoveredLeader::Unopened(_))),
+            "only an unclean election may discard the logs of {partition:?}"
+        );
     } else if partition.leader_epoch != log.leader_epoch {
         return None;
     } else if partition.leader != Some(broker_id) {
