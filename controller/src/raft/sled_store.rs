@@ -289,7 +289,7 @@ impl RaftStore for SledStore {
         hard_state: Option<&HardState>,
     ) -> Result<(), StoreError> {
         let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
-        let _space = Loan::take(&self.path, bytes);
+        let space = Loan::take(&self.path, bytes);
         if let Err(error) = reserve::preallocate(&self.db_file, bytes) {
             tracing::debug!(%error, "Failed to preallocate space for the metadata log");
         }
@@ -317,6 +317,11 @@ impl RaftStore for SledStore {
         for (term, pieces) in added {
             self.terms.push(term);
             self.pieces.push(pieces);
+        }
+        // The second copy must not take the space of the reserve.
+        drop(space);
+        if !self.defers_fsync && self.copy.can_catch_up() {
+            self.replace_copy()?;
         }
         Ok(())
     }

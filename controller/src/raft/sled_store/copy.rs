@@ -23,7 +23,7 @@ use raft::eraftpb::{Entry, HardState};
 
 use super::files::{io, sync_dir};
 use super::temporary::sync_data;
-use super::{snapshot, store, values};
+use super::{reserve, snapshot, store, values};
 use crate::image::LogPosition;
 use crate::raft::store::StoreError;
 
@@ -139,12 +139,14 @@ pub(super) struct CopyWriter {
     file: Option<File>,
     /// The position of the snapshot with which the file starts.
     start: LogPosition,
+    /// The size of the last replacement for which the disk had no space.
+    refused_bytes: u64,
 }
 
 impl CopyWriter {
     /// Returns a writer that ignores all frames until [`CopyWriter::replace`] is called.
     pub(super) fn outdated(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), file: None, start: LogPosition::default() }
+        Self { dir: dir.to_owned(), file: None, start: LogPosition::default(), refused_bytes: 0 }
     }
 
     /// Continues a file that has all earlier writes and the snapshot at `start`, or creates an empty one.
@@ -158,6 +160,11 @@ impl CopyWriter {
     /// Returns whether the file is up to date, and has nothing from before the snapshot at `start`.
     pub(super) fn starts_at(&self, start: LogPosition) -> bool {
         self.file.is_some() && self.start == start
+    }
+
+    /// Returns whether the file is outdated, and the disk has space for a replacement that has grown since the last attempt.
+    pub(super) fn can_catch_up(&self) -> bool {
+        self.file.is_none() && reserve::can_spare(&self.dir, 2 * self.refused_bytes)
     }
 
     /// Appends a frame without an fsync.
@@ -191,14 +198,16 @@ impl CopyWriter {
     /// Durably replaces the file with one frame that has the whole state. On a full disk, the old file stays.
     pub(super) fn replace(&mut self, frame: &Frame<'_>) -> Result<(), StoreError> {
         let replacement = self.dir.join(REPLACEMENT);
+        let bytes = frame.encode();
         let written = File::create(&replacement).and_then(|mut file| {
-            file.write_all(&frame.encode())?;
+            file.write_all(&bytes)?;
             sync_data(&file)?;
             fs::rename(&replacement, self.dir.join(COPY)).map(|()| file)
         });
         let Some(file) = self.unless_full(written)? else {
             // If this fails, the next startup removes the file.
             let _ = fs::remove_file(&replacement);
+            self.refused_bytes = bytes.len() as u64;
             return Ok(());
         };
         self.file = Some(file);
@@ -214,7 +223,7 @@ impl CopyWriter {
             {
                 tracing::warn!(
                     path = %path.display(), %error,
-                    "Cannot write the second copy of the metadata. The next snapshot or startup tries again"
+                    "Cannot write the second copy of the metadata. The first change after space is freed tries again"
                 );
                 Ok(None)
             }

@@ -91,6 +91,11 @@ pub(super) fn has_space(dir: &Path, bytes: u64, may_use_reserve: bool) -> bool {
     }
 }
 
+/// Returns whether a write that can wait may use `bytes`. The reported free space alone would not reveal a quota.
+pub(super) fn can_spare(dir: &Path, bytes: u64) -> bool {
+    has_space(dir, bytes, false) && can_allocate(dir, OVERHEAD_BYTES + bytes)
+}
+
 /// Returns whether unprivileged processes can use `bytes`, or true if the OS does not report the free space.
 fn has_free(dir: &Path, bytes: u64) -> bool {
     statvfs(dir).ok().is_none_or(|stat| stat.f_bavail.saturating_mul(stat.f_frsize) >= bytes)

@@ -135,3 +135,16 @@ fn damaged_files_are_kept_for_a_week() {
         assert_eq!(fs::read(folder.join(SNAPSHOT)).ok(), expected);
     }
 }
+
+#[test]
+fn the_next_write_replaces_a_second_copy_that_a_full_disk_has_left_outdated() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = SledStore::open(dir.path()).unwrap();
+    store.append(&[entry(1, 1, 3000)], Some(&vote(1))).unwrap();
+    store.copy = CopyWriter::outdated(&store.path);
+    for index in [2, 3] {
+        store.append(&[entry(index, 1, 3000)], None).unwrap();
+        let second = crate::raft::sled_store::copy::CopyContents::read(&store.path).unwrap();
+        assert_eq!((second.sequence, second.last()), (store.sequence, store.last()));
+    }
+}
