@@ -26,8 +26,6 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
-
 use self::deferred_wakes::with_deferred_wakes;
 use self::finish_queue::FinishQueue;
 use self::flush_timer::FlushTimer;
@@ -39,6 +37,7 @@ use self::target::{CommitOutcome, DirtySync, SyncState, SyncTarget};
 use self::threads::FsyncPool;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
+use crate::lock::{Condvar, Mutex, MutexGuard, check_outside_scope, rank};
 
 /// A handle to the sync queue. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +50,7 @@ struct QueueShared {
     journal: Option<Arc<Journal>>,
     timer: FlushTimer,
     unfinished: FinishQueue,
-    queue: Mutex<PendingSyncs>,
+    queue: Mutex<PendingSyncs, rank::CommitQueue>,
     wake_commit: Condvar,
     wake_files: Condvar,
     /// The logs that can become dirty in the journal.
@@ -197,7 +196,7 @@ impl SyncQueue {
     }
 
     /// Wakes the commit thread if a commit is due. It releases the lock first, because that thread needs it at once.
-    fn wake_committer(&self, queue: MutexGuard<'_, PendingSyncs>) {
+    fn wake_committer(&self, queue: MutexGuard<'_, PendingSyncs, rank::CommitQueue>) {
         let is_due = !queue.to_commit.is_empty() && queue.requests >= queue.awaited_requests;
         drop(queue);
         if is_due {
@@ -221,6 +220,7 @@ impl SyncQueue {
 
     /// Like [`SyncQueue::run_pending`], with the given path for all commits.
     pub fn run_pending_by(&self, path: CommitPath) {
+        check_outside_scope();
         loop {
             let group = self.shared.queue.lock().take_commit_group();
             let had_group = !group.is_empty();

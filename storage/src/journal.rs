@@ -58,14 +58,13 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
 use thiserror::Error;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
-use crate::fs::watch::IoMutex;
 use crate::fs::{Fs, OpenMode, rewrite_at};
+use crate::lock::{IoMutex, Mutex, rank};
 use crate::random_id::random_uuid;
 use dirty_table::DirtyTable;
 use format::JournalHeader;
@@ -124,8 +123,8 @@ pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: Arc<LogDir>,
     path: PathBuf,
-    /// Held while a frame is written and fsynced. Taken before `dirty_table`.
-    file: IoMutex<JournalFile>,
+    /// Held while a frame is written and fsynced.
+    file: IoMutex<JournalFile, rank::JournalFile>,
     dirty_table: Mutex<DirtyTable>,
     erasure_requests: Mutex<erase::Requests>,
 }

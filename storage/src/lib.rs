@@ -27,7 +27,7 @@
 //! | | [`inspect`] | inspection, verification and repair of files |
 //!
 //! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], [`RateLimiter`], `delay`,
-//! `isolate`, `lazy_box` and `threads`.
+//! `isolate`, `lazy_box`, [`lock`] and `threads`.
 //!
 //! Invariants of the crate:
 //!
@@ -51,6 +51,7 @@ pub mod journal;
 pub mod lag;
 mod lazy_box;
 pub mod leader_epoch_cache;
+pub mod lock;
 pub mod log;
 mod log_copy;
 pub mod log_manager;

@@ -12,9 +12,8 @@
 //! | `flush.rs` | fsyncs, and closing the log |
 //! | `maintenance.rs` | applying a change |
 //!
-//! The last five fields are locks, which a thread takes in the order of their declaration. None is reentrant. Some other
-//! fields contain a lock too, and a thread that holds one of those takes no further lock. A read of recent records takes
-//! one of the five only if it fails during a move. Any other read briefly takes the writer lock, for the leader epochs.
+//! A read of recent records takes the writer lock only if it fails during a move. Any other read takes it briefly, for the
+//! leader epochs.
 //!
 //! Invariants:
 //!
@@ -45,17 +44,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::Mutex;
 use protocol_codec::{Offset, TopicPartition, Uuid};
 use storage_types::{AbortedTxn, LogConfig};
 
 use crate::commit::target::{QueueState, SyncTarget};
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
-use crate::fs::watch::IoMutex;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
 use crate::leader_epoch_cache::LeaderEpochCache;
+use crate::lock::{IoMutex, Mutex, rank};
 use crate::log_segments::transactions::CommittedRead;
 use crate::log_segments::verify::BatchRules;
 use crate::log_segments::{LogSegments, LogSlices, ReadError};
@@ -98,15 +96,15 @@ pub struct Log {
     checkpoint: Mutex<LazyBox<CheckpointState>>,
 
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
-    maintenance_lock: IoMutex<()>,
+    maintenance_lock: IoMutex<(), rank::Maintenance>,
     /// Held from the start of an fsync until its result is published, which a truncation would make wrong.
-    sync_lock: IoMutex<()>,
+    sync_lock: IoMutex<(), rank::LogSync>,
     /// Held while a segment is fsynced or written back, because the kernel reports an error to only one caller.
-    file_lock: IoMutex<()>,
+    file_lock: IoMutex<(), rank::LogFiles>,
     /// The writer lock, which is held for an append and for each change of the state, but not during a commit's fsync.
-    state: IoMutex<LogState>,
+    state: IoMutex<LogState, rank::Writer>,
     /// Never held during I/O, so that requests can fail while the disk hangs.
-    waiters: Mutex<CommitWaiters>,
+    waiters: Mutex<CommitWaiters, rank::CommitWaiters>,
 }
 
 /// A log during one job of its log directory. The functions that truncate or repair a log take this type, so they cannot

@@ -6,9 +6,8 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{io, iter};
 
-use parking_lot::{Condvar, Mutex};
-
 use crate::isolate::catch_panic;
+use crate::lock::{Condvar, Mutex};
 
 /// Signals threads to stop, and interrupts their waits.
 #[derive(Debug, Default)]
@@ -85,7 +84,7 @@ pub(crate) fn for_each<T: Send, R: Send>(
     work: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
     let threads = threads.clamp(1, items.len().max(1));
-    let queue = Mutex::new(items.into_iter());
+    let queue: Mutex<_> = Mutex::new(items.into_iter());
     let run = || -> Vec<R> {
         let items = iter::from_fn(|| queue.lock().next());
         items.filter_map(|item| catch_panic("a parallel log operation", || work(item))).collect()

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::target::SyncTarget;
+use crate::lock::Mutex;
 use crate::log_state::durability::SyncPoint;
 
 /// The unfinished flushes of a log directory.

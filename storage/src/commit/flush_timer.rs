@@ -9,9 +9,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{io, thread};
 
-use parking_lot::{Condvar, Mutex};
-
 use super::target::SyncTarget;
+use crate::lock::{Condvar, Mutex};
 
 const CHECK_INTERVAL_MS: i64 = 1000;
 

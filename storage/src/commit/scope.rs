@@ -8,6 +8,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::target::SyncTarget;
+use crate::lock::{Held, rank};
 
 /// The logs that have requested an fsync in this thread's [`GroupCommitScope`].
 #[derive(Default)]
@@ -21,10 +22,11 @@ thread_local! {
 }
 
 /// Defers the fsyncs that this thread requests, and queues them together when it is dropped, even during a panic. The
-/// thread must not wait for any of them in the meantime. A nested scope has no effect.
+/// thread must not wait for any of them in the meantime, which debug builds assert. A nested scope has no effect.
 #[derive(Debug)]
 pub struct GroupCommitScope {
     is_outermost: bool,
+    _held: Held<rank::GroupCommit>,
     /// The scope belongs to one thread, so it must not be held across an `await`.
     _not_send: PhantomData<*const ()>,
 }
@@ -32,14 +34,16 @@ pub struct GroupCommitScope {
 impl GroupCommitScope {
     /// Starts deferring the fsyncs that this thread requests.
     #[must_use]
+    #[cfg_attr(debug_assertions, track_caller)]
     pub fn enter() -> Self {
         let is_outermost = DEFERRED_SYNCS
             .with_borrow_mut(|deferred| !std::mem::replace(&mut deferred.is_deferring, true));
-        Self { is_outermost, _not_send: PhantomData }
+        Self { is_outermost, _held: Held::new(), _not_send: PhantomData }
     }
 }
 
 /// Runs `appends` in a [`GroupCommitScope`]. Waiting fetches are woken afterwards, so one response has all the records.
+#[cfg_attr(debug_assertions, track_caller)]
 pub fn with_group_commit<T>(appends: impl FnOnce() -> T) -> T {
     let _scope = GroupCommitScope::enter();
     super::deferred_wakes::with_deferred_wakes(appends)

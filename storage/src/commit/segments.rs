@@ -5,10 +5,9 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
-
 use super::target::SyncTarget;
 use crate::fs::WritebackMode;
+use crate::lock::{Condvar, Mutex};
 use crate::segment::Segment;
 
 /// The fsyncs of one commit, which any number of threads may run.

@@ -5,13 +5,13 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{LeaderEpoch, TopicPartition};
 
 use super::SyncQueue;
 use crate::fs::{Fs, WritebackMode};
 use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
+use crate::lock::{Mutex, MutexGuard, rank};
 use crate::log_state::durability::SyncPoint;
 use crate::log_state::waiters::{NotDurable, Notifications};
 use crate::segment::Segment;
@@ -50,7 +50,7 @@ pub(crate) struct CommitPlan<'a> {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     /// The part of `active` that is not durable yet.
     pub(crate) range: Range<SyncPoint>,
-    pub(crate) _exclusion: MutexGuard<'a, ()>,
+    pub(crate) _exclusion: MutexGuard<'a, (), rank::LogSync>,
 }
 
 /// The result of [`SyncTarget::sync_dirty`].

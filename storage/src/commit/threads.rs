@@ -4,10 +4,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use parking_lot::MutexGuard;
-
 use super::policy::CommitSample;
 use super::{CommitReport, PendingSyncs, SyncQueue};
+use crate::lock::{MutexGuard, check_outside_scope, rank};
 
 /// Delay before retrying a log that another thread was flushing or truncating.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
@@ -84,7 +83,11 @@ impl SyncQueue {
     }
 
     /// Waits for the requests that the policy expects, or for its timeout.
-    fn delay_commit(&self, queue: &mut MutexGuard<'_, PendingSyncs>, previous_end: Instant) {
+    fn delay_commit(
+        &self,
+        queue: &mut MutexGuard<'_, PendingSyncs, rank::CommitQueue>,
+        previous_end: Instant,
+    ) {
         let Some((requests, timeout)) = queue.policy.delay() else { return };
         let is_incomplete = |queue: &mut PendingSyncs| queue.requests < requests && !queue.stopped;
         queue.awaited_requests = requests;
@@ -133,6 +136,7 @@ impl SyncThreads {
 
 impl Drop for SyncThreads {
     fn drop(&mut self) {
+        check_outside_scope();
         let shared = &self.queue.shared;
         shared.queue.lock().stopped = true;
         shared.wake_commit.notify_all();

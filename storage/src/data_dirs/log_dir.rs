@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
@@ -22,8 +21,9 @@ use crate::data_dirs::space_budget::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
 use crate::files::is_out_of_descriptors;
 use crate::files::sealed_checksums::SealedFiles;
-use crate::fs::watch::{IoMutex, IoWatch};
+use crate::fs::watch::IoWatch;
 use crate::fs::{Fs, is_out_of_space};
+use crate::lock::{IoMutex, Mutex, rank};
 
 /// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
 const HUNG_CALLS_MAX: usize = 64;
@@ -42,7 +42,7 @@ pub struct LogDir {
     /// The number of partition directories that were created since startup.
     created_dirs: AtomicU64,
     /// The value of `created_dirs` that the last fsync of this directory has covered, or `None` before the first one.
-    synced_dirs: IoMutex<Option<u64>>,
+    synced_dirs: IoMutex<Option<u64>, rank::CreatedDirs>,
     /// Held during a `syncfs`. Only one of two concurrent calls would receive a write error.
     syncfs_lock: IoMutex<()>,
     truncations_below_high_watermark: AtomicU64,
@@ -50,7 +50,7 @@ pub struct LogDir {
     offline_reason: OnceLock<String>,
     sealed: SealedFiles,
     /// The current contents of the checkpoint files, by file name.
-    checkpoints: IoMutex<HashMap<&'static str, Offsets>>,
+    checkpoints: IoMutex<HashMap<&'static str, Offsets>, rank::Checkpoints>,
     /// The logs that the next tick must visit. A flag in each log prevents duplicates.
     changed_logs: Mutex<Vec<TopicPartition>>,
     /// The logs that may be damaged, and the task that inspects them.
@@ -103,7 +103,9 @@ impl LogDir {
         std::mem::replace(&mut *self.suspects.lock(), (BTreeSet::new(), Some(waker.clone()))).0
     }
 
-    pub(crate) fn checkpoints(&self) -> &IoMutex<HashMap<&'static str, Offsets>> {
+    pub(crate) fn checkpoints(
+        &self,
+    ) -> &IoMutex<HashMap<&'static str, Offsets>, rank::Checkpoints> {
         &self.checkpoints
     }
 
@@ -111,7 +113,7 @@ impl LogDir {
     /// take the directory offline.
     ///
     /// `offsets` maps the current contents to the new ones. It runs under the checkpoint lock, so a slow writer cannot
-    /// restore entries that a later one removed. Lock order: this lock, then the log map or a log's writer.
+    /// restore entries that a later one removed.
     pub(crate) fn write_checkpoint(
         &self,
         fs: &dyn Fs,

@@ -4,7 +4,6 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
 use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
@@ -18,6 +17,7 @@ use super::{Journal, new_generation};
 use crate::data_dirs::log_dir::is_transient;
 use crate::files::is_out_of_descriptors;
 use crate::fs::{File, Fs, OpenMode, is_out_of_space, write_all_at};
+use crate::lock::{MutexGuard, rank};
 
 /// A frame buffer that has grown beyond this size is freed after a frame of less than 1/64 of it.
 const BUFFER_KEPT_BYTES: usize = 2 << 20;
@@ -72,7 +72,7 @@ pub(crate) struct DirtyRange<'a> {
 /// A frame being built. Dropping it without a commit discards it.
 pub(crate) struct Frame<'a> {
     journal: &'a Journal,
-    file: MutexGuard<'a, JournalFile>,
+    file: MutexGuard<'a, JournalFile, rank::JournalFile>,
     entries: u32,
     dirtied: Vec<(PartitionKey, Arc<str>, Offset, u64)>,
     invalidated: Vec<Invalidation>,

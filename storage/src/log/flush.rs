@@ -158,7 +158,9 @@ impl SyncTarget for Log {
         wait: bool,
         admit: &mut dyn FnMut(u64) -> Result<(), CommitOutcome>,
     ) -> Result<CommitPlan<'_>, CommitOutcome> {
-        let guard = if wait { Some(self.sync_lock.lock()) } else { self.sync_lock.try_lock() };
+        // A log is queued only once, so two commits never collect the same lock.
+        let lock = &self.sync_lock;
+        let guard = if wait { Some(lock.lock_another()) } else { lock.try_lock() };
         let _exclusion = guard.ok_or(CommitOutcome::Postponed)?;
         // The log may have moved to another log directory since it was queued.
         let own = self.journal().filter(|(own, _)| std::ptr::eq(Arc::as_ptr(own), journal));

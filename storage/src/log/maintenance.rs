@@ -13,7 +13,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::{io, slice};
 
-use parking_lot::MutexGuard;
 use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use storage_types::LogConfig;
 
@@ -24,6 +23,7 @@ use super::writer::{Writer, snapshot_of};
 use crate::files::damaged;
 use crate::files::names::{CLEANED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX};
 use crate::leader_epoch_cache::LeaderEpochCache;
+use crate::lock::{MutexGuard, rank};
 use crate::log_state::LogState;
 use crate::log_state::checkpoint::CheckpointDraft;
 use crate::log_state::lifecycle::Unwritable;
@@ -52,7 +52,7 @@ const STORE: &str = "write the state of";
 #[derive(Debug)]
 pub(crate) struct Maintenance<'a> {
     log: &'a Log,
-    _guard: MutexGuard<'a, ()>,
+    _guard: MutexGuard<'a, (), rank::Maintenance>,
 }
 
 /// The result of recovery. All its records are durable.
@@ -560,9 +560,10 @@ impl<'a> Maintenance<'a> {
     /// Blocks all changes of the log, so that it can switch to one of the log directories `contexts`.
     pub(crate) fn freeze(self, contexts: &[Arc<LogContext>]) -> Result<FrozenLog<'a>, Unwritable> {
         let log = self.log;
-        let guards = [log.sync_lock.lock(), log.file_lock.lock()];
+        let no_sync = log.sync_lock.lock();
+        let file_guard = log.file_lock.lock();
         let writer = Writer::to_write(log)?;
-        Ok(FrozenLog::new(log, contexts, writer, (guards, self._guard)))
+        Ok(FrozenLog::new(log, contexts, writer, (no_sync, file_guard, self._guard)))
     }
 }
 

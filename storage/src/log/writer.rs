@@ -4,7 +4,6 @@ use std::io::IoSlice;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 use storage_types::{Durability, LogConfig};
 
@@ -13,6 +12,7 @@ use crate::append_rules::error::AppendError;
 use crate::append_rules::fetched::{FetchedBatch, size_of};
 use crate::append_rules::roll::{Origin, RollPolicy};
 use crate::leader_epoch_cache::EpochEndOffset;
+use crate::lock::{Mutex, MutexGuard, rank};
 use crate::log_state::commit_state::ReplicaRole;
 use crate::log_state::lifecycle::{Stage, Unwritable};
 use crate::log_state::snapshot::LogSnapshot;
@@ -27,7 +27,7 @@ use crate::segment::{BatchInfo, Segment, SegmentError};
 /// state may be inconsistent.
 pub(super) struct Writer<'a> {
     log: &'a Log,
-    state: MutexGuard<'a, LogState>,
+    state: MutexGuard<'a, LogState, rank::Writer>,
 }
 
 impl Deref for Writer<'_> {
@@ -344,7 +344,7 @@ pub(super) fn snapshot_of(log: &Log, state: &LogState) -> LogSnapshot {
 }
 
 /// Reports that the log start offset has advanced.
-pub(super) fn notify_start_listener(waiters: &Mutex<CommitWaiters>) {
+pub(super) fn notify_start_listener(waiters: &Mutex<CommitWaiters, rank::CommitWaiters>) {
     let listener = waiters.lock().listener();
     if let Some(listener) = listener {
         listener(AdvancedOffset::LogStart);

@@ -1,16 +1,16 @@
 //! The owner of the offsets that determine where a log starts. See docs/internals/storage.md#the-log-start-offset.
 //!
 //! [`StartOffsets`] is the state and its transitions. [`LogStart`] shares it between threads: every change runs under
-//! one lock, which is never held during I/O or while another lock is taken. Requests read published copies of the
+//! one lock, which is never held during I/O. Requests read published copies of the
 //! results instead, and limit them to the log end offset, because a follower can be behind the remote range.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
 
 use super::atomic_offset::AtomicOffset;
 use super::start_offsets::{RemoteRange, StartOffsets};
+use crate::lock::Mutex;
 
 /// The [`StartOffsets`] of a log. The atomic fields are derived from them, and only [`LogStart::update`] writes them.
 #[derive(Debug)]

@@ -7,7 +7,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
 
 use super::PartitionDir;
@@ -16,12 +15,13 @@ use crate::files::names::{DELETED_SUFFIX, SEGMENT_SUFFIXES};
 use crate::fs::{Fs, is_out_of_space, remove_if_exists};
 use crate::lazy_box::{LazyBox, shared_default};
 use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::lock::Mutex;
 use crate::producers;
 use crate::segment::cleaned::suffixed;
 use crate::segment::{Segment, SegmentError};
 use crate::segment_change::ChangeError;
 
-/// The renamed files that await their removal. The lock is never held during I/O or while another one is taken.
+/// The renamed files that await their removal. The lock is never held during I/O.
 #[derive(Debug, Default)]
 pub(crate) struct DeletedFiles(Mutex<LazyBox<Vec<PendingRemoval>>>);
 

@@ -7,13 +7,13 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
 
 use super::{Segment, SegmentError};
 use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fs, OpenMode, size_and_crc};
+use crate::lock::Mutex;
 
 /// A part of a segment that must not be served.
 #[derive(Clone, Debug, PartialEq, Eq)]

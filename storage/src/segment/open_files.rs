@@ -32,12 +32,12 @@ use std::thread;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::is_out_of_descriptors;
-use crate::fs::watch::{IoMutex, IoWatch};
+use crate::fs::watch::IoWatch;
 use crate::fs::{File, WritebackMode, is_bad_block};
+use crate::lock::{IoMutex, Mutex};
 use clock::ClockRing;
 use dir_sync::{DirSync, SyncAll};
 

@@ -10,13 +10,12 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
 use protocol_codec::Offset;
 use storage_fs::detached::spawn_detached;
 
 use super::Segment;
-use crate::fs::watch::IoMutex;
 use crate::isolate::catch_panic;
+use crate::lock::{Condvar, IoMutex, Mutex, rank};
 
 /// The number of predictions in one log directory, at which the oldest is dropped. Each is one partition of one reader.
 const PREDICTIONS_MAX: usize = 1_024;
@@ -43,7 +42,7 @@ pub struct ReadAhead(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    queue: Mutex<Queue>,
+    queue: Mutex<Queue, rank::ReadAheadQueue>,
     has_work: Condvar,
 }
 
@@ -62,7 +61,7 @@ struct Prediction {
     tick: u32,
     /// A thread takes this, and locks `result` before it unlocks the queue.
     verification: Option<Verification>,
-    result: Arc<IoMutex<Option<ValidEnd>>>,
+    result: Arc<IoMutex<Option<ValidEnd>, rank::ReadAheadResult>>,
 }
 
 /// What [`ReadAhead::take`] knows about a read.

@@ -13,12 +13,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_config::BrokerConfig;
 use controller::command::LinkReport;
-use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::BrokerId;
 use tokio::sync::watch;
 
 pub use detector::ConnectivityStatus;
 use detector::FailureDetector;
+
+use crate::lock::{Mutex, MutexGuard, rank};
 
 /// The state of this broker's connections to the rest of the cluster.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub struct Connectivity {
     pub(crate) status: watch::Sender<ConnectivityStatus>,
     pub is_isolated: AtomicBool,
     /// See [`Connectivity::lock_roles`].
-    pub roles: Mutex<()>,
+    pub roles: Mutex<(), rank::Roles>,
     /// See [`LinkReport::waits_for_followers`].
     waits_for_followers: bool,
 }
@@ -94,7 +95,7 @@ impl Connectivity {
     }
 
     /// Keeps `broker_data_plane::isolation` from suspending or resuming partitions while a metadata change assigns their roles.
-    pub fn lock_roles(&self) -> MutexGuard<'_, ()> {
+    pub fn lock_roles(&self) -> MutexGuard<'_, (), rank::Roles> {
         self.roles.lock()
     }
 }

@@ -10,12 +10,12 @@ use controller::command::{AssignReplicasToDirs, ReplicaDirectory};
 use controller::image::topics::UNASSIGNED_DIRECTORY;
 use controller::{ControllerError, ControllerHandle};
 use node_common::broker_epoch::BrokerEpoch;
-use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use storage::LogManager;
 use tokio::sync::Notify;
 
 use crate::Partition;
+use crate::lock::Mutex;
 
 /// The maximum number of replicas per command, which keeps a metadata log entry below 1 MB.
 const REPLICAS_PER_COMMAND_MAX: usize = 5_000;

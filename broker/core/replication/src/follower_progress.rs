@@ -9,9 +9,10 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::Log;
+
+use crate::lock::Mutex;
 
 /// A follower's progress towards its leader. No other lock is taken while its lock is held.
 #[derive(Debug)]

@@ -31,6 +31,7 @@
 //! | [`transport`] | the interface through which responses reach followers through the bucket |
 //! | [`node`], [`inter_broker`] | this node's identity, and its requests to other brokers |
 //! | [`connectivity`], [`connectivity_monitor`] | detects unreachable brokers |
+//! | [`lock`] | the locks and their order |
 //! | [`error_mapping`] | Kafka's error codes for internal errors |
 //!
 //! With a single replica, the high watermark is the log end offset, except that it stops at the first `acks=all` batch
@@ -54,6 +55,7 @@ pub mod inter_broker;
 pub mod isr_reason;
 pub mod leader;
 mod leader_reset;
+pub mod lock;
 pub mod node;
 pub mod partition;
 pub mod partition_data;

@@ -11,10 +11,10 @@ use broker_config::{BrokerConfig, LiveConfig};
 use controller::{ControllerHandle, MetadataImage};
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
-use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 
 use crate::connectivity::Connectivity;
+use crate::lock::Mutex;
 use crate::remote_log::RemoteLog;
 use crate::transport::ReplicationTransport;
 

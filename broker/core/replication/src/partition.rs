@@ -27,10 +27,8 @@ use controller::image::topics::PartitionRegistration;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
 use node_common::watchdog;
-use parking_lot::Mutex;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
-use storage::fs::watch::IoMutex;
 use storage::{
     Admission, AdvancedOffset, AppendError, AppendInfo, AppendTime, EndTransaction, Log, LogConfig,
     RequiredAcks, TopicPartition, repair,
@@ -42,6 +40,7 @@ use self::isr_checks::{IsrChecks, ScheduledCheck};
 use self::state::SharedState;
 use crate::follower_progress::FollowerProgress;
 use crate::leader::{IsrChanged, LeaderState};
+use crate::lock::{IoMutex, Mutex, rank};
 use crate::purgatory::{OffsetKind, Purgatory};
 use crate::readers::Readers;
 use crate::repair::{Health, RepairKind, Repairs};
@@ -96,8 +95,8 @@ pub struct Partition {
     /// `None` if its log directory is offline or missing.
     log: Option<Arc<Log>>,
     state: SharedState,
-    /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
-    followers: IoMutex<Option<Box<LeaderState>>>,
+    /// Set while this broker leads and there are other replicas.
+    followers: IoMutex<Option<Box<LeaderState>>, rank::Followers>,
     progress: FollowerProgress,
     isr_check: ScheduledCheck,
     /// See [`WriteMode::common_end`].

@@ -12,11 +12,11 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use node_common::callback::always_called;
-use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::{Durable, Log, NotDurable, wake_or_defer};
 
 use crate::error_mapping::ToErrorCode;
+use crate::lock::Mutex;
 
 /// The batches of one request that are not committed yet.
 #[derive(Debug, Default)]

@@ -9,8 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+use crate::lock::{Mutex, rank};
 
 /// Finished waiters are purged whenever the list has doubled, but not below this size.
 const PURGE_MIN: usize = 4;
@@ -19,7 +20,7 @@ const PURGE_MIN: usize = 4;
 #[derive(Debug, Default)]
 pub struct Purgatory {
     count: AtomicUsize,
-    list: Mutex<WaiterList>,
+    list: Mutex<WaiterList, rank::Purgatory>,
 }
 
 #[derive(Debug, Default)]

@@ -4,7 +4,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::IpAddr;
 
 use node_common::client_load::truncate_id;
-use parking_lot::Mutex;
+
+use crate::lock::Mutex;
 
 /// The number of connections that a partition remembers. A new one replaces the oldest.
 const READERS_MAX: usize = 16;
@@ -26,7 +27,7 @@ struct Reader {
     rewinds: u16,
 }
 
-/// The consumers of one partition. No other lock is taken while its lock is held.
+/// The consumers of one partition.
 #[derive(Debug, Default)]
 pub struct Readers(Mutex<Vec<Reader>>);
 

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
 use storage::{Hole, LogConfig, TopicPartition};
 use tokio::sync::Notify;
+
+use crate::lock::Mutex;
 
 /// The kind of file that a node has repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

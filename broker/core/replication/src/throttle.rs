@@ -16,13 +16,13 @@ use broker_config::ReplicationConfig;
 use controller::MetadataImage;
 use controller::image::configs::ConfigResource;
 use node_common::prometheus::exposition::Exposition;
-use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset};
 use storage::RateLimiter;
 
 pub use self::reassignment::Transfer;
 use self::reassignment::{ReassignmentLimit, ReplicaKey};
 use crate::Partition;
+use crate::lock::Mutex;
 use crate::node::NodeContext;
 
 /// The longest single delay. The rate is then checked again, because it may have changed.

@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
-
+use crate::lock::{MutexGuard, rank};
 use crate::log::Log;
 use crate::log::writer::{Writer, snapshot_of};
 use crate::log_state::checkpoint::CheckpointState;
@@ -15,8 +14,11 @@ use crate::partition_dir::location::{Locations, LogContext, Peer};
 use crate::segment::Segment;
 use crate::segment::lazy_files::SegmentDir;
 
-/// The guards of `sync_lock`, `file_lock` and `maintenance_lock`.
-type Guards<'a> = ([MutexGuard<'a, ()>; 2], MutexGuard<'a, ()>);
+type Guards<'a> = (
+    MutexGuard<'a, (), rank::LogSync>,
+    MutexGuard<'a, (), rank::LogFiles>,
+    MutexGuard<'a, (), rank::Maintenance>,
+);
 
 /// A log that is locked against all changes. Dropping this unlocks it.
 pub(crate) struct FrozenLog<'a> {

@@ -2,6 +2,8 @@
 
 use std::sync::mpsc;
 
+use parking_lot::Mutex;
+
 use super::*;
 use crate::Durability;
 use crate::commit::SyncThreads;
@@ -83,11 +85,16 @@ fn append_during_fsync_waits_for_next_one() {
     assert_eq!((log.durable_end(), log.high_watermark()), (Offset(4), Offset(4)));
 }
 
+/// Runs the queued fsyncs as the commit thread does, outside the caller's [`GroupCommitScope`].
+fn commit_on_another_thread(log: &Log) {
+    std::thread::scope(|scope| _ = scope.spawn(|| log.context().sync_queue.run_pending()));
+}
+
 #[test]
 fn group_commit_defers_fsync_until_all_appends_are_done() {
     let disks = [TestDisk::new(), TestDisk::new()];
     let logs = disks.each_ref().map(TestDisk::create);
-    let sync = || logs.iter().for_each(|log| log.context().sync_queue.run_pending());
+    let sync = || logs.iter().for_each(|log| commit_on_another_thread(log));
     with_group_commit(|| {
         for log in &logs {
             append_all(log, &batch(2, 0));
@@ -147,7 +154,7 @@ fn a_duplicate_queues_the_required_fsync_that_a_stuck_request_has_deferred() {
     std::thread::scope(|scope| {
         scope.spawn(|| assert!(append_all(&log, &idempotent(3, 0, 2)).duplicate));
     });
-    log.context().sync_queue.run_pending();
+    commit_on_another_thread(&log);
     assert_eq!(log.high_watermark(), Offset(2));
 }
 
@@ -165,7 +172,7 @@ fn a_new_leader_queues_the_required_fsync_that_a_stuck_fetcher_has_deferred() {
         scope.spawn(|| log.become_leader(LeaderEpoch(2)));
     });
     log.set_committed(CommitLimit::UpTo(Offset(2)));
-    log.context().sync_queue.run_pending();
+    commit_on_another_thread(&log);
     assert_eq!(log.high_watermark(), Offset(2));
 }
 

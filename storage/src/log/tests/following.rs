@@ -2,6 +2,8 @@
 
 use std::sync::mpsc;
 
+use parking_lot::Mutex;
+
 use super::*;
 use crate::append_rules::error::FollowerAppendError;
 use crate::fs::Op;

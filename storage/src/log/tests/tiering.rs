@@ -2,6 +2,8 @@
 
 use protocol_codec::records::control::EndTransactionMarker;
 
+use parking_lot::Mutex;
+
 use super::*;
 use crate::files::names;
 use crate::fs::PowerFailure;

@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 use super::{FileCache, Slot};
 use crate::data_dirs::log_dir::LogDir;
-use crate::fs::watch::IoMutex;
+use crate::lock::{IoMutex, rank};
 
 /// Fewer files are fsynced individually, because `syncfs` also waits for unrelated data.
 const DIRTY_FILES_MIN: usize = 32;
@@ -19,7 +19,7 @@ pub(super) struct DirSync {
     log_dir: Arc<LogDir>,
     sync_all: SyncAll,
     /// Held during a `syncfs`, so that concurrent evictions share it.
-    running: IoMutex<()>,
+    running: IoMutex<(), rank::Eviction>,
 }
 
 impl DirSync {

@@ -3,6 +3,7 @@
 use std::sync::Barrier;
 use std::sync::atomic::AtomicU32;
 
+use parking_lot::Mutex;
 use seeded_rng::SeededRng;
 
 use super::*;

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Partition;
 use crate::leader::IsrProposal;
+use crate::lock::{Mutex, rank};
 
 /// The queue of proposals, with at most one for each partition that this broker leads.
 #[derive(Debug, Default)]
 pub struct IsrChangeQueue {
-    pending: Mutex<Vec<QueuedProposal>>,
+    pending: Mutex<Vec<QueuedProposal>, rank::Partitions>,
     pushed: Notify,
 }
 

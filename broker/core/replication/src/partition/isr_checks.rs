@@ -7,9 +7,8 @@ use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use crate::Partition;
+use crate::lock::Mutex;
 
 /// How often leaders check for lagging followers.
 const INTERVAL: Duration = Duration::from_millis(500);

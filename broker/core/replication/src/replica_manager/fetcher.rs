@@ -36,7 +36,6 @@ use std::time::Duration;
 
 use node_common::task::spawn;
 use node_common::watchdog;
-use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -44,6 +43,7 @@ use tokio::time::sleep;
 
 use crate::Partition;
 use crate::ReplicaManager;
+use crate::lock::{Mutex, rank};
 use crate::node::NodeContext;
 use crate::throttle::Transfer;
 use suspected_leaders::SuspectedLeaders;
@@ -62,7 +62,7 @@ type PartitionKey = (Uuid, i32);
 #[derive(Debug)]
 pub struct ReplicaFetchers {
     /// One inbox per lane for each broker that this one has ever followed.
-    inboxes: Mutex<HashMap<FetcherId, Arc<Inbox>>>,
+    inboxes: Mutex<HashMap<FetcherId, Arc<Inbox>>, rank::Inboxes>,
     new_source: Notify,
     /// `num.replica.fetchers`.
     lanes: AtomicU64,
@@ -131,7 +131,7 @@ impl Lane {
 /// The partitions that a fetcher must re-examine, with at most one entry each.
 #[derive(Debug, Default)]
 struct Inbox {
-    partitions: Mutex<HashMap<PartitionKey, Arc<Partition>>>,
+    partitions: Mutex<HashMap<PartitionKey, Arc<Partition>>, rank::Partitions>,
     /// The partitions whose logs have completed an fsync that an acknowledgement waits for.
     synced: Mutex<Vec<PartitionKey>>,
     arrived: Notify,

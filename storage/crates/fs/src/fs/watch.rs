@@ -31,7 +31,7 @@ pub use mutex::{IoMutex, lock_shared};
 pub use stall::Stall;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
-const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+pub const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a blocking call is expected to take on a healthy disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
