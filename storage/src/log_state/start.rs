@@ -1,8 +1,8 @@
 //! The owner of the offsets that determine where a log starts. See docs/internals/storage.md#the-log-start-offset.
 //!
 //! [`StartOffsets`] is the state and its transitions. [`LogStart`] shares it between threads: every change runs under
-//! one lock, which is never held during I/O. Requests read published copies of the
-//! results instead, and limit them to the log end offset, because a follower can be behind the remote range.
+//! one lock, which is never held during I/O. Requests read published copies of the results instead, and limit them to
+//! the log end offset, because a follower can be behind the remote range.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
