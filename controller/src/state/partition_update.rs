@@ -191,6 +191,11 @@ impl<'a> PartitionUpdate<'a> {
             recovery.is_some() || leader.is_none_or(self.may_lead),
             "the leader {leader:?} of {current:?} must be able to lead"
         );
+        // The command that unfences a broker also elects it, but only for leaderless partitions.
+        debug_assert!(
+            current.leader.is_none() || leader.is_none_or(|id| self.brokers.is_active(id)),
+            "the leader {leader:?} of {current:?} must be neither fenced nor shutting down"
+        );
         debug_assert!(
             recovery.is_none() || current.leader.is_none(),
             "unclean recovery must not replace the leader of {current:?}"
