@@ -1,9 +1,9 @@
 //! The log manager, which owns all partition logs of a node across its log directories.
 //!
-//! One lock protects the map of logs. The disk is accessed under that lock only during startup. [`LogManager::tick`]
-//! runs the periodic work (retention, checkpoints, delayed deletion), on a background thread if
-//! [`LogManager::start_ticking`] was called. A tick visits only the logs that have changed or have a deadline. The
-//! tasks that scan all logs run rarely, and do not access the disk for an idle log.
+//! The manager keeps the map of logs and places new ones. One lock protects that map, and the disk is accessed under it
+//! only during startup. Each [`ManagedDir`] runs its own periodic work (retention, checkpoints, delayed deletion), on its
+//! own thread if [`LogManager::start_ticking`] was called. A tick visits only the logs that have changed or have a
+//! deadline. The tasks that scan all logs run rarely, and do not access the disk for an idle log.
 //!
 //! Invariants:
 //! - A partition has at most one log, in one log directory. A log that fails to open is kept as failed, with the
@@ -24,7 +24,8 @@
 //! | `delete.rs` | deletion and stray logs |
 //! | `moves.rs` | moving logs between log directories |
 //! | `truncate.rs` | truncating many logs at once |
-//! | `tick.rs`, `timer.rs` | periodic work, its thread and its timers |
+//! | `tick.rs`, `timer.rs` | the periodic work of one log directory, and its timers |
+//! | `ticker.rs` | the threads of the periodic work, and the work for the whole node |
 //! | `checkpoint.rs` | checkpoint files |
 //! | `writeback.rs` | writing back dirty pages, and scheduling the checkpoints of logs |
 //! | `cleaning.rs` | compaction scheduling and the cleaner threads |
@@ -49,6 +50,7 @@ mod shutdown;
 #[cfg(test)]
 mod tests;
 mod tick;
+mod ticker;
 mod timer;
 mod truncate;
 mod writeback;
@@ -88,8 +90,8 @@ pub use open::OpenError;
 pub use repair::{AllowedLoss, Reopening};
 pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
 use retention::RetentionExceptions;
-pub use tick::TickReport;
 use tick::TickSchedule;
+pub use ticker::TickReport;
 pub use truncate::Truncation;
 
 /// Number of logs from which the whole file system is synced instead of each log. Every fsync flushes the disk cache,
@@ -169,7 +171,6 @@ pub struct LogManager {
     logs: Arc<RwLock<LogTable>>,
     open_files: OpenFiles,
     producer_count: Arc<ProducerCount>,
-    schedule: Mutex<TickSchedule>,
     /// The threads of [`LogManager::start_ticking`].
     ticker: Mutex<Option<(ThreadGroup, FlushTimerThread)>>,
     cleaners: Cleaners,
@@ -196,7 +197,7 @@ impl SharedState {
     }
 }
 
-/// One log directory, with its checkpoints and its removals.
+/// One log directory, with its tick, its checkpoints and its removals.
 #[derive(Debug)]
 struct ManagedDir {
     /// The position in [`LogManager::dirs`]. The tables refer to a directory by this index, which is always valid.
@@ -208,7 +209,10 @@ struct ManagedDir {
     directory_id: Option<Uuid>,
     /// `None` once the manager is closed.
     sync_threads: Mutex<Option<SyncThreads>>,
+    schedule: Mutex<TickSchedule>,
     removals: Mutex<Vec<PendingRemoval>>,
+    /// A checkpoint of the log start offsets was requested while the directory was hung, so a tick must write it.
+    has_postponed_starts: AtomicBool,
     /// A partition directory has been renamed since a log was last created, and the rename may not be durable.
     has_unsynced_rename: AtomicBool,
     /// The logs that have changed since the last periodic checkpoint of the high watermarks. `None` before the first
@@ -320,6 +324,12 @@ impl LogTable {
         self.by_partition.values().filter(move |entry| entry.dir == index).map(|entry| &entry.log)
     }
 
+    /// Returns the claimed logs that match `filter`, which must not block.
+    fn claimed_logs(&self, filter: impl Fn(&LogEntry) -> bool) -> Vec<Arc<Log>> {
+        let claimed = self.by_partition.values().filter(|entry| entry.is_claimed && filter(entry));
+        claimed.map(|entry| Arc::clone(&entry.log)).collect()
+    }
+
     /// Returns whether `partition` has an open or a failed log.
     fn contains(&self, partition: &TopicPartition) -> bool {
         self.by_partition.contains_key(partition) || self.failed.contains_key(partition)
@@ -346,6 +356,9 @@ impl LogTable {
         self.counts[entry.dir] -= 1;
         self.counts[dir] += 1;
         entry.dir = dir;
+        // The log may be among the changed logs of its former directory, whose tick now ignores it.
+        entry.log.set_changed(false);
+        entry.log.set_changed(true);
     }
 }
 

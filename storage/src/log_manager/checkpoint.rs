@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
@@ -16,10 +17,17 @@ use crate::recovery::OpenLogParams;
 use crate::{Log, TopicPartition, tiering};
 
 impl LogManager {
-    /// Writes the log start offsets that lie inside the first segment of their log.
-    pub fn checkpoint_log_start_offsets(&self) {
-        for dir in &self.dirs {
-            dir.write_log_start_offsets();
+    /// Writes the log start offsets that lie inside the first segment of their log. A hung directory writes them after its
+    /// disk has responded, so only [`Log::durable_start_offset`] tells whether an offset is durable.
+    pub fn checkpoint_log_start_offsets(self: &Arc<Self>) {
+        for (index, dir) in self.dirs.iter().enumerate() {
+            // Requests keep arriving during a hang, so a job for each would grow the queue without limit.
+            if dir.log_dir().is_hung() {
+                dir.has_postponed_starts.store(true, Ordering::SeqCst);
+            } else {
+                let manager = Arc::clone(self);
+                dir.log_dir().io().run_job(move || manager.dirs[index].write_log_start_offsets());
+            }
         }
     }
 }
@@ -116,7 +124,7 @@ impl ManagedDir {
     ///
     /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `storage verify`
     /// would conclude from those epochs that the first segment is missing.
-    fn write_log_start_offsets(&self) -> bool {
+    pub(super) fn write_log_start_offsets(&self) -> bool {
         let mut listed = Vec::new();
         let is_written = self.write_offsets(LOG_START_CHECKPOINT, |log| {
             // A closed log has no append for which `has_remote_epochs` could wait.

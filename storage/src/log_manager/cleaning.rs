@@ -183,7 +183,7 @@ impl LogManager {
     /// Does what `max.compaction.lag.ms` needs besides compaction: seals the overdue active segments, and erases the removed
     /// values from the journals.
     fn enforce_deadlines(&self, now: ClockReading, stop: &StopSignal) {
-        let mut logs = self.claimed_logs(has_deadline);
+        let mut logs = self.logs.read().claimed_logs(|entry| has_deadline(&entry.log));
         logs.retain(|log| {
             log.failure().is_none() && !log.dir().is_offline() && !log.dir().is_hung()
         });
@@ -236,8 +236,9 @@ impl LogManager {
         let mut ranges = Vec::new();
         let mut reset = Vec::new();
         // A tiered log is compacted in the bucket. Dropping a local tombstone would expose the remote value again.
-        for log in self.claimed_logs(|log| log.config().cleanup_policy.compact && !log.is_tiered())
-        {
+        let is_compacted = |log: &Log| log.config().cleanup_policy.compact && !log.is_tiered();
+        let compacted = self.logs.read().claimed_logs(|entry| is_compacted(&entry.log));
+        for log in compacted {
             let config = log.config();
             // The active segment alone is never cleaned.
             if log.segment_list().len() < 2 || log.failure().is_some() || state.should_skip(&log) {

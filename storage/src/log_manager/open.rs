@@ -130,7 +130,6 @@ impl LogManager {
             dir.load_arrival_limits();
         }
         let manager = Self {
-            schedule: Mutex::new(TickSchedule::new(config)),
             shared,
             dirs,
             logs: table,
@@ -213,7 +212,9 @@ impl ManagedDir {
             }),
             directory_id: dir.directory_id,
             sync_threads: Mutex::new(Some(threads)),
+            schedule: Mutex::new(TickSchedule::new(config)),
             removals: Mutex::default(),
+            has_postponed_starts: AtomicBool::new(false),
             has_unsynced_rename: AtomicBool::new(false),
             stale_high_watermarks: Mutex::default(),
             last_space: Mutex::default(),

@@ -40,6 +40,10 @@ impl LogManager {
         self.log_dirs().any(|dir| dir.checkpoints().try_lock().is_none())
     }
 
+    fn take_changed_logs(&self) -> Vec<Arc<Log>> {
+        self.dirs.iter().flat_map(ManagedDir::take_changed_logs).collect()
+    }
+
     /// Checkpoints the high watermarks as the tick does, but leaves the other work for the next tick.
     pub(crate) fn checkpoint_high_watermarks(&self) {
         self.take_changed_logs().iter().for_each(|log| log.set_changed(true));

@@ -1,36 +1,27 @@
-//! The log manager's periodic work and its background threads.
+//! The periodic work of one log directory: retention, checkpoints, removals and the check of its free space.
+//!
+//! A tick accesses only the disk and the logs of its own directory, so that a hung disk stops no other tick.
 
-use std::path::PathBuf;
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::{io, mem};
 
-use super::timer::{IntervalTimer, TICK_INTERVAL};
-use super::writeback::Writeback;
-use super::{LogManager, LogManagerConfig};
+use super::retention::retention_inputs;
+use super::timer::IntervalTimer;
+use super::{LogManagerConfig, ManagedDir};
 use crate::clock_reading::ClockReading;
-use crate::idle_producers::evict_longest_idle;
 use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::producer_state::eviction::CHECKS_PER_MIN_IDLE_TIME;
+use crate::retention::RetentionInputs;
 use crate::segment_change::ChangeError;
-use crate::threads::{ThreadGroup, for_each};
+use crate::threads::for_each;
 use crate::{idle_producers, retention};
 
 const SPACE_INTERVAL_MS: i64 = 10_000;
 /// Maximum delay of the first retention check after startup, as in Kafka. Otherwise a node that restarts more often
 /// than the check interval would never delete segments.
 const FIRST_RETENTION_MS: i64 = 30_000;
-
-/// Events from a tick that the broker must handle.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TickReport {
-    /// Directories that have gone offline since the last tick, with the reason.
-    pub newly_offline: Vec<(PathBuf, String)>,
-    /// All log directories are offline, so the process must exit.
-    pub all_offline: bool,
-}
 
 /// The schedule of each periodic task.
 #[derive(Debug)]
@@ -61,97 +52,78 @@ impl TickSchedule {
     }
 }
 
-impl LogManager {
-    /// Runs the periodic work that is due at `now`. This blocks on disk I/O, so do not call it from an async task;
-    /// see [`LogManager::start_ticking`].
-    pub fn tick(&self, now: impl Into<ClockReading>) -> TickReport {
-        let now: ClockReading = now.into();
-        if self.is_closed() {
-            return TickReport::default();
-        }
+impl ManagedDir {
+    /// Runs the work that is due at `now`. `is_space_short` tells whether any directory needs space. This one may be on the
+    /// same file system, and must then notice that it is full to free its deleted files.
+    pub(super) fn tick(&self, now: ClockReading, is_space_short: bool) {
         let mut schedule = self.schedule.lock();
         let recovery_points = schedule.recovery_points.is_due(now.monotonic_ms);
         let log_starts = schedule.log_start_offsets.is_due(now.monotonic_ms);
         let high_watermarks = schedule.high_watermarks.is_due(now.monotonic_ms);
         let retention = schedule.retention.is_due(now.monotonic_ms);
         let producers = schedule.producers.is_due(now.monotonic_ms);
+        let idle_check = schedule.idle_producers.is_due(now.monotonic_ms);
         let space = schedule.space.is_due(now.monotonic_ms);
         drop(schedule);
-        self.dirs.iter().for_each(|dir| dir.log_dir().count_tick());
-        let is_full = self.dirs.iter().any(|dir| dir.log_dir().is_full());
-        let needs_space = || self.dirs.iter().any(|dir| dir.log_dir().needs_space());
+        let is_full = self.log_dir().is_full();
         let changed = self.take_changed_logs();
-        catch_panic("the eviction of idle producers", || self.evict_producers(&changed, now));
-        let visits_all = producers || retention || needs_space();
-        let mut logs = if visits_all { self.claimed_logs(|_| true) } else { changed };
+        catch_panic("the check of idle producers", || self.check_producers(&changed, idle_check));
+        let visits_all = producers || retention || self.log_dir().needs_space();
+        let mut logs = if visits_all { self.claimed_logs() } else { changed };
         logs.retain(|log| {
             let task = format_args!("periodic maintenance of {}", log.topic_partition());
             catch_panic(task, || self.maintain_log(log, now, producers, retention)) == Some(true)
         });
         self.delete_segments(logs, now);
-        catch_panic("eviction of open files", || self.open_files.evict_ahead());
-        catch_panic("the removal of deleted logs", || {
-            self.dirs.iter().for_each(|dir| dir.remove_due(now.wall_ms))
-        });
-        catch_panic("journal maintenance", || self.maintain_journals(recovery_points));
+        catch_panic("the removal of deleted logs", || self.remove_due(now.wall_ms));
+        catch_panic("journal maintenance", || self.maintain_journal(recovery_points));
         if recovery_points {
-            catch_panic("the recovery point checkpoint", || {
-                self.dirs.iter().for_each(|dir| _ = dir.write_recovery_points())
-            });
+            catch_panic("the recovery point checkpoint", || self.write_recovery_points());
         }
         // On a full disk, DeleteRecords may have failed to write the checkpoint.
-        if log_starts || is_full {
-            catch_panic("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
+        if self.has_postponed_starts.swap(false, Ordering::SeqCst) || log_starts || is_full {
+            catch_panic("the log start offset checkpoint", || self.write_log_start_offsets());
         }
         if high_watermarks {
-            catch_panic("the high watermark checkpoint", || {
-                self.dirs.iter().for_each(|dir| dir.update_high_watermarks())
-            });
+            catch_panic("the high watermark checkpoint", || self.update_high_watermarks());
         }
-        if space || needs_space() {
-            catch_panic("the disk space check", || {
-                self.dirs.iter().for_each(|dir| dir.check_disk_space())
-            });
+        if space || is_space_short || self.log_dir().needs_space() {
+            catch_panic("the disk space check", || self.check_disk_space());
         }
-        self.report()
     }
 
     /// Returns the claimed logs that have changed or were claimed since the last call, or that have a deadline.
     pub(super) fn take_changed_logs(&self) -> Vec<Arc<Log>> {
+        let changed = mem::take(&mut *self.log_dir().changed_logs().lock());
         let mut claimed = Vec::new();
-        for dir in &self.dirs {
-            let changed = mem::take(&mut *dir.log_dir().changed_logs().lock());
-            let logs = self.logs.read();
-            for entry in changed.iter().filter_map(|partition| logs.by_partition.get(partition)) {
-                entry.log.set_changed(false);
-                if entry.is_claimed {
-                    claimed.push(Arc::clone(&entry.log));
-                }
+        let logs = self.logs.read();
+        let entries = changed.iter().filter_map(|partition| logs.by_partition.get(partition));
+        for entry in entries.filter(|entry| entry.dir == self.index) {
+            entry.log.set_changed(false);
+            if entry.is_claimed {
+                claimed.push(Arc::clone(&entry.log));
             }
-            drop(logs);
-            if let Some(stale) = &mut *dir.stale_high_watermarks.lock() {
-                stale.extend(changed);
-            }
+        }
+        drop(logs);
+        if let Some(stale) = &mut *self.stale_high_watermarks.lock() {
+            stale.extend(changed);
         }
         claimed
     }
 
-    /// Runs the idle check if it is due, and evicts idle producers beyond the limits of a partition and of the broker.
-    fn evict_producers(&self, changed: &[Arc<Log>], now: ClockReading) {
-        let is_check_due = self.schedule.lock().idle_producers.is_due(now.monotonic_ms);
+    fn claimed_logs(&self) -> Vec<Arc<Log>> {
+        self.logs.read().claimed_logs(|entry| entry.dir == self.index)
+    }
+
+    /// Runs the idle check if it is due, and evicts idle producers beyond the limit of a partition.
+    fn check_producers(&self, changed: &[Arc<Log>], is_check_due: bool) {
         changed.iter().for_each(idle_producers::limit_producers);
-        let count = &self.producer_count;
-        let has_work = count.get() > if is_check_due { 0 } else { count.target() };
-        let logs = if has_work { self.claimed_logs(|_| true) } else { Vec::new() };
-        for log in logs.iter().filter(|_| is_check_due) {
-            idle_producers::check_idle_producers(log);
-            idle_producers::limit_producers(log);
+        if is_check_due && self.context.producer_count.get() > 0 {
+            for log in &self.claimed_logs() {
+                idle_producers::check_idle_producers(log);
+                idle_producers::limit_producers(log);
+            }
         }
-        evict_longest_idle(&logs, count.get(), count.target());
-        if count.exceeds_max(0) {
-            logs.iter().for_each(|log| idle_producers::evict_stale_producers(log, now));
-        }
-        count.finish_eviction();
     }
 
     /// Returns whether the log has segments to delete.
@@ -190,97 +162,30 @@ impl LogManager {
         });
     }
 
-    /// Writes the journals' pending entries. With `flush`, starts to fsync the segment files of journaled data, so
+    fn retention_inputs(&self, log: &Log, now: ClockReading) -> RetentionInputs {
+        retention_inputs(&self.logs.read(), &self.shared, log, now)
+    }
+
+    /// Writes the journal's pending entries. With `flush`, starts to fsync the segment files of journaled data, so
     /// that the recovery points advance.
-    fn maintain_journals(&self, flush: bool) {
-        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            let queue = &dir.context.sync_queue;
-            if flush {
-                queue.expire_dirty();
-            }
-            // On a full disk, the journal must not grow, and a replay might find no space for the journaled bytes.
-            if dir.log_dir().is_full() {
-                queue.flush_all_dirty();
-            } else {
-                queue.flush_expired();
-                queue.write_durable_ends();
-            }
+    fn maintain_journal(&self, flush: bool) {
+        if !self.is_online() {
+            return;
         }
-    }
-
-    /// Returns the claimed logs that match `filter`. It runs under the lock of the map, so it must not block.
-    pub(super) fn claimed_logs(&self, filter: impl Fn(&Log) -> bool) -> Vec<Arc<Log>> {
-        let logs = self.logs.read();
-        let claimed =
-            logs.by_partition.values().filter(|entry| entry.is_claimed && filter(&entry.log));
-        claimed.map(|entry| Arc::clone(&entry.log)).collect()
-    }
-
-    fn report(&self) -> TickReport {
-        let mut newly_offline = Vec::new();
-        for dir in &self.dirs {
-            if let Some(reason) = dir.log_dir().offline_reason()
-                && !dir.offline_reported.swap(true, Ordering::Relaxed)
-            {
-                newly_offline.push((dir.path().to_owned(), reason));
-            }
+        let queue = &self.context.sync_queue;
+        if flush {
+            queue.expire_dirty();
         }
-        TickReport { all_offline: self.all_offline(), newly_offline }
-    }
-
-    /// Starts a thread that calls `tick` about once a second until the manager is closed or dropped. One more thread
-    /// per log directory writes back and checkpoints its logs, because that can block on the disk for long.
-    ///
-    /// Call this only once. `on_report` receives every non-empty report.
-    ///
-    /// # Errors
-    /// Fails if a thread cannot be spawned.
-    pub fn start_ticking<T: Into<ClockReading> + 'static>(
-        self: &Arc<Self>,
-        clock: impl Fn() -> T + Clone + Send + 'static,
-        on_report: impl Fn(TickReport) + Send + 'static,
-    ) -> io::Result<()> {
-        let clock = move || -> ClockReading { clock().into() };
-        let flush_clock = clock.clone();
-        let flushing = self.flush_timer.start(move || flush_clock().wall_ms)?;
-        let mut ticker = ThreadGroup::default();
-        for index in 0..self.dirs.len() {
-            let clock = clock.clone();
-            let mut writeback = Writeback::new(&self.dirs[index]);
-            spawn_periodic(&mut ticker, "log-writeback", self, move |manager| {
-                writeback.run(&manager.dirs[index], clock().monotonic_ms)
-            })?;
+        // On a full disk, the journal must not grow, and a replay might find no space for the journaled bytes.
+        if self.log_dir().is_full() {
+            queue.flush_all_dirty();
+        } else {
+            queue.flush_expired();
+            queue.write_durable_ends();
         }
-        spawn_periodic(&mut ticker, "log-manager", self, move |manager| {
-            let report = manager.tick(clock());
-            if report.all_offline || !report.newly_offline.is_empty() {
-                on_report(report);
-            }
-            TICK_INTERVAL
-        })?;
-        *self.ticker.lock() = Some((ticker, flushing));
-        Ok(())
     }
 }
 
 fn warn_of(log: &Log, error: &ChangeError) {
     tracing::warn!(log = %log.topic_partition(), %error, "Failed to delete old segments");
-}
-
-/// Starts a thread that runs `work` repeatedly. `work` returns the time until its next run.
-fn spawn_periodic(
-    threads: &mut ThreadGroup,
-    name: &str,
-    manager: &Arc<LogManager>,
-    mut work: impl FnMut(&LogManager) -> Duration + Send + 'static,
-) -> io::Result<()> {
-    let manager = Arc::downgrade(manager);
-    threads.spawn(name, move |stop| {
-        let mut delay = TICK_INTERVAL;
-        while stop.wait(delay) {
-            let Some(manager) = manager.upgrade() else { return };
-            delay = catch_panic("the log manager's periodic work", || work(&manager))
-                .unwrap_or(TICK_INTERVAL);
-        }
-    })
 }

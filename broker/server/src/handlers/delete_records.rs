@@ -53,7 +53,7 @@ pub(crate) async fn handle(
         }
     }
     // The new log start offsets must be durable before the response is sent.
-    broker.log_manager().checkpoint_log_start_offsets();
+    broker.replicas().logs().checkpoint_log_start_offsets();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deadline = Instant::now() + timeout;
     let mut deletions: Vec<_> =

@@ -451,3 +451,12 @@ fn disk_error_at_any_operation_of_a_move_loses_no_record() {
         }
     }
 }
+
+#[test]
+fn only_the_tick_of_its_new_directory_visits_a_moved_log() {
+    let (manager, _) = new_machine().start();
+    let log = open_log(&manager, A).unwrap();
+    put_durably(&manager, &log, 0..3);
+    finish(&manager, &mut start_move(&manager, A, B));
+    assert_eq!([A, B].map(|index| manager.dirs[index].take_changed_logs().len()), [0, 1]);
+}

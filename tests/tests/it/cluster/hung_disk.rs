@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{delete_topics, produce};
+use protocol_codec::messages::{delete_records, delete_topics, produce};
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 use seeded_rng::SeededRng;
@@ -109,6 +109,46 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
         on_every_replica(&cluster.bootstrap(), topic, |_| load.check(&cluster.bootstrap()));
     }
     cluster.stop_together(&NODES);
+}
+
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_node_keeps_freeing_space_in_its_other_directory() {
+    let [healthy_disk, disk] = [512, 512].map(LoopDisk::new);
+    let [healthy_dir, hung_dir] = [&healthy_disk, &disk].map(|disk| disk.path().join("data"));
+    let node = Node::new()
+        .with("log.dirs", &format!("{},{}", healthy_dir.display(), hung_dir.display()))
+        .with("log.retention.check.interval.ms", "100")
+        .with("log.segment.delete.delay.ms", "0")
+        .with(SHORT_HANG_TIMEOUT.0, SHORT_HANG_TIMEOUT.1);
+    let mut broker = node.start();
+    let mut client = Client::connect(&node.bootstrap());
+    let _ = create_topic(&mut client, "expiring", 1, &[("retention.bytes", "0")]);
+    let mut stuck = PlainProducers::new(&node.bootstrap(), "hung", &[1]);
+    create_topic_on(&mut client, "trimmed", &[1]);
+    assert!(hung_dir.join("hung-0").exists());
+
+    let frozen = disk.freeze();
+    stuck.send_before_hang();
+    let _ = broker.process().wait_for_line(HUNG);
+    for topic in ["expiring", "trimmed"] {
+        client.send(PRODUCE_VERSION, &request(&[topic], -1, LONG_TIMEOUT_MS));
+        assert_eq!(produce_error(&mut client), Some(0));
+        assert!(healthy_dir.join(format!("{topic}-0")).exists());
+    }
+    let segment = healthy_dir.join(format!("expiring-0/{:020}.log", 0));
+    wait_until("retention deletes the segment", || (!segment.exists()).then_some(()));
+    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 1 }];
+    let topics = vec![delete_records::DeleteRecordsTopic { name: "trimmed".into(), partitions }];
+    let trimmed = client.call(2, &delete_records::Request { topics, timeout_ms: 30_000 });
+    assert_eq!(trimmed.topics[0].partitions[0].error_code, 0);
+    delete_topic(&mut client, "trimmed");
+    wait_until("the deleted log is removed", || {
+        let entries = std::fs::read_dir(&healthy_dir).expect("a log directory");
+        let mut names = entries.flatten().map(|entry| entry.file_name());
+        (!names.any(|name| name.to_string_lossy().starts_with("trimmed-0"))).then_some(())
+    });
+    drop(frozen);
 }
 
 #[test]
@@ -394,8 +434,12 @@ fn isr(cluster: &Cluster, topic: &str) -> Vec<i32> {
 /// Deletes and creates a topic through node 1, which responds only after it has applied each change.
 fn recreate_topic(cluster: &Cluster, topic: &str) {
     let mut admin = Client::connect(&cluster.bootstrap_of(1));
+    delete_topic(&mut admin, topic);
+    create_topic_on(&mut admin, topic, &NODES);
+}
+
+fn delete_topic(admin: &mut Client, topic: &str) {
     let topic_names = vec![topic.into()];
     let delete = delete_topics::Request { topic_names, timeout_ms: 30_000, ..Default::default() };
     assert_eq!(admin.call(5, &delete).responses[0].error_code, ErrorCode::None.code());
-    create_topic_on(&mut admin, topic, &NODES);
 }
