@@ -4,12 +4,12 @@
 //! FIFO must not block the thread that applies configs.
 
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read};
 use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::text_file::Text;
+use crate::text_file::{Text, decoded};
 
 /// The maximum size of a file, in bytes.
 pub const BYTES_MAX: u64 = 16 << 20;
@@ -19,7 +19,7 @@ pub const BYTES_MAX: u64 = 16 << 20;
 /// # Errors
 /// The file cannot be read, is not a regular file, or is larger than [`BYTES_MAX`]. The message omits the path.
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    read_limited(open(path.as_ref())?)
+    read_limited(&mut open(path.as_ref())?)
 }
 
 /// Returns the contents of a regular text file.
@@ -43,7 +43,27 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
 /// # Errors
 /// The file cannot be read, or is larger than [`BYTES_MAX`].
 pub fn read_argument(path: impl AsRef<Path>) -> io::Result<Text> {
-    Text::read(read_limited(File::open(path)?)?.as_slice())
+    read_stream(File::open(path)?)
+}
+
+/// Returns the text of a stream, such as stdin.
+///
+/// # Errors
+/// The stream cannot be read, or is larger than [`BYTES_MAX`].
+pub fn read_stream(mut input: impl Read) -> io::Result<Text> {
+    Text::read(read_limited(&mut input)?.as_slice())
+}
+
+/// Returns the first line of a stream without its line break. It does not wait for the end of the stream.
+///
+/// # Errors
+/// The stream cannot be read, or the line is larger than [`BYTES_MAX`] or is not UTF-8.
+pub fn read_first_line(input: impl Read) -> io::Result<String> {
+    let mut line = Vec::new();
+    BufReader::new(decoded(input).take(BYTES_MAX + 1)).read_until(b'\n', &mut line)?;
+    check_size(line.len() as u64)?;
+    let line = Text::read(line.as_slice())?.into_utf8()?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Checks the type and the size of a file that a library will read.
@@ -80,7 +100,7 @@ fn check_size(bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn read_limited(file: File) -> io::Result<Vec<u8>> {
+fn read_limited(file: &mut dyn Read) -> io::Result<Vec<u8>> {
     // The size in the metadata is not a bound, because the files in /proc report 0.
     let mut bytes = Vec::new();
     file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
@@ -98,5 +118,12 @@ mod tests {
         assert_eq!(read("/").unwrap_err().kind(), ErrorKind::InvalidInput);
         assert_eq!(read_argument("/dev/zero").unwrap_err().kind(), ErrorKind::FileTooLarge);
         assert!(read_argument("/dev/null").unwrap().into_bytes().is_empty());
+    }
+
+    #[test]
+    fn only_the_first_line_of_a_stream_is_read_and_limited() {
+        let endless = || File::open("/dev/zero").unwrap();
+        assert_eq!(read_first_line(b"secret\r\n".chain(endless())).unwrap(), "secret");
+        assert_eq!(read_first_line(endless()).unwrap_err().kind(), ErrorKind::FileTooLarge);
     }
 }

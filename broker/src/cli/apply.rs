@@ -21,8 +21,9 @@ use std::path::{Path, PathBuf};
 use broker_client::cluster::{Cluster, SendTo, check};
 use broker_security::Operation;
 use clap::Args;
+use node_common::bounded_file;
 use node_common::sort::OrderBy as _;
-use node_common::text_file::{self, Text};
+use node_common::text_file::Text;
 use protocol_codec::messages::describe_cluster;
 
 use self::change::Change;
@@ -43,7 +44,7 @@ const EXAMPLES: &str = "Examples:\n  barnabas apply cluster.yaml\n      Show the
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ApplyArgs {
-    /// A YAML or JSON file in the format of barnabas export, or - for stdin.
+    /// A YAML or JSON file in the format of barnabas export, or - for stdin. It can have up to 16 MiB.
     file: PathBuf,
     /// Change nothing, and exit with code 3 if the plan has changes.
     #[arg(long, conflicts_with_all = ["yes", "dry_run"])]
@@ -73,10 +74,11 @@ impl ApplyArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let name = self.file.display();
         let text = if self.file == Path::new("-") {
-            Text::read(io::stdin()).and_then(Text::into_utf8)
+            bounded_file::read_stream(io::stdin())
         } else {
-            text_file::read_to_string(&self.file)
+            bounded_file::read_argument(&self.file)
         };
+        let text = text.and_then(Text::into_utf8);
         let text = text.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
         let file = ResourceFile::parse(&text)
             .map_err(|error| Failure::new(format!("{name}: {error}; nothing was changed")))?;

@@ -1,10 +1,11 @@
 //! Reads a new password from a file, stdin or a prompt. It is never an argument, because other users can read those.
 
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::Args;
-use node_common::text_file;
+use node_common::bounded_file;
+use node_common::text_file::Text;
 
 use crate::cli::failure::Failure;
 use crate::cli::prompt::HiddenInput;
@@ -20,26 +21,22 @@ impl PasswordArgs {
     pub(super) fn read(&self, user: &str) -> Result<String, Failure> {
         let password = match &self.password_file {
             Some(file) => {
-                let text = text_file::read_to_string(file).map_err(|error| {
+                let text = bounded_file::read_argument(file).and_then(Text::into_utf8);
+                let text = text.map_err(|error| {
                     Failure::new(format!("cannot read {}: {error}", file.display()))
                 })?;
                 text.lines().next().unwrap_or_default().to_owned()
             }
             None if io::stdin().is_terminal() => prompt_twice(user)?,
-            None => line()?,
+            None => bounded_file::read_first_line(io::stdin()).map_err(|error| {
+                Failure::new(format!("cannot read the password from stdin: {error}"))
+            })?,
         };
         if password.is_empty() {
             return Err(Failure::usage("the password must not be empty; nothing was changed"));
         }
         Ok(password)
     }
-}
-
-fn line() -> io::Result<String> {
-    let mut line = String::new();
-    io::BufReader::new(text_file::decoded(io::stdin())).read_line(&mut line)?;
-    line.truncate(line.trim_end_matches(['\r', '\n']).len());
-    Ok(line)
 }
 
 fn prompt_twice(user: &str) -> Result<String, Failure> {

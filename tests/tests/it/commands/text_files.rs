@@ -130,3 +130,21 @@ fn json_and_yaml_files_may_have_a_byte_order_mark() {
     let file = save(node.scratch(), "a.yaml", b"topics:\n  - name: t # Gr\xfc\xdfe\n");
     assert!(run(&format!("apply {file} --yes")).failed().contains("line 2 is not UTF-8 text"));
 }
+
+#[test]
+fn apply_and_user_refuse_oversized_input() {
+    let node = Node::new();
+    let broker = node.start();
+    let oversized = "x".repeat((16 << 20) + 1);
+    for (args, input) in [
+        ("apply -", &*oversized),
+        ("apply /dev/zero", ""),
+        ("user create bob", &*oversized),
+        ("user create bob --password-file /dev/zero", ""),
+    ] {
+        let mut command = Command::new(barnabas_binary());
+        command.args(args.split(' ')).args(["-b", &broker.bootstrap()]);
+        let error = output_of(&mut command, input).failed();
+        assert!(error.contains("larger than the limit of 16 MiB"), "{args}: {error}");
+    }
+}
