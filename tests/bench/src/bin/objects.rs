@@ -5,6 +5,7 @@
 //! `BARNABAS_BIN` selects another broker binary. For each kind, a new node grows to the usual number of objects, and then
 //! to ten times that. Before it reaches each size, separate requests create half of the usual number, and their CPU time
 //! is measured. So is that of a typical change at that size. The other objects are created in batches if the API has them.
+//! The kernel reports CPU time in steps of 10 ms, so a difference of less than 100 us per request is noise.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints its results")]
 
@@ -14,7 +15,7 @@ use protocol_codec::StrBytes;
 use protocol_codec::messages::{
     alter_client_quotas, alter_user_scram_credentials as scram, create_acls,
     create_delegation_token, delete_acls, delete_topics, incremental_alter_configs, offset_commit,
-    renew_delegation_token,
+    renew_delegation_token, share_group_heartbeat,
 };
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -35,6 +36,8 @@ const BATCH_OBJECTS: usize = 500;
 const CHANGES: usize = 200;
 
 const SESSION_TIMEOUT: &str = "consumer.session.timeout.ms";
+
+const MEMBER_TIMEOUT_MS: &str = "3600000";
 
 /// One kind of object. Each object is identified by its number.
 struct Kind {
@@ -57,7 +60,7 @@ struct Session {
 const NEW_TOPIC: Change = ("create a topic", |it, number| topics(it, number..number + 1));
 const NEW_ACL: Change = ("create an ACL", |it, number| acls(it, number..number + 1));
 
-const KINDS: [Kind; 13] = [
+const KINDS: [Kind; 15] = [
     Kind { name: "acls", usual: 2_000, create: acls, change: ("delete", delete_acl) },
     Kind { name: "users", usual: 2_000, create: users, change: ("delete", delete_user) },
     Kind {
@@ -100,6 +103,16 @@ const KINDS: [Kind; 13] = [
     },
     Kind { name: "groups", usual: 1_000, create: groups, change: NEW_TOPIC },
     Kind { name: "live-groups", usual: 500, create: live_groups, change: NEW_ACL },
+    Kind { name: "live-groups-topics", usual: 500, create: live_groups, change: NEW_TOPIC },
+    Kind {
+        name: "share-groups",
+        usual: 500,
+        create: share_groups,
+        change: ("create and delete a topic", |it, number| {
+            topics(it, number..number + 1);
+            delete_topic(it, number);
+        }),
+    },
     Kind { name: "transactional-ids", usual: 1_000, create: transactional_ids, change: NEW_TOPIC },
     Kind { name: "schemas", usual: 500, create: schemas, change: ("add a version", add_version) },
 ];
@@ -122,7 +135,12 @@ fn main() {
 fn measure(kind: &Kind) {
     let secured = Secured::new("SASL_PLAINTEXT")
         .with_authorizer()
-        .with("delegation.token.secret.key", "secret");
+        .with("delegation.token.secret.key", "secret")
+        // The members send no further heartbeats, and must not expire during the measurement.
+        .with("group.consumer.session.timeout.ms", MEMBER_TIMEOUT_MS)
+        .with("group.consumer.max.session.timeout.ms", MEMBER_TIMEOUT_MS)
+        .with("group.share.session.timeout.ms", MEMBER_TIMEOUT_MS)
+        .with("group.share.max.session.timeout.ms", MEMBER_TIMEOUT_MS);
     let has_registry = kind.name == "schemas";
     let mut node = if has_registry { Node::new() } else { secured.node() };
     let registry = has_registry.then(|| Registry::on(&mut node));
@@ -323,6 +341,20 @@ fn live_groups(session: &mut Session, numbers: Range<usize>) {
     start_coordinator(session, &numbers, GROUP_KEY_TYPE);
     for number in numbers {
         let request = Member::new(&name(number), "member", "orders").request();
+        assert_eq!(retry_transient(|| session.client.call(1, &request).error_code), 0);
+    }
+}
+
+/// Creates share groups with one member and one initialized share partition.
+fn share_groups(session: &mut Session, numbers: Range<usize>) {
+    start_coordinator(session, &numbers, GROUP_KEY_TYPE);
+    for number in numbers {
+        let request = share_group_heartbeat::Request {
+            group_id: name(number),
+            member_id: "member".into(),
+            subscribed_topic_names: Some(vec!["orders".into()]),
+            ..Default::default()
+        };
         assert_eq!(retry_transient(|| session.client.call(1, &request).error_code), 0);
     }
 }
