@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet, Vector};
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
@@ -343,10 +344,19 @@ impl TopicsImage {
         }
     }
 
-    /// Returns whether no topic or partition has been created or deleted since `earlier`.
-    pub fn has_same_partitions(&self, earlier: &Self) -> bool {
-        // A topic never loses partitions, so the total reveals any growth.
-        self.partition_count == earlier.partition_count && self.by_name == earlier.by_name
+    /// Returns the topics that were created or deleted since `earlier`, or whose partition count or replicas changed. It
+    /// omits changes of leaders and ISRs. A deleted topic has its last state.
+    pub fn placement_changes<'a>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+        earlier.diff(self).filter_map(|item| match item {
+            DiffItem::Add(_, topic) | DiffItem::Remove(_, topic) => Some(topic),
+            DiffItem::Update { old: (_, old), new: (_, new) } => {
+                let before = old.partitions().map(|partition| &partition.replicas);
+                before.ne(new.partitions().map(|partition| &partition.replicas)).then_some(new)
+            }
+        })
     }
 
     /// Returns an existing topic whose name collides with `name`. Metric names replace '.' with '_'.
@@ -362,7 +372,7 @@ impl TopicsImage {
     pub(crate) fn diff<'a>(
         &'a self,
         other: &'a Self,
-    ) -> impl Iterator<Item = imbl::ordmap::DiffItem<'a, 'a, Uuid, Arc<TopicImage>>> {
+    ) -> impl Iterator<Item = DiffItem<'a, 'a, Uuid, Arc<TopicImage>>> {
         self.by_id.diff(&other.by_id)
     }
 

@@ -6,6 +6,7 @@
 //!   metrics; [`sample`]: for the causes of lag
 //! - [`machine`]: the pure state machine of one partition
 //! - [`offsets`]: committed offsets; [`describe`]: describing, listing and deleting groups; [`measure`]: their memory use
+//! - [`subscribers`]: the KIP-848 style groups of each topic
 //! - [`kind`]: the protocol-independent interface of a group
 //! - [`consumer`] (KIP-848), [`streams`] (KIP-1071) and [`share`] (KIP-932) groups; [`modern`]: the code that they share
 //! - [`classic`]: the classic group protocol, one file per operation
@@ -13,7 +14,8 @@
 //! - [`event`], [`record`] and [`timer`]: the inputs and outputs of the state machine
 //! - [`background_task`]: runs [`assignor`], [`task_assignor`] and the regex matching of [`pattern`] outside the state machine
 //! - [`size`]: estimates of memory use; [`charges`]: the principal that it is charged to
-//! - [`config`], [`metrics`], [`described`], [`subscription`], [`comparison`] and [`share_states`]: shared types
+//! - [`config`], [`metrics`], [`described`], [`subscription`], [`comparison`], [`share_states`] and [`topic_index`]:
+//!   shared types
 //!
 //! The state machine runs in the coordinator [runtime](crate::runtime).
 
@@ -44,11 +46,13 @@ mod share;
 pub mod share_states;
 mod size;
 pub mod streams;
+mod subscribers;
 mod subscription;
 mod task_assignor;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod topic_index;
 pub mod view;
 
 pub use self::config::GroupConfig;

@@ -1,6 +1,6 @@
 //! The share partitions that this broker leads, their shared timer, and the tasks that load and write their state.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -337,21 +337,27 @@ impl ShareManager {
     pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: BrokerId) {
         self.followed.store(Some(Arc::clone(image)));
         self.coordinator.on_metadata_update(delta, image, node_id);
-        if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
+        // A new topic has no loaded share partitions.
+        let mut changed = delta.partitions_changed.keys();
+        if changed.any(|id| !delta.topics_created.contains(id)) || !delta.topics_deleted.is_empty()
+        {
             let exists = |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();
             self.leaders.lock().retain(|_, leader| exists(leader) && leader.leads());
         }
         for deleted in delta.topics_deleted.values() {
             self.archive_metrics.remove_topic(&deleted.name);
         }
-        let is_relevant =
-            |kind| matches!(kind, ConfigResourceType::Group | ConfigResourceType::Broker);
-        let configs_changed =
-            delta.configs_changed.keys().any(|resource| is_relevant(resource.kind));
-        if configs_changed || delta.features_changed {
+        let configured = |kind| delta.configs_changed.keys().filter(move |it| it.kind == kind);
+        let concerns_all =
+            delta.features_changed || configured(ConfigResourceType::Broker).next().is_some();
+        let groups: BTreeSet<&str> =
+            configured(ConfigResourceType::Group).map(|resource| &*resource.name).collect();
+        if concerns_all || !groups.is_empty() {
             let config = self.config.load();
             for leader in self.leaders.lock().values() {
-                leader.update_config(Arc::new(config.share_group(image, &leader.key.group)));
+                if concerns_all || groups.contains(&*leader.key.group) {
+                    leader.update_config(Arc::new(config.share_group(image, &leader.key.group)));
+                }
             }
         }
     }

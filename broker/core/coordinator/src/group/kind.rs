@@ -177,6 +177,19 @@ impl Group {
         }
     }
 
+    /// Returns the topics whose metadata decides the coordinator's assignment. A classic group assigns by itself.
+    pub(crate) fn assignable_topics(&self) -> BTreeSet<&StrBytes> {
+        match self {
+            Group::Classic(_) => BTreeSet::new(),
+            Group::Consumer(group) => group.topics(),
+            Group::Streams(group) => {
+                let topology = group.specific.topology.as_deref();
+                topology.map(streams::group::topics_of).unwrap_or_default()
+            }
+            Group::Share(group) => group.topics(),
+        }
+    }
+
     /// Returns whether this is a classic group in a rebalance.
     pub(crate) fn is_joining(&self) -> bool {
         self.classic().is_some() && self.is_rebalancing()

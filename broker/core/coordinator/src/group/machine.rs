@@ -21,6 +21,7 @@ mod charging;
 mod committing;
 mod consumers;
 mod members;
+mod metadata;
 mod modern;
 mod partition_counts;
 mod shares;
@@ -53,6 +54,7 @@ use super::offsets::{self, Offsets};
 use super::record::GroupRecord;
 use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;
+use super::subscribers::Subscribers;
 use super::timer::{TimerKey, Timers};
 use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
@@ -81,6 +83,12 @@ pub struct GroupMachine {
     charges: Charges,
     /// The value of [`GroupConfig::commits_new_partitions`] at the last metadata change.
     was_counting: bool,
+    /// Updated at the end of each event, together with the charges.
+    subscribers: Subscribers,
+    /// The groups that wait for [`TimerKey::Refresh`].
+    to_refresh: BTreeSet<StrBytes>,
+    /// The groups that wait for [`TimerKey::PartitionCounts`].
+    to_count: BTreeSet<StrBytes>,
 }
 
 impl StateMachine for GroupMachine {
@@ -109,6 +117,9 @@ impl StateMachine for GroupMachine {
             verifications: Verifications::default(),
             timers: Timers::default(),
             was_counting: false,
+            subscribers: Subscribers::default(),
+            to_refresh: BTreeSet::new(),
+            to_count: BTreeSet::new(),
         }
     }
 
@@ -170,20 +181,8 @@ impl StateMachine for GroupMachine {
     }
 
     fn on_metadata(&mut self, now: Now, image: &Arc<MetadataImage>) {
-        if image.last_applied < self.image.last_applied {
-            return;
-        }
-        // Counting visits the topics of all groups, which a reassignment or a change of ACLs does not affect.
-        if self.was_counting != self.config.commits_new_partitions
-            || !image.topics.has_same_partitions(&self.image.topics)
-            || image.mirrors.topics != self.image.mirrors.topics
-        {
-            self.schedule_counting(now);
-        }
-        self.was_counting = self.config.commits_new_partitions;
-        self.image = Arc::clone(image);
-        if self.groups.values().any(|group| group.classic().is_none()) {
-            self.timers.set(TimerKey::Refresh, now.ms);
+        if image.last_applied >= self.image.last_applied {
+            self.follow(now, image);
         }
     }
 
@@ -238,7 +237,7 @@ impl StateMachine for GroupMachine {
         let mut counts_all = false;
         while let Some(timer) = self.timers.pop_due(now.ms) {
             // The cleanup retries the updates that a pending offset or the memory limit has prevented.
-            counts_all |= matches!(timer, TimerKey::PartitionCounts | TimerKey::Cleanup);
+            counts_all |= timer == TimerKey::Cleanup;
             let before = out.records.len();
             let is_replayed = self.replays_timer_at_once(&timer);
             self.mark_timer(&timer);
@@ -248,8 +247,9 @@ impl StateMachine for GroupMachine {
         }
         out = self.count_partitions(now, out);
         if counts_all {
-            out = self.count_all_partitions(now, out);
+            self.to_count.append(&mut self.countable_groups());
         }
+        out = self.count_scheduled(now, out);
         self.update_charges(out)
     }
 }

@@ -12,8 +12,8 @@ pub(super) mod new_partitions;
 pub(super) mod pending;
 pub(super) mod producers;
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_codec::coordinator_records::consumer_offsets::{
     OffsetCommitKey, OffsetCommitValue, PartitionCountKey, PartitionCountValue,
@@ -23,6 +23,7 @@ use protocol_codec::{StrBytes, Uuid};
 pub use self::commit::error_response;
 use self::pending::{OffsetKey, PendingOffsets};
 use super::size;
+use super::topic_index::TopicIndex;
 use crate::runtime::budget::Size;
 use crate::runtime::owned::owned_str;
 
@@ -93,6 +94,8 @@ pub(crate) struct Offsets {
     partition_counts: BTreeMap<StrBytes, BTreeMap<StrBytes, PartitionCountValue>>,
     /// The size of each group's offsets and partition counts. Measuring it after every commit would take too long.
     sizes: BTreeMap<StrBytes, Size>,
+    /// The groups that have a committed offset, a pending offset or a partition count in each topic.
+    by_topic: TopicIndex,
     /// The number of commits replayed.
     commits: u64,
 }
@@ -104,6 +107,33 @@ impl Offsets {
 
     pub(crate) fn groups(&self) -> impl Iterator<Item = (&StrBytes, &GroupOffsets)> {
         self.by_group.iter()
+    }
+
+    /// Returns the IDs of the groups that have a committed offset, a pending offset or a partition count in a topic.
+    pub(crate) fn groups_of<'o>(
+        &'o self,
+        topic: &'o StrBytes,
+    ) -> impl Iterator<Item = &'o StrBytes> {
+        self.by_topic.groups(topic)
+    }
+
+    /// Returns the topics in which a group has a committed offset, a pending offset or a partition count.
+    fn topics_of<'o>(&'o self, group_id: &'o str) -> BTreeSet<&'o StrBytes> {
+        let counted = self.partition_counts.get(group_id).into_iter().flat_map(BTreeMap::keys);
+        let committed = self.group(group_id).into_iter().flat_map(BTreeMap::keys);
+        let pending = self.pending_of(group_id).map(|(_, topic, _)| topic);
+        counted.chain(committed).chain(pending).collect()
+    }
+
+    /// Panics unless the index by topic equals a scan of all groups.
+    #[cfg(test)]
+    pub(crate) fn check_index(&self) {
+        let pending = self.pending.keys().map(|(group_id, ..)| group_id);
+        let mut scanned = BTreeSet::new();
+        for group_id in self.by_group.keys().chain(self.counted_groups()).chain(pending) {
+            scanned.extend(self.topics_of(group_id).into_iter().map(|topic| (topic, group_id)));
+        }
+        assert_eq!(self.by_topic.pairs(), scanned);
     }
 
     /// Returns the size of a group's committed and pending offsets.
@@ -120,7 +150,8 @@ impl Offsets {
         });
         let counts = self.partition_counts.get(group_id).into_iter().flatten();
         let counts = counts.map(|(topic, _)| size::partition_count(group_id, topic));
-        let committed = committed.chain(counts);
+        let indexed = self.topics_of(group_id).into_iter().map(|topic| size::indexed_topic(topic));
+        let committed = committed.chain(counts).chain(indexed);
         committed.chain(self.pending_of(group_id).map(|key| self.pending_size(key))).sum()
     }
 
@@ -154,6 +185,7 @@ impl Offsets {
         let each = size::partition_count(&key.group, &key.topic);
         let size = |exists| if exists { each } else { Size::ZERO };
         self.resize(&key.group, size(before.is_some()), size(value.is_some()));
+        self.update_index(&key.group, &key.topic);
     }
 
     /// Returns the keys of a group's pending transactional offsets.
@@ -167,11 +199,6 @@ impl Offsets {
     /// Returns whether this producer has pending offsets with exactly this epoch.
     pub(crate) fn has_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.pending.is_open(producer_id, producer_epoch)
-    }
-
-    /// Returns the keys of all pending transactional offsets.
-    pub(crate) fn pending(&self) -> impl Iterator<Item = &OffsetKey> {
-        self.pending.keys()
     }
 
     /// Returns a producer that has a pending offset for `key`.
@@ -212,10 +239,16 @@ impl Offsets {
         let added = size(&offset);
         let replaced = self.pending.put(producer, pending_key, offset);
         self.resize(&key.group, replaced.as_ref().map_or(Size::ZERO, size), added);
+        self.update_index(&key.group, &key.topic);
     }
 
     /// Replays a tombstone, which also removes pending offsets for the key.
     pub(crate) fn delete(&mut self, key: &OffsetCommitKey) {
+        self.remove(key);
+        self.update_index(&key.group, &key.topic);
+    }
+
+    fn remove(&mut self, key: &OffsetCommitKey) {
         let OffsetCommitKey { group, topic, partition } = key;
         let pending_key = (group.clone(), topic.clone(), *partition);
         self.resize(group, self.pending_size(&pending_key), Size::ZERO);
@@ -243,10 +276,29 @@ impl Offsets {
             self.resize(&group_id, freed, Size::ZERO);
             if committed {
                 self.put(&group_id, &topic, partition, offset);
+            } else {
+                self.update_index(&group_id, &topic);
             }
             groups.push(group_id);
         }
         groups
+    }
+
+    /// Adds or removes the index entry of a group and a topic. Call it after [`resize`](Self::resize).
+    fn update_index(&mut self, group_id: &StrBytes, topic: &StrBytes) {
+        let is_used = self.partition_count(group_id, topic).is_some()
+            || self.group(group_id).is_some_and(|topics| topics.contains_key(topic))
+            || self.pending.of_topic(group_id, topic).next().is_some();
+        let size = size::indexed_topic(topic);
+        // A group ID can have 32 KiB, so all entries of a group share one copy.
+        if is_used
+            && let Some((shared_id, _)) = self.sizes.get_key_value(group_id)
+            && self.by_topic.insert(&owned_str(topic), shared_id)
+        {
+            self.resize(group_id, Size::ZERO, size);
+        } else if !is_used && self.by_topic.remove(topic, group_id) {
+            self.resize(group_id, size, Size::ZERO);
+        }
     }
 
     fn pending_size(&self, key: &OffsetKey) -> Size {
@@ -282,9 +334,11 @@ impl Offsets {
             None => self.by_group.entry(owned_str(group_id)).or_default(),
         };
         let mut added = size::offset(&offset.metadata);
+        let mut is_new_topic = false;
         let partitions = match topics.get_mut(topic) {
             Some(partitions) => partitions,
             None => {
+                is_new_topic = true;
                 added += size::offset_topic(topic);
                 topics.entry(owned_str(topic)).or_default()
             }
@@ -300,5 +354,8 @@ impl Offsets {
             }
         };
         self.resize(group_id, freed, added);
+        if is_new_topic {
+            self.update_index(group_id, topic);
+        }
     }
 }

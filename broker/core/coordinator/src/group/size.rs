@@ -20,6 +20,10 @@ const STRING_BYTES: usize = 80;
 /// a little from one rebalance to the next, which should not count as growth.
 const CLASSIC_DATA_BYTES_MIN: usize = 1024;
 
+/// An entry in a [`TopicIndex`](super::topic_index::TopicIndex) whose nodes are half full, and a copy of the topic name
+/// without its text.
+const INDEX_ENTRY_BYTES: usize = 192;
+
 /// Returns the size of a group without members and offsets.
 pub(super) fn empty_group(group_id: &str) -> Size {
     Size::retained(2048 + 4 * group_id.len())
@@ -28,6 +32,11 @@ pub(super) fn empty_group(group_id: &str) -> Size {
 /// Returns the size of a topic among the offsets of a group, without the offsets.
 pub(super) fn offset_topic(topic: &str) -> Size {
     Size::retained(320 + topic.len())
+}
+
+/// Returns the size of the index entry for a topic in which a group has offsets or a partition count.
+pub(super) fn indexed_topic(topic: &str) -> Size {
+    Size::retained(INDEX_ENTRY_BYTES + topic.len())
 }
 
 /// Returns the size of a committed offset. Short metadata, such as that of Kafka Streams, can vary without growing it.
@@ -59,12 +68,16 @@ pub(super) fn share_partitions(group_id: &str, count: usize) -> Size {
     Size::retained(count * (1024 + 3 * group_id.len()))
 }
 
-/// Returns the size of a set of topic names in a subscription or a resolved regular expression.
+/// Returns the size of a set of topic names in a subscription or a resolved regular expression, and of their index entries.
 pub(super) fn topic_names(topics: &BTreeSet<StrBytes>) -> Size {
-    Size::active(strings(topics))
+    Size::active(strings(topics) + index_entries(topics))
 }
 
-/// Returns the size of a topology and of the task counts and missing topics that are derived from it.
+fn index_entries<'a>(topics: impl IntoIterator<Item = &'a StrBytes>) -> usize {
+    topics.into_iter().map(|topic| INDEX_ENTRY_BYTES + topic.len()).sum()
+}
+
+/// Returns the size of a topology and of the task counts, missing topics and index entries that are derived from it.
 pub(super) fn topology(topology: &StreamsGroupTopologyValue) -> Size {
     let subtopologies = topology.subtopologies.iter().map(|part| {
         let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
@@ -82,7 +95,11 @@ pub(super) fn topology(topology: &StreamsGroupTopologyValue) -> Size {
         256 + strings(names.chain([&part.subtopology_id]))
             + internal.chain(copartitioned).sum::<usize>()
     });
-    Size::retained(2 * subtopologies.sum::<usize>())
+    let topics = topology.subtopologies.iter().flat_map(|part| {
+        let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
+        part.source_topics.iter().chain(internal.map(|topic| &topic.name))
+    });
+    Size::retained(2 * subtopologies.sum::<usize>() + index_entries(topics))
 }
 
 /// Returns the active bytes of the encoded assignments of a classic group.

@@ -17,9 +17,9 @@ pub(super) enum TimerKey {
     Assignment { group: StrBytes },
     /// The initial rebalance delay of a streams group ends.
     InitialRebalance { group: StrBytes },
-    /// KIP-848 style groups must be re-evaluated after a metadata change.
+    /// Some KIP-848 style groups must be re-evaluated after a metadata change.
     Refresh,
-    /// The partition counts of all groups must be compared with the metadata.
+    /// The partition counts of some groups must be compared with the metadata.
     PartitionCounts,
     /// The periodic expiration of offsets and empty groups.
     Cleanup,

@@ -27,7 +27,7 @@ use std::time::Duration;
 use broker_config::BrokerConfig;
 use controller::{ApiError, MetadataImage};
 use node_common::internal_topics::SHARE_STATE_TOPIC;
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, Uuid};
 
 use self::event::{Event, Outcome, StateRequest, StateResponse, StateSummary};
 use self::record::{ShareSnapshot, ShareStateRecord, StateChange, UNREAD};
@@ -134,9 +134,18 @@ impl StateMachine for ShareStateMachine {
     fn replay_end(&mut self, _producer_id: i64, _committed: bool) {}
 
     fn on_metadata(&mut self, _now: Now, image: &Arc<MetadataImage>) {
-        self.image = Arc::clone(image);
-        let is_orphan = |key: &&ShareKey| image.topics.by_id(&key.topic_id).is_none();
-        self.orphans = self.states.keys().filter(is_orphan).cloned().collect();
+        if image.last_applied < self.image.last_applied {
+            return;
+        }
+        let previous = std::mem::replace(&mut self.image, Arc::clone(image));
+        let is_gone = |topic_id: &Uuid| image.topics.by_id(topic_id).is_none();
+        // A loaded machine does not know which deletions it has missed.
+        if previous.topics.is_empty()
+            || image.topics.placement_changes(&previous.topics).any(|topic| is_gone(&topic.id))
+        {
+            let is_orphan = |key: &&ShareKey| is_gone(&key.topic_id);
+            self.orphans = self.states.keys().filter(is_orphan).cloned().collect();
+        }
     }
 
     fn on_loaded(&mut self, now: Now) -> Outcome {

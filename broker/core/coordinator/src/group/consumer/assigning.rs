@@ -42,7 +42,9 @@ pub(super) fn write_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup, epoc
 
 /// Bumps the epoch if the subscribed topics changed, and schedules any outstanding background task.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
-    group.live.specific.unmatched.extend(group.specific.patterns.keys().cloned());
+    let live = &mut group.live.specific;
+    // A pattern that is being resolved for the first time has only a viewer, and its task has the previous image.
+    live.unmatched.extend(group.specific.patterns.keys().chain(live.viewers.keys()).cloned());
     if !group.members.is_empty() && group.hash_of(ctx.image) != group.specific.metadata_hash {
         info!("[GroupId {}] The subscribed topics changed; computing a new assignment", group.id);
         bump_epoch(ctx, group);

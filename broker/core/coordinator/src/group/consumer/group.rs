@@ -90,6 +90,11 @@ impl ConsumerGroup {
             || self.members.values().any(|member| member.metadata.topics.contains(topic))
     }
 
+    /// Returns whether any member subscribes to a regular expression.
+    pub(crate) fn has_patterns(&self) -> bool {
+        self.members.values().any(|member| member.metadata.active_pattern().is_some())
+    }
+
     /// Returns whether the assignor needs rack information.
     pub(super) fn has_racks(&self) -> bool {
         self.members.values().any(|member| member.metadata.rack_id.is_some())

@@ -1,4 +1,5 @@
-//! Finds the groups whose size an event may have changed, and updates their [charges](crate::group::charges).
+//! Finds the groups whose size an event may have changed, and updates their [charges](crate::group::charges) and their
+//! entries among the [subscribers](crate::group::subscribers).
 
 use protocol_codec::coordinator_records::consumer_offsets::Key;
 
@@ -73,8 +74,12 @@ impl GroupMachine {
         while let Some((group_id, change)) = self.charges.pop_marked() {
             let Some(group) = self.groups.get(&group_id) else {
                 self.charges.remove(&group_id);
+                self.subscribers.remove(&group_id);
                 continue;
             };
+            if change == Change::Group {
+                self.subscribers.update(group);
+            }
             let offsets = self.offsets.size(&group_id);
             // The group's own ID does not keep a request frame in memory.
             self.charges.update(group.id(), change, offsets, || measure::of_group(group));
@@ -82,7 +87,18 @@ impl GroupMachine {
         self.charges.requester = None;
         #[cfg(test)]
         self.check_charges();
+        #[cfg(test)]
+        self.check_indexes();
         out
+    }
+
+    /// Panics unless the indexes by topic equal a scan of all groups.
+    #[cfg(test)]
+    fn check_indexes(&self) {
+        let mut scanned = crate::group::subscribers::Subscribers::default();
+        self.groups.values().for_each(|group| scanned.update(group));
+        assert_eq!(self.subscribers, scanned);
+        self.offsets.check_index();
     }
 
     /// Panics unless every group, and nothing else, is charged with its current size.

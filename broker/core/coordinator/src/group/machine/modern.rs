@@ -137,15 +137,15 @@ impl GroupMachine {
         group_ids.iter().map(describe).collect()
     }
 
-    /// Re-evaluates all groups after a metadata change or a load.
+    /// Re-evaluates the groups that a metadata change or a load concerns.
     pub(super) fn refresh(&mut self, now: Now, out: &mut Outcome) {
         let mut ctx = context!(self, now, out);
-        for group in self.groups.values_mut() {
-            match group {
-                Group::Consumer(group) => consumer::assigning::refresh(&mut ctx, group),
-                Group::Streams(group) => streams::assigning::refresh(&mut ctx, group),
-                Group::Share(group) => share::assigning::refresh(&mut ctx, group),
-                Group::Classic(_) => {}
+        for group_id in std::mem::take(&mut self.to_refresh) {
+            match self.groups.get_mut(&group_id) {
+                Some(Group::Consumer(group)) => consumer::assigning::refresh(&mut ctx, group),
+                Some(Group::Streams(group)) => streams::assigning::refresh(&mut ctx, group),
+                Some(Group::Share(group)) => share::assigning::refresh(&mut ctx, group),
+                Some(Group::Classic(_)) | None => {}
             }
         }
     }

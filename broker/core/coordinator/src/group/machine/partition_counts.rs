@@ -15,6 +15,7 @@ use crate::group::record::GroupRecord;
 use crate::group::subscription;
 use crate::group::timer::TimerKey;
 use crate::runtime::machine::EntryKind;
+use crate::runtime::owned::owned_str;
 
 /// The topics of one group that an event has affected.
 #[derive(Default)]
@@ -60,7 +61,7 @@ impl GroupMachine {
         }
         if out.entry != EntryKind::Records {
             // The records must not become part of the producer's transaction.
-            self.schedule_counting(now);
+            self.schedule_counting(now, groups.keys().map(owned_str).collect());
             return out;
         }
         self.update_counts(now, out, &groups)
@@ -85,20 +86,29 @@ impl GroupMachine {
         self.update_counts(now, out, &BTreeMap::from([(request.group_id.clone(), affected)]))
     }
 
-    /// Schedules [`count_all_partitions`](Self::count_all_partitions), unless it would have nothing to do.
-    pub(super) fn schedule_counting(&mut self, now: Now) {
-        let may_count = self.config.commits_new_partitions && !self.groups.is_empty();
-        if may_count || self.offsets.counted_groups().next().is_some() {
+    /// Returns all groups that have or may need partition counts.
+    pub(super) fn countable_groups(&self) -> BTreeSet<StrBytes> {
+        self.groups.keys().chain(self.offsets.counted_groups()).cloned().collect()
+    }
+
+    /// Schedules [`count_scheduled`](Self::count_scheduled) for these groups, unless it would have nothing to do.
+    pub(super) fn schedule_counting(&mut self, now: Now, group_ids: BTreeSet<StrBytes>) {
+        let may_write =
+            self.config.commits_new_partitions || self.offsets.counted_groups().next().is_some();
+        if may_write && !group_ids.is_empty() {
+            self.to_count.extend(group_ids);
             self.timers.set(TimerKey::PartitionCounts, now.ms);
         }
     }
 
-    /// Updates the partition counts of all groups.
-    pub(super) fn count_all_partitions(&mut self, now: Now, out: Outcome) -> Outcome {
-        let ids = self.groups.keys().chain(self.offsets.counted_groups());
+    /// Updates all partition counts of the scheduled groups.
+    pub(super) fn count_scheduled(&mut self, now: Now, out: Outcome) -> Outcome {
+        if self.to_count.is_empty() {
+            return out;
+        }
         let all = || Affected { all: true, ..Affected::default() };
-        let groups = ids.map(|group_id| (group_id.clone(), all())).collect();
-        self.update_counts(now, out, &groups)
+        let group_ids = std::mem::take(&mut self.to_count).into_iter();
+        self.update_counts(now, out, &group_ids.map(|group_id| (group_id, all())).collect())
     }
 
     fn update_counts(

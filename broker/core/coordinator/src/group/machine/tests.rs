@@ -9,6 +9,7 @@ mod consumers;
 mod copying;
 mod lost_records;
 mod memory;
+mod metadata;
 mod migrations;
 mod new_partitions;
 mod overdue;

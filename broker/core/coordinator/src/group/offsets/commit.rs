@@ -102,8 +102,8 @@ fn growth(committed: Option<&GroupOffsets>, request: &Request) -> Size {
         let existing = committed.and_then(|topics| topics.get(&topic.name));
         let offsets = topic.partitions.iter().map(|partition| offset_growth(existing, partition));
         let count = size::partition_count(&request.group_id, &topic.name);
-        let first = existing.map_or(size::offset_topic(&topic.name) + count, |_| Size::ZERO);
-        first + offsets.sum()
+        let first = size::offset_topic(&topic.name) + size::indexed_topic(&topic.name) + count;
+        existing.map_or(first, |_| Size::ZERO) + offsets.sum()
     });
     topics.sum()
 }

@@ -77,12 +77,13 @@ pub(crate) fn delete_all(ctx: &mut Context<'_>, offsets: &Offsets, group_id: &St
 /// topic is kept, because that offset supersedes the old one.
 pub(crate) fn delete_of_topics(ctx: &mut Context<'_>, offsets: &Offsets, topics: &[DeletedTopic]) {
     for topic in topics {
-        let committed = offsets.groups().flat_map(|(group_id, by_topic)| {
-            let partitions = by_topic.get(&topic.name).into_iter().flatten();
-            partitions.map(move |(index, _)| (group_id.clone(), topic.name.clone(), *index))
-        });
-        let pending = offsets.pending().filter(|(_, name, _)| *name == topic.name).cloned();
-        let keys: BTreeSet<OffsetKey> = committed.chain(pending).collect();
+        let mut keys: BTreeSet<OffsetKey> = BTreeSet::new();
+        for group_id in offsets.groups_of(&topic.name) {
+            let committed = offsets.group(group_id).and_then(|topics| topics.get(&topic.name));
+            let indexes = committed.into_iter().flatten().map(|(index, _)| *index);
+            keys.extend(indexes.map(|index| (group_id.clone(), topic.name.clone(), index)));
+            keys.extend(offsets.pending.of_topic(group_id, &topic.name).cloned());
+        }
         let is_gone = |key: &OffsetKey| offsets.at(key).all(|offset| offset.is_for(topic.id));
         ctx.out.records.extend(keys.into_iter().filter(is_gone).map(tombstone));
     }

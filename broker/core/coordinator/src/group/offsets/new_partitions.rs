@@ -51,11 +51,9 @@ impl<'a> ConsumedTopics<'a> {
 
     /// Returns the topics that have or need a partition count.
     pub(crate) fn names(&self) -> BTreeSet<&'a StrBytes> {
-        let counted = self.offsets.partition_counts.get(self.group_id).into_iter().flatten();
-        let committed = self.offsets.group(self.group_id).into_iter().flatten();
-        let names = counted.map(|(name, _)| name).chain(committed.map(|(name, _)| name));
-        let pending = self.offsets.pending_of(self.group_id).map(|(_, name, _)| name);
-        names.chain(pending).chain(self.subscribed.iter().copied()).collect()
+        let mut names = self.offsets.topics_of(self.group_id);
+        names.extend(self.subscribed.iter().copied());
+        names
     }
 
     /// Returns the lowest partition that gets an initial offset, whether or not it exists yet. Returns `None` if the group
@@ -126,7 +124,7 @@ impl<'a> ConsumedTopics<'a> {
         }
         let has_offsets = || {
             self.committed(name, current.topic_id).next().is_some()
-                || self.offsets.pending_of(self.group_id).any(|(_, topic, _)| topic == name)
+                || self.offsets.pending.of_topic(self.group_id, name).next().is_some()
         };
         let is_consumed = is_subscribed || (current.count > 0 && has_offsets());
         if !is_consumed || !is_enabled || name.len() > TOPIC_NAME_BYTES_MAX {
@@ -154,7 +152,7 @@ impl<'a> ConsumedTopics<'a> {
         }
         // The first commit for a topic was admitted together with its count, so no group has offsets but no count.
         if stored.is_none() && !has_offsets() {
-            growth += size::partition_count(self.group_id, name);
+            growth += size::partition_count(self.group_id, name) + size::indexed_topic(name);
         }
         if is_complete {
             records.push(self.count_record(name, Some(current)));

@@ -84,6 +84,17 @@ impl PendingOffsets {
         keys.take_while(move |(group, _, _)| **group == *group_id)
     }
 
+    /// Returns the keys of a group's pending offsets in one topic.
+    pub(super) fn of_topic<'p>(
+        &'p self,
+        group_id: &StrBytes,
+        topic: &StrBytes,
+    ) -> impl Iterator<Item = &'p OffsetKey> + use<'p> {
+        let key = |partition| (group_id.clone(), topic.clone(), partition);
+        self.by_key.range(key(i32::MIN)..=key(i32::MAX)).map(|(key, _)| key)
+    }
+
+    #[cfg(test)]
     pub(super) fn keys(&self) -> impl Iterator<Item = &OffsetKey> {
         self.by_key.keys()
     }

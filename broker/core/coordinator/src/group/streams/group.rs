@@ -114,7 +114,7 @@ impl StreamsGroup {
 }
 
 /// Returns all topics that a topology uses, sorted by name.
-pub(super) fn topics_of(topology: &Topology) -> BTreeSet<&StrBytes> {
+pub(crate) fn topics_of(topology: &Topology) -> BTreeSet<&StrBytes> {
     let parts = topology.subtopologies.iter();
     let topics = parts.flat_map(|part| {
         let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);

@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use super::NOW;
-use super::script::{World, topics};
+use super::script::World;
 use crate::group::GroupConfig;
-use crate::group::machine::GroupMachine;
-use crate::runtime::StateMachine;
 use crate::runtime::budget::StateBudget;
 
 fn config() -> GroupConfig {
@@ -88,19 +85,4 @@ fn a_group_that_can_commit_at_the_memory_limit_gets_initial_offsets() {
         }
     }
     assert!((1..limits.count()).contains(&accepted), "{accepted}");
-}
-
-#[test]
-fn only_a_change_of_the_partitions_visits_all_groups() {
-    let mut machine = GroupMachine::new(Arc::new(config()));
-    machine.group_entry(&"g".into());
-    machine.on_loaded(NOW);
-    let is_visited_after = |topic: &str| {
-        machine.on_metadata(NOW, &topics(&[topic.to_owned()]));
-        let is_due = machine.next_deadline() == Some(NOW.ms);
-        machine.on_time(NOW);
-        is_due
-    };
-    let visited = ["t:1", "t:1", "t:2", "t:2:120", "t:2:120"].map(is_visited_after);
-    assert_eq!(visited, [true, false, true, true, false]);
 }
