@@ -22,6 +22,7 @@ pub(crate) mod meta_copy;
 mod opened;
 pub(crate) mod reserve;
 mod reserved_id;
+mod retired_files;
 mod space_budget;
 #[cfg(test)]
 mod tests;

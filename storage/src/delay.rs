@@ -8,6 +8,13 @@ pub(crate) struct Delay {
 }
 
 impl Delay {
+    pub(crate) const NONE: Self = Self::from_first_check(0);
+
+    /// Returns a delay that starts with the first [`Delay::has_elapsed`], for callers that do not know the time.
+    pub(crate) const fn from_first_check(delay_ms: i64) -> Self {
+        Self { since_ms: i64::MAX, delay_ms }
+    }
+
     pub(crate) fn new(now_ms: i64, delay_ms: i64) -> Self {
         Self { since_ms: now_ms, delay_ms }
     }

@@ -17,7 +17,7 @@
 //! | | `partition_dir` | the order in which its files are written and removed, and full disks |
 //! | | `log_segments` | reading |
 //! | the log | [`log`] | the owner of these parts and of all their locks: append, read, roll, flush, and applying a change |
-//! | its siblings | [`lag`], [`timestamps`], [`transactions`], [`mirroring`] | lookups |
+//! | its siblings | [`lag`], [`page_cache`], [`timestamps`], [`transactions`], [`mirroring`] | lookups |
 //! | | [`truncation`], [`tiering`], [`retention`] | the changes, each computed from the segments |
 //! | | [`remote`] | the formats of tiered storage: object keys, manifests and footers |
 //! | | `cleaner`, [`repair`] | the changes that rewrite segments |
@@ -58,6 +58,7 @@ pub mod log_manager;
 mod log_segments;
 mod log_state;
 pub mod mirroring;
+pub mod page_cache;
 mod partition_dir;
 pub mod producer_state;
 mod producers;

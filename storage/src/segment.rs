@@ -44,6 +44,7 @@ use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 use thiserror::Error;
 
+use crate::delay::Delay;
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode, WritebackMode, ensure_len, write_all_at};
@@ -189,7 +190,7 @@ impl Segment {
         self.files.path(suffix)
     }
 
-    /// Returns the `.log` file, opening it if necessary. The handle stays valid even if the segment is deleted.
+    /// Returns the `.log` file, opening it if necessary. See [`Segment::retire`] for how long it stays valid.
     pub(crate) fn file(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, SegmentError> {
         if let Some(file) = self.log.get() {
             if file.take_read_failure() {
@@ -230,10 +231,15 @@ impl Segment {
     }
 
     /// Prevents the files from being reopened, before they are renamed or removed. The segment must already be out of
-    /// the log's segment list. Open handles stay valid.
-    pub(crate) fn retire(&self) {
-        self.files.retire();
+    /// the log's segment list. Open files stay valid for `delay`, unless the disk needs their space.
+    pub(crate) fn retire(&self, delay: Delay) {
+        self.files.retire(delay);
         self.log.close();
+    }
+
+    /// Returns whether the segment has left its log, or the log was deleted.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.files.is_retired()
     }
 
     /// Returns whether the indexes are being read or built.

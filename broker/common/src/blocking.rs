@@ -25,6 +25,10 @@ const PERMIT_WAIT: Duration = Duration::from_millis(1);
 /// keeps a few MB in the allocator. With Tokio's default of 10 s, the threads of a burst never exit on a slow disk.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
 
+/// The limit on spare threads, which is Tokio's default. Once long calls occupy them all, no thread can take over a worker's
+/// tasks. Consumers occupy about [`READERS_MAX`](storage_fs::fs::watch::READERS_MAX) for each slow log directory.
+const SPARE_THREADS_MAX: usize = 512;
+
 /// The permits that the threads of one node share. A simulation runs several nodes in one process.
 struct Permits {
     /// The number of workers that may still enter a short disk call.
@@ -80,6 +84,7 @@ pub fn runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread()
         .enable_all()
         .worker_threads(permits + 1)
+        .max_blocking_threads(SPARE_THREADS_MAX)
         .thread_name("worker")
         .thread_keep_alive(THREAD_KEEP_ALIVE)
         .on_thread_start(move || {

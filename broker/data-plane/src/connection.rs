@@ -322,7 +322,11 @@ impl Connection<'_> {
                     self.last_activity = Instant::now();
                     return Ok(());
                 }
-                WriteStatus::Yield => tokio::task::yield_now().await,
+                WriteStatus::Yield => tokio::select! {
+                    biased;
+                    () = self.output.wait_for_turn() => {}
+                    () = poll_fn(|cx| self.pending.poll_queued(cx)) => {}
+                },
                 WriteStatus::Full => {
                     if self.output.bytes() < unsent {
                         unsent = self.output.bytes();

@@ -13,6 +13,7 @@
 pub mod api;
 pub mod auto_topics;
 pub mod broker;
+mod cold_reads;
 pub mod connection;
 mod consumer_read;
 mod controller_authorizer;

@@ -17,6 +17,7 @@ use std::task::Waker;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
+use crate::data_dirs::retired_files::RetiredFiles;
 use crate::data_dirs::space_budget::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
 use crate::files::is_out_of_descriptors;
@@ -49,6 +50,7 @@ pub struct LogDir {
     /// The first reason for which the directory went offline.
     offline_reason: OnceLock<String>,
     sealed: SealedFiles,
+    retired: RetiredFiles,
     /// The current contents of the checkpoint files, by file name.
     checkpoints: IoMutex<HashMap<&'static str, Offsets>, rank::Checkpoints>,
     /// The logs that the next tick must visit. A flag in each log prevents duplicates.
@@ -85,6 +87,10 @@ impl LogDir {
     /// Returns the checksums of the sealed files.
     pub(crate) fn sealed(&self) -> &SealedFiles {
         &self.sealed
+    }
+
+    pub(crate) fn retired(&self) -> &RetiredFiles {
+        &self.retired
     }
 
     pub(crate) fn changed_logs(&self) -> &Mutex<Vec<TopicPartition>> {
@@ -186,7 +192,8 @@ impl LogDir {
     }
 
     /// Returns the tracker of this directory's I/O calls.
-    pub(crate) fn io(&self) -> &Arc<IoWatch> {
+    #[inline]
+    pub fn io(&self) -> &Arc<IoWatch> {
         &self.io
     }
 

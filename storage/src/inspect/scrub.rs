@@ -197,7 +197,12 @@ impl ScrubWorker {
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
         repair::scrub_snapshot(log, next_base);
         let truncations = segment.truncations();
-        let found = self.paced(|pace| self.find_corruptions(log, segment, next_base, pace));
+        let found = self.paced(|pace| {
+            // The scrub opens the files by name, so it would keep their space after a deletion.
+            self.find_corruptions(log, segment, next_base, &|bytes| {
+                pace(bytes) && !segment.is_retired()
+            })
+        });
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
         // replacing the files until it has updated the segment list.
         drop(log.dir().sealed().lock());
@@ -260,7 +265,7 @@ fn report_corruption(log: &Log, corruption: &Corruption) {
 /// Returns whether `segment` is sealed and still has this truncation count. A throttled read can outlast a truncation
 /// and the next roll.
 fn is_unchanged(log: &Log, segment: &Arc<Segment>, truncations: u32) -> bool {
-    repair::is_sealed(log, segment) && segment.truncations() == truncations
+    repair::is_sealed(log, segment) && !segment.is_retired() && segment.truncations() == truncations
 }
 
 /// A segment, its truncation count before it was read, and the checksums of its files.

@@ -24,6 +24,7 @@ use crate::commit::SyncQueue;
 use crate::commit::target::{
     CommitOutcome, CommitPlan, DirtyPages, DirtySync, QueueState, SyncTarget,
 };
+use crate::delay::Delay;
 use crate::files::is_out_of_descriptors;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal};
@@ -127,9 +128,7 @@ impl Log {
             self.lifecycle.advance(Stage::Deleted);
             drop(writer);
             // A recreated topic may soon reuse the directory.
-            for segment in self.segments.load().iter() {
-                segment.retire();
-            }
+            retire(self, &self.segments.load());
         }
         if let Some((journal, key)) = self.journal() {
             journal.remove(key);
@@ -137,6 +136,12 @@ impl Log {
         }
         self.fail(None);
     }
+}
+
+/// Retires `segments`, whose readers have `file.delete.delay.ms` to finish.
+pub(super) fn retire(log: &Log, segments: &[Arc<Segment>]) {
+    let delay = Delay::from_first_check(log.config().file_delete_delay_ms);
+    segments.iter().for_each(|segment| segment.retire(delay));
 }
 
 impl SyncTarget for Log {

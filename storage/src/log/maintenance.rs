@@ -17,7 +17,7 @@ use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use storage_types::LogConfig;
 
 use super::Log;
-use super::flush::{check_sync, invalidate_replaced};
+use super::flush::{check_sync, invalidate_replaced, retire};
 use super::replica::make_start_durable;
 use super::writer::{Writer, snapshot_of};
 use crate::files::damaged;
@@ -318,6 +318,7 @@ impl<'a> Maintenance<'a> {
         writer.advance_start(prefix.end_offset);
         self.splice(writer, old, &tail);
         make_start_durable(log, |offsets| offsets.on_removal_synced(prefix.end_offset));
+        retire(log, old);
         files.finish_split(&prefix.segment, tail).map_err(failed)?;
         Ok(true)
     }
@@ -341,7 +342,7 @@ impl<'a> Maintenance<'a> {
         let new = new.map_err(|error| files.interrupted(REPLACE, error))?;
         self.splice(Writer::lock(log), old, &new);
         files.queue_checksums(&[new]);
-        old.iter().for_each(|segment| segment.retire());
+        retire(log, old);
         Ok(true)
     }
 

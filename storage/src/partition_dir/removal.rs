@@ -144,7 +144,7 @@ impl PartitionDir<'_> {
         );
         for segment in old {
             tracing::info!(log = %self.partition, %segment, "Deleting segment");
-            let paths = retire(self.fs(), segment).map_err(failed)?;
+            let paths = retire(self.fs(), segment, delay).map_err(failed)?;
             deleted.delete_later(self.fs(), paths, delay).map_err(failed)?;
         }
         Ok(())
@@ -155,8 +155,8 @@ impl PartitionDir<'_> {
 pub(crate) const DELETE: &str = "delete segments of";
 
 /// Detaches `segment` from its files, and returns the paths of those that exist, including its producer snapshot.
-fn retire(fs: &dyn Fs, segment: &Segment) -> io::Result<Vec<PathBuf>> {
-    segment.retire();
+fn retire(fs: &dyn Fs, segment: &Segment, delay: Delay) -> io::Result<Vec<PathBuf>> {
+    segment.retire(delay);
     let paths = SEGMENT_SUFFIXES.iter().map(|suffix| segment.path(suffix));
     let mut existing = Vec::new();
     for path in paths.chain([producers::path_of_segment(segment)]) {
@@ -169,5 +169,5 @@ fn retire(fs: &dyn Fs, segment: &Segment) -> io::Result<Vec<PathBuf>> {
 
 /// Removes the files of `segment` immediately.
 pub(crate) fn remove_segment(fs: &dyn Fs, segment: &Segment) -> io::Result<()> {
-    retire(fs, segment)?.iter().try_for_each(|path| fs.remove_file(path))
+    retire(fs, segment, Delay::NONE)?.iter().try_for_each(|path| fs.remove_file(path))
 }

@@ -14,6 +14,7 @@ use super::PartitionDir;
 use super::removal::remove_segment;
 use super::saved_tail::SavedTail;
 use crate::data_dirs::reserve;
+use crate::delay::Delay;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::{is_out_of_space, remove_if_exists};
@@ -192,12 +193,12 @@ impl PartitionDir<'_> {
         loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         if let Some(loss) = loss.filter(|_| segment.size() > 0) {
-            segment.retire();
+            segment.retire(Delay::NONE);
             self.with_reserve(|| {
                 loss.kept.move_file(self.fs(), &segment.path(LOG_SUFFIX), segment.size())
             })?;
         } else if segment.is_damaged() && segment.size() > 0 {
-            segment.retire();
+            segment.retire(Delay::NONE);
             let path = segment.path(LOG_SUFFIX);
             self.with_reserve(|| damaged::set_aside(self.fs(), &path))?;
         }

@@ -12,6 +12,7 @@ use protocol_codec::Offset;
 
 use super::leftovers::is_orphan;
 use super::{OpenLogError, OpenLogParams, file_names, io_error, segment_bases};
+use crate::delay::Delay;
 use crate::files::damaged::{CUT_INFIX, JOURNAL_LOST_FILE};
 use crate::files::names::LOG_SUFFIX;
 use crate::files::sealed_checksums::{SEALED_CHECKSUMS_FILE, SealedChecksums};
@@ -239,7 +240,7 @@ fn remove_untrusted_tail(
         // The gaps of a segment that matches its checksum are those of compaction.
         let is_intact = last.matches_checksum(fs, &checksums, LOG_SUFFIX, &|_| true) == Some(true);
         let truncated = if is_intact { Ok(()) } else { truncate_at_gap(fs, last) };
-        last.retire();
+        last.retire(Delay::NONE);
         truncated?;
     }
     Ok(bases)

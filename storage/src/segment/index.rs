@@ -199,6 +199,27 @@ impl<E: IndexEntry> Index<E> {
     /// Finds the end of the leading entries that satisfy `predicate`. As with `slice::partition_point`, no later entry
     /// may satisfy it.
     pub(crate) fn search(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Boundary<E>> {
+        self.search_with(read_exact_at, predicate)
+    }
+
+    /// Like [`Index::search`], but returns `None` instead of waiting for the disk.
+    pub(crate) fn search_cached(&self, predicate: impl Fn(&E) -> bool) -> Option<Boundary<E>> {
+        let read: ReadBlock = |file, block, position| {
+            if file.is_cached(position, block.len()) {
+                read_exact_at(file, block, position)
+            } else {
+                Err(io::ErrorKind::WouldBlock.into())
+            }
+        };
+        self.search_with(read, predicate).ok()
+    }
+
+    #[inline]
+    fn search_with(
+        &self,
+        read: ReadBlock,
+        predicate: impl Fn(&E) -> bool,
+    ) -> io::Result<Boundary<E>> {
         match self {
             Self::Memory(entries) => {
                 let count = entries.partition_point(predicate);
@@ -211,7 +232,7 @@ impl<E: IndexEntry> Index<E> {
             }
             Self::Disk { file, entries, hint } => {
                 let found =
-                    search_file(&**file, *entries, hint.load(Ordering::Relaxed), predicate)?;
+                    search_file(&**file, read, *entries, hint.load(Ordering::Relaxed), predicate)?;
                 hint.store(found.count.saturating_sub(1), Ordering::Relaxed);
                 Ok(found)
             }
@@ -233,9 +254,13 @@ impl<E: IndexEntry> Index<E> {
     }
 }
 
+/// Fills a buffer from a position of a file.
+type ReadBlock = fn(&dyn File, &mut [u8], u64) -> io::Result<()>;
+
 /// Performs a binary search that reads one block per step, beginning with the block at entry `start`.
 fn search_file<E: IndexEntry>(
     file: &dyn File,
+    read: ReadBlock,
     entries: usize,
     mut start: usize,
     predicate: impl Fn(&E) -> bool,
@@ -247,7 +272,7 @@ fn search_file<E: IndexEntry>(
         let len = (BLOCK_BYTES / E::BYTES).min(end - found.count);
         start = start.clamp(found.count, end - len);
         let bytes = &mut block[..len * E::BYTES];
-        read_exact_at(file, bytes, (start * E::BYTES) as u64)?;
+        read(file, bytes, (start * E::BYTES) as u64)?;
         for (at, entry) in (start..).zip(bytes.chunks_exact(E::BYTES).map(E::decode)) {
             if !predicate(&entry) {
                 end = at;

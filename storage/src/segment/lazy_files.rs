@@ -1,22 +1,23 @@
 //! Segment files that are opened on demand; see [`crate::segment::open_files`].
 //!
 //! Files are opened by name, so a segment must not open any once its names can belong to other files.
-//! [`SegmentFiles::retire`] precedes every rename or removal, and `open` checks the flag after opening the file.
-//! Handles that are already open stay valid.
+//! [`SegmentFiles::retire`] precedes every rename or removal, and `open` checks for that after opening the file.
+//! Files that are already open stay valid until the log directory revokes them.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use protocol_codec::{Offset, TopicPartition};
 
 use super::open_files::{Handle, OpenFile, OpenFiles};
 use crate::data_dirs::log_dir::LogDir;
+use crate::delay::Delay;
 use crate::files::names;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode};
+use crate::lock::Mutex;
 
 /// State shared by the segments of a log.
 #[derive(Debug)]
@@ -32,7 +33,8 @@ pub(crate) struct SegmentDir {
 pub(crate) struct SegmentFiles {
     dir: Arc<SegmentDir>,
     base_offset: Offset,
-    retired: AtomicBool,
+    /// The files that may be open, or `None` once the segment is retired.
+    opened: Mutex<Option<Vec<Weak<dyn File>>>>,
 }
 
 /// A read-only file of a sealed segment that is opened on demand.
@@ -66,7 +68,7 @@ impl SegmentDir {
 
 impl SegmentFiles {
     pub(super) fn new(dir: Arc<SegmentDir>, base_offset: Offset) -> Arc<Self> {
-        Arc::new(Self { dir, base_offset, retired: AtomicBool::new(false) })
+        Arc::new(Self { dir, base_offset, opened: Mutex::new(Some(Vec::new())) })
     }
 
     /// Queues the log for an inspection.
@@ -87,9 +89,15 @@ impl SegmentFiles {
         names::path(&self.dir.path, self.base_offset, suffix)
     }
 
-    /// Makes all later attempts to open a file fail.
-    pub(super) fn retire(&self) {
-        self.retired.store(true, Ordering::Release);
+    /// Makes all later attempts to open a file fail, and the open files unreadable after `delay`. Only the first call has
+    /// an effect.
+    pub(super) fn retire(&self, delay: Delay) {
+        let opened = self.opened.lock().take();
+        self.dir.log_dir.retired().add(opened.unwrap_or_default(), delay);
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.opened.lock().is_none()
     }
 
     /// Returns the file of `handle`, calling `open` if it is closed.
@@ -100,12 +108,16 @@ impl SegmentFiles {
     ) -> io::Result<Arc<OpenFile>> {
         handle.get_or_open(&self.dir.open_files, &self.dir.log_dir, &|| {
             let file = open()?;
-            if self.retired.load(Ordering::Acquire) {
+            let mut opened = self.opened.lock();
+            let Some(opened) = opened.as_mut() else {
                 return Err(io::Error::new(
                     io::ErrorKind::StaleNetworkFileHandle,
                     "the segment was deleted",
                 ));
-            }
+            };
+            opened.retain(|file| file.strong_count() > 0);
+            opened.reserve_exact(1);
+            opened.push(Arc::downgrade(&file));
             Ok(file)
         })
     }
@@ -131,6 +143,10 @@ impl File for LazyFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.open()?.read_at(buf, position)
+    }
+
+    fn is_cached(&self, position: u64, len: usize) -> bool {
+        self.handle.get().is_some_and(|file| file.is_cached(position, len))
     }
 
     fn sync_data(&self) -> io::Result<()> {

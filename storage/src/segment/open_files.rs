@@ -400,6 +400,10 @@ impl File for OpenFile {
         self.file.read_cached_at(buf, position).inspect_err(|error| self.note_read_error(error))
     }
 
+    fn is_cached(&self, position: u64, len: usize) -> bool {
+        self.file.is_cached(position, len)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.sync_locked(&mut self.has_sync_failed.lock())
     }

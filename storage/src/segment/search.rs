@@ -1,5 +1,7 @@
 //! Finds a batch in a segment by offset or timestamp.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use protocol_codec::Offset;
 use protocol_codec::records::Batch;
@@ -8,9 +10,27 @@ use super::index::Boundary;
 use super::index::offset::OffsetEntry;
 use super::reader::{BatchAt, SHORT_READ_BYTES};
 use super::{Segment, SegmentError};
-use crate::fs::{Fs, read_exact_at};
+use crate::fs::{File, Fs, read_exact_at};
+
+/// An append locks the indexes for microseconds. A longer wait means that they are being read from the disk.
+const INDEX_LOCK_WAIT: Duration = Duration::from_millis(2);
 
 impl Segment {
+    /// Returns whether a read of `max_bytes` from `offset` finds the file open, and its index entries and records in memory.
+    pub(crate) fn is_cached(&self, offset: Offset, max_bytes: u64) -> bool {
+        let relative = offset - self.base_offset;
+        let indexes = self.indexes.try_read_for(INDEX_LOCK_WAIT).filter(|it| it.loaded);
+        let found = indexes.and_then(|indexes| {
+            indexes.offsets.search_cached(|entry| i64::from(entry.relative_offset) <= relative)
+        });
+        let Some(Boundary { before, after, .. }) = found else { return false };
+        let size = self.size();
+        // The first batch starts between these two entries.
+        let start = before.map_or(0, |entry| u64::from(entry.position));
+        let end = after.map_or(size, |entry| size.min(u64::from(entry.position) + max_bytes));
+        start >= end || self.log.get().is_some_and(|it| it.is_cached(start, (end - start) as usize))
+    }
+
     /// Returns the first batch that ends at or after `offset`, within the first `limit` bytes.
     pub(crate) fn find_offset(
         &self,

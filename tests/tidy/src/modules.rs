@@ -9,7 +9,7 @@ use super::lexer::{Token, product_code, starts_with};
 use super::{assert_no_offenders, crates, read};
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
-const STORAGE_LAYERS: [&str; 30] = [
+const STORAGE_LAYERS: [&str; 31] = [
     "files",
     "data_dirs",
     "leader_epoch_cache",
@@ -25,6 +25,7 @@ const STORAGE_LAYERS: [&str; 30] = [
     "log_segments",
     "log",
     "lag",
+    "page_cache",
     "timestamps",
     "transactions",
     "mirroring",

@@ -43,6 +43,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::cold_reads::{self, Bottleneck};
 use crate::consumer_read::Source;
 use crate::handlers::is_inspection;
 use crate::response::{Fault, IntoReply, Reply};
@@ -126,7 +127,7 @@ pub(crate) async fn handle(
         limits: &limits,
         may_read: &may_read,
     };
-    let (mut reads, enough) = fetch.read(keeps_session, follower.filter(|_| turn.is_none()));
+    let (mut reads, enough) = fetch.read(keeps_session, follower.filter(|_| turn.is_none())).await;
     if !limits.reader.claims_to_be_broker() {
         record_positions(context, fetch.opened.session(), &reads);
     }
@@ -253,11 +254,15 @@ struct Fetch<'a, 'b> {
 impl Fetch<'_, '_> {
     /// Reads the partitions that may have changed, and returns whether to respond now. Before that, it watches them
     /// if `watches` is true, and records the fetch offsets of `follower` or of the fetches that have arrived since.
-    fn read(
+    async fn read(
         &mut self,
         watches: bool,
         mut follower: Option<Follower>,
     ) -> (Vec<PartitionRead>, bool) {
+        if cold_reads::is_any_dir_saturated(self.broker) && self.limits.reader.follower().is_none()
+        {
+            self.bottleneck().wait().await;
+        }
         while let Some(turn) = self.turn
             && let Some((sender, request)) = turn.next_update(self.opened.position())
         {
@@ -286,6 +291,25 @@ impl Fetch<'_, '_> {
             has_enough = reads.iter().any(|read| !read.data.slices.is_empty());
         }
         (reads, has_enough || ready.has_update || self.turn.is_some_and(Turn::is_full))
+    }
+
+    /// Returns the log directory for which the next read must wait.
+    #[cold]
+    fn bottleneck(&mut self) -> Bottleneck {
+        let session = self.opened.session();
+        session.refresh(self.limits.view());
+        let mut bottleneck = Bottleneck::default();
+        blocking::allow_if(session.active_count() > PARTITIONS_INLINE_MAX, || {
+            session::resolve(self.broker, session);
+            for entry in session.active() {
+                let log = entry.partition.as_ref().ok().and_then(|partition| partition.log());
+                if let Some((log, wanted)) = log.zip(entry.read_position()) {
+                    let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0);
+                    bottleneck.add(log, wanted.fetch_offset, max_bytes.min(self.limits.max_bytes));
+                }
+            }
+        });
+        bottleneck
     }
 
     /// Reads after each change, until there is enough to respond or the `deadline` has passed. `is_watching` is whether the
@@ -321,7 +345,7 @@ impl Fetch<'_, '_> {
                     && (next_read.is_none() || Instant::now() < until)
             };
             must_wait = true;
-            let (reads, enough) = self.read(true, None);
+            let (reads, enough) = self.read(true, None).await;
             if enough || has_expired {
                 return reads;
             }

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::share_partition::{AckBatch, ShareLookup, ack_batches, await_acks, member};
 use crate::broker::Broker;
+use crate::cold_reads::{self, Bottleneck};
 use crate::response::{Fault, IntoReply, Reply};
 use crate::share::leader::{AckFailure, AckReceiver, FetchedRecords, PartitionFetch};
 
@@ -243,6 +244,7 @@ async fn fetch(
     partitions: &[TopicIdPartition],
     has_waited: bool,
 ) -> Result<BTreeMap<TopicIdPartition, PartitionResult>, ErrorCode> {
+    let has_waited = wait_for_disk(lookup, member, partitions).await || has_waited;
     if lookup.report_failing(member, partitions).await || has_waited {
         lookup.reauthorize(&member.group)?;
     }
@@ -278,6 +280,7 @@ async fn fetch(
         let budget = &lookup.broker.net().processing;
         let timed_out =
             budget.long_poll(lookup.context, deadline, waiter.notified()).await.is_none();
+        wait_for_disk(lookup, member, partitions).await;
         lookup.report_failing(member, partitions).await;
         lookup.reauthorize(&member.group)?;
         if lookup.context.received.elapsed() >= session_time {
@@ -289,6 +292,24 @@ async fn fetch(
             return Ok(acquire_records(lookup, request, member, partitions));
         }
     }
+}
+
+/// Waits if the next records are not cached and their log directory is saturated. Returns whether it has waited.
+async fn wait_for_disk(
+    lookup: &mut ShareLookup<'_>,
+    member: &SessionMember,
+    partitions: &[TopicIdPartition],
+) -> bool {
+    if !cold_reads::is_any_dir_saturated(lookup.broker) {
+        return false;
+    }
+    let mut bottleneck = Bottleneck::default();
+    for key in partitions {
+        if let Ok(leader) = lookup.leader(&member.group, *key) {
+            leader.add_next_read(lookup.broker.clock().monotonic_ms(), &mut bottleneck);
+        }
+    }
+    bottleneck.wait().await
 }
 
 /// Acquires records if enough are available. With a `min_bytes` of 0 it returns immediately, unless other

@@ -3,7 +3,8 @@
 //! Data in memory is sent with one vectored write, and a large file region with `sendfile`. Consecutive small regions
 //! and their headers are gathered in a buffer of the thread and sent together. With TLS, everything is copied into full
 //! TLS records instead. [`Output::try_write`] selects the method. In each case, data that is not in the page cache is
-//! read in a long call (see [`storage_fs::fs::watch`]), which does not block the worker's other tasks.
+//! read in a long call (see [`storage_fs::fs::watch`]), which does not block the worker's other tasks. If its log directory
+//! has too many readers, the output first waits for its turn.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -63,6 +64,8 @@ pub struct Output {
     encrypted: usize,
     /// The number of bytes at the start of the first piece that are known to be in the page cache.
     prefetched: usize,
+    /// Whether the first piece has waited for its turn at the disk, and has not been read since.
+    has_turn: bool,
     /// Response bytes that are not charged to the budget yet.
     uncharged: usize,
     /// The budget reservations for the unsent data.
@@ -85,6 +88,11 @@ impl Piece {
             Piece::Memory(bytes) => bytes.len(),
             Piece::Region(region) => region.len,
         }
+    }
+
+    /// Returns whether the next write of this piece would be a cold read of a saturated log directory.
+    fn needs_turn(&self) -> bool {
+        matches!(self, Piece::Region(region) if region.needs_turn(SENDFILE_BYTES_MAX))
     }
 
     #[cfg(test)]
@@ -185,10 +193,30 @@ impl Output {
         loop {
             match self.try_write(transport)? {
                 WriteStatus::All => return Ok(()),
-                WriteStatus::Yield => tokio::task::yield_now().await,
+                WriteStatus::Yield => self.wait_for_turn().await,
                 WriteStatus::Full => transport.writable().await?,
             }
         }
+    }
+
+    /// Waits after [`WriteStatus::Yield`]: for the log directory if that is necessary, and otherwise for the other tasks.
+    pub async fn wait_for_turn(&mut self) {
+        if let Some(piece @ Piece::Region(region)) = self.pieces.front()
+            && piece.needs_turn()
+            && let Some(watch) = region.file.watch()
+        {
+            watch.wait_for_turn().await;
+            self.has_turn = true;
+        } else {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Returns whether the first piece must wait before it is read. Otherwise the caller must read it.
+    fn lacks_turn(&mut self) -> bool {
+        !std::mem::take(&mut self.has_turn)
+            && self.prefetched == 0
+            && self.pieces.front().is_some_and(Piece::needs_turn)
     }
 
     fn try_encrypt(&mut self, tls: &mut TlsStream) -> io::Result<WriteStatus> {
@@ -203,22 +231,25 @@ impl Output {
                 self.all_written();
                 return Ok(WriteStatus::All);
             }
-            if bytes >= ENCRYPTED_BYTES_MAX {
+            if bytes >= ENCRYPTED_BYTES_MAX || self.lacks_turn() {
                 return Ok(WriteStatus::Yield);
             }
             bytes += tls.send(|buffer| self.fill(buffer))?;
         }
     }
 
-    /// Moves as many of the next bytes as fit into `buffer`.
+    /// Moves as many of the next bytes as fit into `buffer`. It stops at a later piece that must wait for its turn.
     fn fill(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while let (Some(piece), free @ [_, ..]) = (self.pieces.front(), &mut buffer[filled..]) {
+            if filled > 0 && piece.needs_turn() {
+                break;
+            }
             let len = free.len().min(piece.bytes());
             let free = &mut free[..len];
             match piece {
                 Piece::Memory(bytes) => free.copy_from_slice(&bytes[..len]),
-                Piece::Region(region) => fs::read_exact_at(&*region.file, free, region.position)?,
+                Piece::Region(region) => region.read(free)?,
             }
             filled += len;
             self.advance(len);
@@ -237,6 +268,9 @@ impl Output {
     fn try_send(&mut self, stream: &TcpStream) -> io::Result<WriteStatus> {
         let mut file_bytes = 0;
         loop {
+            if self.lacks_turn() {
+                return Ok(WriteStatus::Yield);
+            }
             if let Some(len) = self.bytes_to_gather() {
                 if file_bytes >= SENDFILE_BYTES_MAX {
                     return Ok(WriteStatus::Yield);
@@ -289,12 +323,12 @@ impl Output {
         (has_region && self.prefetched == 0).then_some(len)
     }
 
-    /// Sends the next `len` bytes with one system call, and returns how many the socket has accepted. The rest stays
+    /// Sends up to `len` bytes with one system call, and returns how many the socket has accepted. The rest stays
     /// in memory, so no file is read twice.
     fn send_gathered(&mut self, stream: &TcpStream, len: usize) -> io::Result<usize> {
         GATHERED.with_borrow_mut(|buffer| {
-            let buffer = &mut buffer[..len];
-            self.fill(buffer)?;
+            let len = self.fill(&mut buffer[..len])?;
+            let buffer = &buffer[..len];
             let sent = match send_memory(stream, &[IoSlice::new(buffer)], !self.pieces.is_empty()) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
@@ -364,7 +398,7 @@ pub enum WriteStatus {
     All,
     /// The socket's send buffer is full.
     Full,
-    /// The task has written enough for now and should yield.
+    /// The task has written enough for now, or the disk is busy. Call [`Output::wait_for_turn`].
     Yield,
 }
 
@@ -402,8 +436,11 @@ fn send_region(
             None => send(),
         }
     });
-    if sent.as_ref().is_err_and(fs::is_bad_block) {
-        // The log learns of the error only from its own reads.
+    if sent
+        .as_ref()
+        .is_err_and(|it| fs::is_bad_block(it) || it.kind() == io::ErrorKind::NotSeekable)
+    {
+        // The log learns of a bad block only from its own reads, and only they explain that a file was revoked.
         fs::read_exact_at(&*region.file, &mut [0], region.position)?;
     }
     let sent = sent?;
@@ -417,7 +454,7 @@ fn send_region(
 
 fn send_by_reading(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
     let mut buffer = vec![0; region.len.min(READ_STEP_BYTES)];
-    fs::read_exact_at(&*region.file, &mut buffer, region.position)?;
+    region.read(&mut buffer)?;
     stream.try_write(&buffer)
 }
 

@@ -150,6 +150,11 @@ pub trait File: Debug + Send + Sync + 'static {
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.read_at(buf, position)
     }
+    /// Returns whether all bytes of a range are in the page cache, or `true` if that is unknown. Unlike
+    /// [`File::read_cached_at`], this never starts a read-ahead, which blocks while the queue of the disk is full.
+    fn is_cached(&self, _position: u64, _len: usize) -> bool {
+        true
+    }
     /// `fdatasync`.
     fn sync_data(&self) -> io::Result<()>;
     /// Writes the dirty pages of a range to the disk without making them durable, and returns the time that this took.
@@ -185,6 +190,13 @@ pub trait File: Debug + Send + Sync + 'static {
     fn len(&self) -> io::Result<u64>;
     /// Returns the file descriptor for `sendfile` and locking, if there is one.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
+
+    /// Closes the file for all its users, so that its removal frees its space. Reads and writes then fail with
+    /// `StaleNetworkFileHandle`, and fsyncs succeed without an effect. Unlike a truncation, this does not change the pages
+    /// that `sendfile` has queued on a socket. May be a no-op.
+    fn revoke(&self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Returns the watch that must track calls on [`File::as_fd`], if the file is in a log directory.
     fn watch(&self) -> Option<&watch::IoWatch> {

@@ -4,11 +4,14 @@
 //! `TEST_BARNABAS_PORTABLE`. This module is in `storage` because that is the lowest crate that performs I/O.
 
 use std::fs::{self, File};
-use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
+use std::io::{self, IoSlice, PipeReader};
+use std::mem::ManuallyDrop;
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
+
+use rustix::io::{FdFlags, dup2, fcntl_setfd};
 
 /// macOS rejects a soft limit above `OPEN_MAX`, even if the hard limit is unlimited (`man 2 setrlimit`).
 const PORTABLE_OPEN_FILES_MAX: u64 = 10_240;
@@ -104,6 +107,21 @@ pub fn unnamed_file(dir: &Path) -> io::Result<File> {
     linux_or!(linux::unnamed_file(dir), create_and_unlink())
 }
 
+/// Closes `file` atomically, and gives its descriptor to a pipe, on which all positional I/O fails with `NotSeekable`. Other
+/// threads may be using the descriptor, so its number must not become available to another file.
+#[expect(unsafe_code, reason = "rustix's dup2 needs exclusive access to its target")]
+pub(crate) fn replace_with_pipe(file: &File) -> io::Result<()> {
+    static PIPE: OnceLock<PipeReader> = OnceLock::new();
+    let pipe = match PIPE.get() {
+        Some(pipe) => pipe,
+        None => io::pipe().map(|(reader, _)| PIPE.get_or_init(|| reader))?,
+    };
+    // SAFETY: `file` keeps the descriptor open, and this value never closes it.
+    let mut target = ManuallyDrop::new(unsafe { OwnedFd::from_raw_fd(file.as_raw_fd()) });
+    dup2(pipe, &mut target)?;
+    Ok(fcntl_setfd(file, FdFlags::CLOEXEC)?)
+}
+
 /// Sends up to `len` bytes of `file` from `position` to `socket` without copying them, and returns their number.
 ///
 /// # Errors
@@ -132,6 +150,13 @@ pub fn send_more(socket: BorrowedFd<'_>, parts: &[IoSlice<'_>]) -> io::Result<us
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
 pub(crate) fn read_cached(file: &File, buf: &mut [u8], position: u64) -> io::Result<usize> {
     linux_or!(linux::read_cached(file, buf, position), unsupported())
+}
+
+/// Returns whether a range of `file` is in the page cache and has been read completely. Fails with `Unsupported` if
+/// [`is_portable`].
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn is_cached(file: &File, position: u64, len: usize) -> io::Result<bool> {
+    linux_or!(linux::is_cached(file, position, len), unsupported())
 }
 
 /// Sets the largest receive window that `socket` may advertise (`TCP_WINDOW_CLAMP`). Linux does not raise this limit
@@ -206,6 +231,7 @@ mod linux {
     use std::io::{self, IoSlice, IoSliceMut};
     use std::os::fd::{AsRawFd, BorrowedFd};
     use std::path::Path;
+    use std::ptr::null_mut;
 
     use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, statfs, statx};
     use rustix::io::{ReadWriteFlags, preadv2};
@@ -232,6 +258,43 @@ mod linux {
 
     pub(super) fn read_cached(file: &File, buf: &mut [u8], position: u64) -> io::Result<usize> {
         Ok(preadv2(file, &mut [IoSliceMut::new(buf)], position, ReadWriteFlags::NOWAIT)?)
+    }
+
+    #[expect(unsafe_code, reason = "rustix does not support mincore")]
+    pub(super) fn is_cached(file: &File, position: u64, len: usize) -> io::Result<bool> {
+        // These values are the same on all architectures (`linux/mman.h`).
+        const PROT_NONE: c_int = 0;
+        const MAP_SHARED: c_int = 1;
+        unsafe extern "C" {
+            safe fn getpagesize() -> c_int;
+            fn mmap(
+                address: *mut c_void,
+                len: usize,
+                protection: c_int,
+                flags: c_int,
+                file: c_int,
+                position: i64,
+            ) -> *mut c_void;
+            fn mincore(address: *mut c_void, len: usize, pages: *mut u8) -> c_int;
+            fn munmap(address: *mut c_void, len: usize) -> c_int;
+        }
+        let page_bytes = getpagesize() as usize;
+        let skipped = position % page_bytes as u64;
+        let start = (position - skipped).cast_signed();
+        let len = len + skipped as usize;
+        let mut pages = vec![0_u8; len.div_ceil(page_bytes)];
+        // SAFETY: The file is open, and the kernel chooses an unused address. The mapping is never accessed.
+        let mapping =
+            unsafe { mmap(null_mut(), len, PROT_NONE, MAP_SHARED, file.as_raw_fd(), start) };
+        if mapping.addr() == usize::MAX {
+            return Err(io::Error::last_os_error());
+        }
+        // SAFETY: `pages` has one byte for each page of the mapping.
+        let result = unsafe { mincore(mapping, len, pages.as_mut_ptr()) };
+        let result = if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
+        // SAFETY: Nothing else refers to the mapping.
+        unsafe { munmap(mapping, len) };
+        result.map(|()| pages.iter().all(|page| page & 1 == 1))
     }
 
     #[expect(unsafe_code, reason = "neither rustix nor socket2 supports this socket option")]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::lock::{MutexGuard, rank};
 use crate::log::Log;
+use crate::log::flush::retire;
 use crate::log::writer::{Writer, snapshot_of};
 use crate::log_state::checkpoint::CheckpointState;
 use crate::log_state::snapshot::LogSnapshot;
@@ -79,7 +80,7 @@ impl<'a> FrozenLog<'a> {
         if let Some((_, key)) = log.journal() {
             log.context().sync_queue.register(key, log.this.clone());
         }
-        self.writer.set_segments(segments).iter().for_each(|old| old.retire());
+        retire(log, &self.writer.set_segments(segments));
         **log.checkpoint.lock() = CheckpointState::default();
         // Releasing the writer lock then adds the log to the destination's list of changed logs.
         log.set_changed(false);

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use super::*;
 use crate::fs::watch::{Latency, set_blocking_hook};
 use crate::fs::{Fault, FaultRule, Op, WatchedFs};
-use crate::timestamps;
+use crate::{page_cache, timestamps};
 
 thread_local! {
     /// The observed file system, and its number of opens and reads inside long calls.
@@ -86,6 +86,23 @@ fn a_cached_read_makes_no_long_call() {
     let (short, long) = short_and_long(&disk, || read_in_every_way(&log));
     assert!(short > 0);
     assert_eq!(long, 0);
+}
+
+#[test]
+fn the_prediction_of_a_cold_read_does_not_access_the_disk() {
+    for suffix in [".log", ".index"] {
+        let (disk, log) = restarted_log();
+        let is_cached = |offset| page_cache::is_cached(&log, Offset(offset), 1_000);
+        let before = disk_calls(&disk.faulty);
+        assert!(!is_cached(7), "the files are closed");
+        assert!(is_cached(300) && is_cached(301), "these reads return nothing");
+        assert_eq!(disk_calls(&disk.faulty), before);
+        read_in_every_way(&log);
+        assert!(is_cached(7));
+        let rule = FaultRule::next(Op::CacheLookup, usize::MAX, Fault::NotCached);
+        disk.faulty.add(FaultRule { path_contains: suffix.into(), ..rule });
+        assert_eq!(short_and_long(&disk, || assert!(!is_cached(7))).1, 0);
+    }
 }
 
 #[test]

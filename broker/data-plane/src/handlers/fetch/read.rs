@@ -38,7 +38,7 @@ pub(super) struct FetchParams<'a> {
     broker: &'a Broker,
     principal: &'a Principal,
     min_bytes: usize,
-    max_bytes: usize,
+    pub(super) max_bytes: usize,
     /// The maximum number of file regions. Each keeps a file open until the response is sent.
     max_regions: usize,
     read_committed: bool,

@@ -14,6 +14,7 @@ use protocol_codec::{ErrorCode, Offset};
 use storage::{AbortedTxn, Log, ReadError};
 
 use super::ShareLeader;
+use crate::cold_reads::Bottleneck;
 use crate::consumer_read::{ConsumerRead, ConsumerReadError, Source};
 
 /// The maximum number of reads per fetch when the records were acquired by others, or were only markers and aborted
@@ -181,6 +182,15 @@ impl ShareLeader {
             Source::Remote { .. } if !data.slices.is_empty() => Some((max, offsets)),
             Source::Remote { .. } | Source::Local => Some((data.slices.len(), offsets)),
         })
+    }
+
+    /// Adds the read of the first acquirable records to `bottleneck`, if there are any.
+    pub(crate) fn add_next_read(&self, now_ms: i64, bottleneck: &mut Bottleneck) {
+        if let Some(log) = self.partition.log()
+            && let Ok(Some(offset)) = self.next_offset(now_ms, log, i16::MAX)
+        {
+            bottleneck.add(log, offset, READ_BYTES_MIN);
+        }
     }
 
     /// Reads at least one batch with the group's isolation level, unless it must first be downloaded.

@@ -3,7 +3,8 @@
 use super::*;
 use std::path::Path;
 use std::sync::Arc;
-use storage_fs::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs};
+use storage_fs::fs::watch::{IoWatch, READERS_MAX};
+use storage_fs::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs, WatchedFs};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -141,4 +142,56 @@ async fn a_file_that_is_too_short_is_an_error() {
     output.push_region(region);
     let (_client, mut server) = connect().await;
     assert_eq!(output.try_write(&mut server).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+}
+
+#[tokio::test]
+async fn revoking_a_removed_file_does_not_change_the_bytes_in_flight() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("log");
+    let content: Vec<u8> = (0..20_000_000_u32).map(|i| (i % 253) as u8 + 1).collect();
+    let file = RealFs.open(&path, OpenMode::Create).unwrap();
+    fs::write_whole(&*file, &content).unwrap();
+    let mut output = Output::default();
+    output.push_region(FileRegion { file: file.clone(), position: 0, len: content.len() });
+    let (mut client, mut server) = connect().await;
+    server.writable().await.unwrap();
+    while output.try_write(&mut server).unwrap() != WriteStatus::Full {}
+    RealFs.remove_file(&path).unwrap();
+    file.revoke().unwrap();
+
+    let mut received = Vec::new();
+    let write = async move { output.write_all(&mut server).await };
+    let (written, _) = tokio::join!(write, client.read_to_end(&mut received));
+    assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StaleNetworkFileHandle);
+    assert!(!received.is_empty() && content.starts_with(&received));
+}
+
+#[tokio::test]
+async fn only_a_cold_region_waits_for_a_saturated_directory() {
+    for len in [100, 100_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let faulty = FaultyFs::new(Arc::new(RealFs));
+        let rule = FaultRule::next(Op::CacheLookup, usize::MAX, Fault::NotCached);
+        faulty.add(FaultRule { path_contains: "cold.log".into(), ..rule });
+        let watch = Arc::new(IoWatch::default());
+        let inner: Arc<dyn Fs> = Arc::new(faulty);
+        let files = WatchedFs::wrap(&inner, &watch, dir.path()).unwrap();
+        let mut output = Output::default();
+        for name in ["cached.log", "cold.log"] {
+            let file = files.open(&dir.path().join(name), OpenMode::Create).unwrap();
+            fs::write_whole(&*file, &vec![1; len]).unwrap();
+            output.push_region(FileRegion { file, position: 0, len });
+        }
+        let reads: Vec<_> = (0..READERS_MAX).map(|_| watch.start_read()).collect();
+        let (mut client, mut server) = connect().await;
+        let mut received = vec![0; len];
+        tokio::select! {
+            _ = output.write_all(&mut server) => panic!("the cold region must wait"),
+            read = client.read_exact(&mut received) => assert_eq!(read.unwrap(), len),
+        }
+        assert_eq!(output.try_write(&mut server).unwrap(), WriteStatus::Yield);
+        assert_eq!(output.bytes(), len);
+        drop(reads);
+        tokio::try_join!(output.write_all(&mut server), client.read_exact(&mut received)).unwrap();
+    }
 }

@@ -271,6 +271,10 @@ impl File for FaultyFile {
         self.read_at(buf, position)
     }
 
+    fn is_cached(&self, position: u64, len: usize) -> bool {
+        self.fs.check(Op::CacheLookup, &self.path).is_ok() && self.inner.is_cached(position, len)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.fs.check(Op::SyncData, &self.path)?;
         self.inner.sync_data()
@@ -297,6 +301,10 @@ impl File for FaultyFile {
 
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
+    }
+
+    fn revoke(&self) -> io::Result<()> {
+        self.inner.revoke()
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {

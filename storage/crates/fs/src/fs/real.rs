@@ -49,7 +49,7 @@ impl Fs for RealFs {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(Arc::new(RealFile { file: options.open(path)?, is_revoked: AtomicBool::new(false) }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -129,19 +129,42 @@ impl Fs for RealFs {
 }
 
 #[derive(Debug)]
-struct RealFile(fs::File);
+struct RealFile {
+    file: fs::File,
+    /// Set before the descriptor is replaced, so a call that sees it unset afterwards has reached the real file.
+    is_revoked: AtomicBool,
+}
+
+impl RealFile {
+    fn is_revoked(&self) -> bool {
+        self.is_revoked.load(Ordering::SeqCst)
+    }
+
+    /// Replaces the error of a revoked descriptor.
+    fn explain(&self, error: impl Into<io::Error>) -> io::Error {
+        if self.is_revoked() { revoked_error() } else { error.into() }
+    }
+}
+
+#[cold]
+fn revoked_error() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::StaleNetworkFileHandle,
+        "the segment was deleted, and its files were closed after file.delete.delay.ms or because the disk is full",
+    )
+}
 
 impl File for RealFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        Ok(rustix::io::pwritev(&self.0, parts, position)?)
+        rustix::io::pwritev(&self.file, parts, position).map_err(|error| self.explain(error))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.read_at(buf, position)
+        self.file.read_at(buf, position).map_err(|error| self.explain(error))
     }
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        match platform::read_cached(&self.0, buf, position) {
+        match platform::read_cached(&self.file, buf, position) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
             // Linux 5.9 and 5.10 may return 0 before the end of the file (`man 2 preadv2`).
             Ok(0) | Err(_) => self.read_at(buf, position),
@@ -149,8 +172,16 @@ impl File for RealFile {
         }
     }
 
+    fn is_cached(&self, position: u64, len: usize) -> bool {
+        platform::is_cached(&self.file, position, len).unwrap_or(true)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
-        fsync_if_enabled(|| self.0.sync_data())
+        match fsync_if_enabled(|| self.file.sync_data()) {
+            // A commit may still hold the file, and an error would take the log directory offline.
+            Err(_) if self.is_revoked() => Ok(()),
+            synced => synced,
+        }
     }
 
     fn write_back_range(
@@ -163,25 +194,60 @@ impl File for RealFile {
             return Ok(None);
         }
         let start = Instant::now();
-        match platform::write_back_range(&self.0, position, bytes, mode) {
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
+        match platform::write_back_range(&self.file, position, bytes, mode) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported || self.is_revoked() => {
+                Ok(None)
+            }
             written => written.map(|()| Some(start.elapsed())),
         }
     }
 
     fn evict_clean_pages(&self) -> io::Result<()> {
-        platform::evict_clean_pages(&self.0)
+        platform::evict_clean_pages(&self.file)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len).map_err(|error| self.explain(error))
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        let len = self.file.metadata()?.len();
+        if self.is_revoked() { Err(revoked_error()) } else { Ok(len) }
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
+    }
+
+    fn revoke(&self) -> io::Result<()> {
+        self.is_revoked.store(true, Ordering::SeqCst);
+        platform::replace_with_pipe(&self.file)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::write_whole;
+
+    #[test]
+    fn a_revoked_file_is_unreadable_and_unchanged_but_fails_no_fsync() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let file = RealFs.open(&path, OpenMode::Create).unwrap();
+        write_whole(&*file, b"records").unwrap();
+        assert!(file.is_cached(1, 6));
+        file.revoke().unwrap();
+        let errors = [
+            file.read_at(&mut [0], 0).unwrap_err(),
+            file.read_cached_at(&mut [0], 0).unwrap_err(),
+            file.write_at(&[IoSlice::new(b"x")], 0).unwrap_err(),
+            file.set_len(0).unwrap_err(),
+            file.len().unwrap_err(),
+        ];
+        assert_eq!(errors.map(|it| it.kind()), [io::ErrorKind::StaleNetworkFileHandle; 5]);
+        file.sync_data().unwrap();
+        file.write_back_range(0, 7, WritebackMode::StartAndWait).unwrap();
+        assert_eq!(fs::read(path).unwrap(), b"records");
     }
 }

@@ -11,6 +11,7 @@ mod device;
 mod jobs;
 mod monitor;
 mod mutex;
+mod readers;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,7 @@ use super::pacing::StepSize;
 pub use device::BlockDevice;
 pub use monitor::{DiskMonitor, DiskReport};
 pub use mutex::{IoMutex, lock_shared};
+pub use readers::{ActiveRead, READERS_MAX};
 pub use stall::Stall;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
@@ -77,6 +79,7 @@ pub struct IoWatch {
     monitor: OnceLock<Thread>,
     is_monitor_parked: AtomicBool,
     jobs: Mutex<jobs::Jobs>,
+    readers: readers::Readers,
 }
 
 /// Counts one call until it is dropped.
@@ -155,6 +158,7 @@ impl IoWatch {
     /// Marks the directory as hung until [`IoWatch::try_resume`] succeeds.
     fn mark_hung(&self) {
         self.is_hung.store(true, Ordering::Release);
+        self.wake_readers();
     }
 
     /// Runs `test` while the directory is marked as hung. The directory then resumes, once its jobs have finished.

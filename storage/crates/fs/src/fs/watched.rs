@@ -132,6 +132,10 @@ impl File for WatchedFile {
         self.watch.call(Short, || self.inner.read_cached_at(buf, position))
     }
 
+    fn is_cached(&self, position: u64, len: usize) -> bool {
+        self.inner.is_cached(position, len)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.write_back()?;
         self.unwritten.clear();
@@ -167,6 +171,10 @@ impl File for WatchedFile {
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         self.inner.as_fd()
+    }
+
+    fn revoke(&self) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.revoke())
     }
 
     fn watch(&self) -> Option<&IoWatch> {
