@@ -21,6 +21,7 @@
 //! - An entry is added under the same lock, and only if the segment is still in the log and still sealed.
 //! - Retention removes the entries first too, because an entry without a file reveals a lost segment. On a full disk the
 //!   file is overwritten in place, or else removed.
+//! - Recovery first rebuilds the indexes and then replaces their entries. A crash in between makes it repeat both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -114,6 +115,23 @@ impl SealedChecksums {
     /// Adds or replaces the checksum of the file `name`.
     pub fn set(&mut self, name: String, checksum: FileChecksum) {
         self.files.insert(name, checksum);
+    }
+
+    /// Replaces the entries of the indexes of the segment at `base` with the checksums of the files in `dir`. Returns
+    /// whether they differed. The entry of the `.log` file stays, so that it still reveals earlier damage.
+    pub(crate) fn refresh_indexes(
+        &mut self,
+        fs: &dyn Fs,
+        dir: &Path,
+        base: Offset,
+    ) -> io::Result<bool> {
+        let name = |suffix: &str| format!("{base:020}{suffix}");
+        let Some(of_log) = self.get(&name(LOG_SUFFIX)) else { return Ok(false) };
+        let current = BTreeMap::from_iter(checksum_segment_with(fs, dir, base, Some(of_log))?);
+        let recorded = SEGMENT_SUFFIXES.iter().filter_map(|it| self.files.remove_entry(&name(it)));
+        let has_changed = BTreeMap::from_iter(recorded) != current;
+        self.files.extend(current);
+        Ok(has_changed)
     }
 
     /// Retains the entries whose segment base offset satisfies `keep`. Returns whether any were removed.
@@ -297,12 +315,17 @@ pub(crate) fn invalidate(
             Some(SealedChecksums::default())
         }
     };
-    let Some(remaining) = remaining else { return Ok(()) };
-    let written = match remaining.write(fs, dir) {
-        // The shorter contents fit into the blocks of the file. A torn write fails its CRC, which resets the file.
+    remaining.map_or(Ok(()), |remaining| replace(fs, dir, &remaining))
+}
+
+/// Durably replaces the outdated checksums of `dir`, or removes them if a full disk prevents that.
+pub(crate) fn replace(fs: &dyn Fs, dir: &Path, checksums: &SealedChecksums) -> io::Result<()> {
+    let path = dir.join(SEALED_CHECKSUMS_FILE);
+    let written = match checksums.write(fs, dir) {
+        // Shorter contents fit into the blocks of the file. A torn write fails its CRC, which resets the file.
         Err(error) if is_out_of_space(&error) => {
             fs.open(&path, OpenMode::ReadWrite).and_then(|file| {
-                write_whole(&*file, &remaining.encode()).and_then(|()| file.sync_data())
+                write_whole(&*file, &checksums.encode()).and_then(|()| file.sync_data())
             })
         }
         written => written,

@@ -11,6 +11,7 @@ use crate::checkpoint::SAVE_BYTES_MIN;
 use crate::files::checkpoint::epochs;
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX};
 use crate::files::partition_metadata;
+use crate::files::sealed_checksums::{self, SealedChecksums};
 use crate::fs::{OpenMode, is_out_of_space, replace_file, replace_file_unsynced, rewrite_at};
 use crate::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
@@ -42,7 +43,24 @@ impl LogLoader<'_> {
                 self.seal(segment).map_err(failed)?;
             }
         }
-        if count > 1 && sync_now { self.sync_names() } else { Ok(()) }
+        if count > 1 && sync_now {
+            self.sync_names()?;
+        }
+        self.refresh_checksums(&recovered[..count.saturating_sub(1)]).map_err(io_error(self.path))
+    }
+
+    /// Records the rebuilt indexes of `sealed` in `barnabas-sealed`. Their entries can differ from the original ones, which
+    /// depend on the topic's `index.interval.bytes` at the time, on restarts, and on whether Kafka wrote them.
+    fn refresh_checksums(&self, sealed: &[Arc<Segment>]) -> io::Result<()> {
+        if sealed.is_empty() {
+            return Ok(());
+        }
+        let mut checksums = SealedChecksums::read(self.fs, self.path).unwrap_or_default();
+        let mut has_changed = false;
+        for segment in sealed {
+            has_changed |= checksums.refresh_indexes(self.fs, self.path, segment.base_offset())?;
+        }
+        if has_changed { sealed_checksums::replace(self.fs, self.path, &checksums) } else { Ok(()) }
     }
 
     pub(super) fn sync_names(&self) -> Result<(), OpenLogError> {

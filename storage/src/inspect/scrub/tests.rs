@@ -177,6 +177,33 @@ fn counts_corruption_once_and_does_not_repair() {
     assert_eq!(manager.corrupt_files(), 0);
 }
 
+/// Recovery rebuilds the indexes with the broker's interval, because the topic's config is not known yet.
+#[test]
+fn indexes_that_recovery_has_rebuilt_are_not_corrupt() {
+    for is_damaged in [false, true] {
+        let fs = MemFs::new();
+        let (manager, log) = start(&fs);
+        append_segments(&log, 4);
+        assert!(scrub(&manager).checksum_pending());
+        let fs = fs.copy();
+        drop((log, manager));
+        if is_damaged {
+            // The scan cannot notice this leader epoch, and must not checksum it.
+            flip(&fs, "00000000000000000010.log", 15);
+        }
+        let (manager, _log) = start(&fs);
+        assert_eq!(checksummed_files(&fs), names(&[0, 10, 20]));
+        scrub(&manager).pass();
+        assert_eq!(manager.corrupt_files(), usize::from(is_damaged));
+        if !is_damaged {
+            assert!(verifies(&fs));
+            flip(&fs, "00000000000000000020.timeindex", 7);
+            scrub(&manager).pass();
+            assert_eq!(manager.corrupt_files(), 1);
+        }
+    }
+}
+
 #[test]
 fn adds_checksums_only_for_intact_segments() {
     let fs = MemFs::new();
