@@ -210,7 +210,12 @@ impl Segment {
             Err(error) => {
                 let path = self.path(OFFSET_INDEX_SUFFIX);
                 let reason = error.to_string();
-                tracing::warn!(path = %path.display(), reason, "Rebuilding the indexes of a segment");
+                if matches!(error, InvalidIndex::Incomplete(_)) {
+                    // A large `index.interval.bytes` has the same effect as lost entries.
+                    tracing::debug!(path = %path.display(), reason, "Indexing a segment more densely");
+                } else {
+                    tracing::warn!(path = %path.display(), reason, "Rebuilding the indexes of a segment");
+                }
                 if matches!(error, InvalidIndex::BeyondEnd { .. }) {
                     // The segment may have lost its last batches.
                     self.suspect();
@@ -258,23 +263,25 @@ impl Segment {
             return Err(InvalidIndex::BeyondEnd { position: start, size: self.size() });
         }
         let mut scan = self.scan(fs, start, self.size())?;
-        let mut is_first = true;
+        // Older Kafka versions wrote one entry for the batches that a follower or the cleaner appended together, with the
+        // position of the first and the offset of the last.
+        let mut unmatched = last.map(|last| self.base_offset + i64::from(last.relative_offset));
         let mut largest = NO_TIMESTAMP;
         while let Some(batch) = scan.next()? {
-            let relative = relative(self.base_offset, Offset(batch.header.last_offset()));
-            if let Some(last) = last.filter(|_| is_first)
-                && relative != Some(last.relative_offset)
-            {
-                return Err(InvalidIndex::WrongOffset(start));
-            }
+            unmatched.take_if(|offset| *offset == Offset(batch.header.last_offset()));
             if batch.position - start > UNINDEXED_BYTES_MAX {
-                return Err(InvalidIndex::Incomplete(start));
+                return Err(match unmatched {
+                    Some(_) => InvalidIndex::WrongOffset(start),
+                    None => InvalidIndex::Incomplete(start),
+                });
             }
             if batch.header.max_timestamp > indexes.max_timestamp.timestamp {
                 return Err(InvalidIndex::MissingTimestamp(batch.position));
             }
             largest = largest.max(batch.header.max_timestamp);
-            is_first = false;
+        }
+        if unmatched.is_some() {
+            return Err(InvalidIndex::WrongOffset(start));
         }
         if largest == indexes.max_timestamp.timestamp {
             Ok(())

@@ -84,7 +84,10 @@ impl Segment {
         let failed = |error| self.io_error(error);
         let Indexes { mut offsets, mut times, .. } =
             self.indexes(fs)?.to_memory().map_err(failed)?;
-        offsets.retain_front(|entry| u64::from(entry.position) < position);
+        // An entry that Kafka wrote for several batches has the offset of the last one.
+        offsets.retain_front(|entry| {
+            u64::from(entry.position) < position && i64::from(entry.relative_offset) < relative
+        });
         times.retain_front(|entry| i64::from(entry.relative_offset) < relative);
         Indexes::from_entries(self.base_offset, offsets, times).map_err(failed)
     }

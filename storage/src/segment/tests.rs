@@ -156,6 +156,32 @@ fn rebuilds_missing_or_corrupt_indexes() {
 }
 
 #[test]
+fn an_index_entry_of_kafka_may_cover_several_batches() {
+    let (fs, segment) = filled();
+    segment.seal(&fs).unwrap();
+    let position_of = |offset| {
+        segment.find_offset(&fs, Offset(offset), segment.size()).unwrap().unwrap().position
+    };
+    let [first, second] = [130, 133].map(position_of);
+    let with_entry = |relative_offset: u32| {
+        let entry = [relative_offset, first as u32].map(u32::to_be_bytes).concat();
+        crate::fs::replace_file(&fs, &segment.path(OFFSET_INDEX_SUFFIX), &entry).unwrap();
+        reopened(&fs)
+    };
+    // The batches from that position on end at the relative offsets 32, 35, and so on up to 59.
+    for (relative_offset, is_valid) in
+        [(29, false), (32, true), (40, false), (41, true), (62, false)]
+    {
+        let segment = with_entry(relative_offset);
+        assert_eq!(segment.has_rebuilt_indexes(&fs).unwrap(), !is_valid, "{relative_offset}");
+        check_offsets(&fs, &segment);
+    }
+    let truncated = with_entry(41);
+    assert_eq!(truncated.activate_up_to(&fs, Offset(133), second).unwrap(), Offset(133));
+    assert_eq!(truncated.indexes(&fs).unwrap().offsets.len(), 0);
+}
+
+#[test]
 fn distinguishes_torn_tail_from_hole() {
     let (fs, segment) = filled();
     let torn_at = segment.find_offset(&fs, Offset(157), segment.size()).unwrap().unwrap().position;
