@@ -479,7 +479,13 @@ impl<'a> LogLoader<'a> {
             Err(error) => return Err(io_error(&path)(error)),
         };
         match decoded {
-            Ok(epochs) if self.covers_start(&epochs) => self.epochs = epochs,
+            Ok(epochs) if self.covers_start(&epochs).unwrap_or(false) => self.epochs = epochs,
+            // The copy confirms the file. A crash has undone the deletion of the records whose epochs it has dropped.
+            Ok(_) if !self.lacks_epochs_copy => {
+                tracing::info!(path = %path.display(), "Rebuilding the leader epochs, because the log starts before them");
+                self.epochs_lost = true;
+                self.epochs_changed = true;
+            }
             Ok(_) => self.discard_epochs(&path, "no epoch covers the log start offset"),
             Err(error) => self.discard_epochs(&path, &error),
         }
@@ -490,15 +496,6 @@ impl<'a> LogLoader<'a> {
         tracing::warn!(path = %path.display(), reason, "Leader epoch checkpoint is corrupt");
         self.epochs_lost = true;
         self.epochs_changed = true;
-    }
-
-    fn covers_start(&self, epochs: &LeaderEpochCache) -> bool {
-        let Some((first, entry)) = self.segments.first().zip(epochs.entries().first()) else {
-            return true;
-        };
-        let start = first.base_offset().max(self.open.log_start_offset);
-        let is_empty = self.segments.iter().all(|segment| segment.size() == 0);
-        is_empty || entry.start_offset <= start
     }
 
     /// Invalidates the checksums of the last segment, which becomes active even if it was sealed, and of any later ones.

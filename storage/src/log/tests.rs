@@ -9,6 +9,7 @@ mod damaged_reads;
 mod durability;
 mod faults;
 mod following;
+mod intact_files;
 mod invariants;
 mod lost_markers;
 mod open_files;

@@ -5,10 +5,13 @@
 //! batch that cannot be right. It is *disputed*: the file stays as it is, and the batch is repaired.
 
 use protocol_codec::records::BatchHeader;
+use protocol_codec::records::header::NO_PARTITION_LEADER_EPOCH;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::LogLoader;
 use crate::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
+use crate::segment::SegmentError;
+use crate::segment::reader::BatchAt;
 
 /// The lowest bit whose flip raises an epoch so far that the controller does not skip past it.
 const HIGH_BIT_MIN: u32 = 1 << 24;
@@ -69,6 +72,28 @@ impl<'a> EpochScan<'a> {
 }
 
 impl LogLoader<'_> {
+    /// Returns whether `epochs` have the epoch of the log's first batch. That batch follows the log start offset in a copy of
+    /// a compacted log, and has no epoch if an old version of Kafka wrote it.
+    pub(super) fn covers_start(&self, epochs: &LeaderEpochCache) -> Result<bool, SegmentError> {
+        let Some((first, entry)) = self.segments.first().zip(epochs.entries().first()) else {
+            return Ok(true);
+        };
+        let start = first.base_offset().max(self.open.log_start_offset);
+        if entry.start_offset <= start {
+            return Ok(true);
+        }
+        for segment in self.segments.iter().filter(|segment| segment.size() > 0) {
+            let mut scan = segment.scan(self.fs, 0, segment.size())?;
+            while let Some(BatchAt { header, .. }) = scan.next()? {
+                if Offset(header.next_offset()) > start {
+                    return Ok(entry.start_offset <= Offset(header.base_offset)
+                        || header.partition_leader_epoch == NO_PARTITION_LEADER_EPOCH);
+                }
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns whether the last batch of a cleanly closed log overrules the file.
     pub(crate) fn has_outdated_epochs(&mut self, next_offset: Offset) -> bool {
         let last = self.batch_before(next_offset);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Segment;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_file};
-use crate::fs::{File, Fs, OpenMode, is_out_of_space, read_file, write_whole};
+use crate::fs::{File, Fs, OpenMode, is_out_of_space, read_file, remove_if_exists, write_whole};
 
 /// The file's name in the partition directory.
 pub(crate) const INDEX_CHECKSUMS_FILE: &str = "barnabas-active-checksums";
@@ -22,10 +22,12 @@ impl Segment {
     /// Writes the indexes of the active segment and their checksums for a clean shutdown. Returns the files for the
     /// caller to fsync.
     pub(crate) fn write_last_indexes(&self, fs: &dyn Fs) -> io::Result<Vec<Arc<dyn File>>> {
-        let Some(mut files) = self.write_indexes(fs)? else { return Ok(Vec::new()) };
+        let mut files = self.write_indexes(fs)?.unwrap_or_default();
+        let has_offsets = self.indexes.read().offsets.len() > 0;
         // Without such entries, startup reads the whole segment.
-        if self.indexes.read().offsets.len() == 0 && self.aborted_len() == 0 {
-            return Ok(files);
+        if files.is_empty() || !has_offsets && self.aborted_len() == 0 {
+            // The checksums of an earlier shutdown would make the indexes look damaged.
+            return remove_if_exists(fs, &self.checksums_path()).map(|()| files);
         }
         let mut checksums = SealedChecksums::default();
         for suffix in SEGMENT_SUFFIXES.into_iter().filter(|suffix| *suffix != LOG_SUFFIX) {
