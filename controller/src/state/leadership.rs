@@ -46,13 +46,16 @@ pub(super) fn apply_event(
         if let BrokerEvent::CleanRestart(id) | BrokerEvent::UncleanRestart(id) = event
             && partition.replicas == [id]
         {
-            // The only replica stays the leader. If it may have lost records, it gets a new leader epoch.
-            if event == BrokerEvent::UncleanRestart(id) {
+            // The only replica stays the leader. If it may have lost records, it gets a new leader epoch. So does a tiered
+            // one, because only the epoch distinguishes an upload that a shutdown has interrupted from one that a start
+            // from old disks has abandoned.
+            let is_possible_loss = event == BrokerEvent::UncleanRestart(id);
+            if is_possible_loss || image.is_tiered(&topic.name) {
                 out.push(MetadataRecord::PartitionChange(PartitionChange {
                     topic_id: topic.id,
                     partition_id,
                     leader: partition.leader.map(Some),
-                    is_possible_loss: true,
+                    is_possible_loss,
                     ..PartitionChange::default()
                 }));
             }

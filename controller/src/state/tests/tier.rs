@@ -120,6 +120,21 @@ fn a_commit_needs_the_owner_the_leader_epoch_and_the_next_version() {
 }
 
 #[test]
+fn a_clean_restart_ends_the_leader_epoch_of_a_sole_replica_only_if_it_is_tiered() {
+    let (mut cluster, _) = ScenarioCluster::tiered();
+    cluster.run("create remote assign=0:1");
+    cluster.run("create local assign=0:1");
+    cluster.run("alter topic:remote remote.storage.enable=true");
+    let stopped = cluster.image.brokers.get(BrokerId(1)).unwrap().epoch;
+    cluster.run(&format!("register 1 bucket stopped={stopped}"));
+    let state = |topic| {
+        let partition = cluster.image.topics.by_name(topic).unwrap().partition(0).unwrap();
+        (partition.leader, partition.leader_epoch.0, partition.possible_losses)
+    };
+    assert_eq!(["remote", "local"].map(state), [1, 0].map(|epoch| (Some(BrokerId(1)), epoch, 0)));
+}
+
+#[test]
 fn the_start_offset_advances_without_a_version_and_never_decreases() {
     let (mut cluster, partition) = ScenarioCluster::tiered();
     cluster.advance(partition, 0, 3);

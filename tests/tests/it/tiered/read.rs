@@ -127,7 +127,8 @@ fn a_tiered_topic_responds_like_an_untiered_one() {
     for topic in TWINS {
         append(&mut client, (topic, &[0]), &large_batch(base_ms, 0));
     }
-    broker.stop();
+    // After a crash, both twins continue in a second leader epoch.
+    broker.kill();
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
     let mut producer = Producer::start(client, "twins");

@@ -108,7 +108,7 @@ struct Draft {
 }
 
 /// Skips the leader epochs of manifests that this cluster wrote after its disks were copied, because a restore would prefer
-/// them to the new ones. This leader has written none in its epoch, and an upload that a crash interrupted has a lower one.
+/// them to the new ones. This leader has written none in its epoch, and an upload that a restart interrupted has a lower one.
 async fn outrank_abandoned_uploads(tier: &Tier, writer: &ManifestWriter) -> Result<(), TierError> {
     let LedPartition { key, leader_epoch, log } = writer.partition();
     let objects = tier.bucket().list(&partition_prefix(key.0, key.1)).await?;

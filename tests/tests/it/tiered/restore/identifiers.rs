@@ -1,5 +1,6 @@
 //! Identifiers that the lost cluster has used after its last backup, and that the restored one needs again.
 
+use storage::remote::{ObjectId, ObjectKey, ObjectKind};
 use tests::cluster::NODES;
 use tests::files::copy;
 use tests::runbook::assign;
@@ -160,4 +161,49 @@ fn uploads_that_a_start_from_old_disks_has_abandoned_are_not_restored() {
     let cli = Cli::anonymous(node.bootstrap());
     let _ = cli.restore(&bucket, "--yes --force").ok();
     assert_eq!(cli.run("consume orders").ok(), lines(0..10));
+}
+
+#[test]
+fn a_single_node_distinguishes_an_interrupted_upload_from_an_abandoned_one() {
+    const SKIPPED: &str = "restored or copied";
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket).with("barnabas.tier.gc.grace.ms", "3600000");
+    // The first upload of a process follows its check for abandoned ones.
+    let upload = |client: &mut Client, offset: i64| {
+        produce(client, ORDERS, offset..offset + 1);
+        wait_until_uploaded(client, ORDERS, offset + 1);
+    };
+    let broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    upload(client, 0);
+    broker.stop();
+    let disk = node.scratch().join("disk");
+    copy(&node.data(), &disk);
+    let backups = bucket.path().join("metadata");
+    let old_backups = node.scratch().join("backups");
+    copy(&backups, &old_backups);
+
+    // A shutdown between the upload of a manifest and its commit leaves this object.
+    let keys = bucket.keys("topics/");
+    let objects = keys.iter().filter_map(|key| ObjectKey::parse(key));
+    let last = objects.filter(|it| it.kind == ObjectKind::Manifest).max_by_key(|it| it.id).unwrap();
+    let interrupted =
+        ObjectKey { id: ObjectId { version: last.id.version + 1, ..last.id }, ..last };
+    let path = |key: ObjectKey| bucket.path().join(key.to_string());
+    fs::copy(path(last), path(interrupted)).unwrap();
+    let mut broker = node.start();
+    upload(&mut Client::connect(&node.bootstrap()), 1);
+    let output = broker.process().output();
+    assert!(!output.contains(SKIPPED), "{output}");
+    broker.stop();
+
+    fs::remove_dir_all(node.data()).unwrap();
+    copy(&disk, &node.data());
+    // As after a snapshot of its volume, the node does not notice the copy.
+    fs::remove_file(node.data().join("__cluster_metadata-1/origin")).unwrap();
+    fs::remove_dir_all(&backups).unwrap();
+    copy(&old_backups, &backups);
+    let mut broker = node.start();
+    let _ = broker.process().wait_for_line("Skipped the leader epochs of uploads");
 }
