@@ -76,6 +76,9 @@ impl ManagedDir {
         });
         self.delete_segments(logs, now);
         catch_panic("the removal of deleted logs", || self.remove_due(now.wall_ms));
+        catch_panic("the closing of deleted files", || {
+            self.log_dir().retired().revoke_due(now.wall_ms, self.log_dir().needs_space())
+        });
         catch_panic("journal maintenance", || self.maintain_journal(recovery_points));
         if recovery_points {
             catch_panic("the recovery point checkpoint", || self.write_recovery_points());
