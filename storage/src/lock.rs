@@ -4,7 +4,7 @@
 //! debug assertions panics otherwise, so one run without contention reveals a possible deadlock. In other builds, the
 //! ranks take no space and no time. A lock without a rank is a [`Leaf`].
 //!
-//! `try_lock` never waits, so it may take any rank. The lock then counts as held, like any other.
+//! The `try_` methods give up instead of deadlocking, so they may take any rank. The lock then counts as held, like any other.
 //!
 //! `tracing-mutex` learns an order between instances, so it misses an inversion across two logs or segments.
 //! `lock-hierarchy` has ranks, but only for the locks of `std`, and has no `try_lock` and no condition variable.
@@ -125,6 +125,13 @@ impl<T, R: Rank> RwLock<T, R> {
     #[track_caller]
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, T, R> {
         Guard::acquire(|| self.0.write())
+    }
+
+    /// Acquires a read lock unless that takes longer than `timeout`.
+    #[inline]
+    #[track_caller]
+    pub(crate) fn try_read_for(&self, timeout: Duration) -> Option<RwLockReadGuard<'_, T, R>> {
+        Guard::adopt(self.0.try_read_for(timeout))
     }
 
     #[cfg(test)]

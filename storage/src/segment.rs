@@ -39,7 +39,6 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::RwLock;
 use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 use thiserror::Error;
@@ -49,6 +48,7 @@ use crate::files::names::LOG_SUFFIX;
 use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode, WritebackMode, ensure_len, write_all_at};
 use crate::lazy_box::LazyBox;
+use crate::lock::{RwLock, rank};
 use aborted::TxnIndexState;
 use health::Health;
 use indexes::Indexes;
@@ -116,12 +116,10 @@ pub(crate) struct Segment {
     truncations: AtomicU32,
     /// The earliest time at which this process checked whether to roll the segment, or `i64::MAX`.
     created_ms: AtomicI64,
-    indexes: RwLock<LazyBox<Indexes>>,
+    indexes: RwLock<LazyBox<Indexes>, rank::Indexes>,
     /// See [`Segment::expect_time_index`].
     time_index_bytes: OnceLock<u64>,
-    /// Never lock this while holding the `indexes` of any segment. A rebuild holds it, and reads the indexes of this
-    /// segment and of earlier ones.
-    aborted: RwLock<TxnIndexState>,
+    aborted: RwLock<TxnIndexState, rank::TxnIndex>,
     health: Health,
 }
 

@@ -28,7 +28,6 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{io, mem};
 
-use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::Offset;
 use thiserror::Error;
 
@@ -37,8 +36,8 @@ use crate::files::envelope::{Envelope, FileError};
 use crate::files::if_exists;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::size_and_crc;
-use crate::fs::watch::IoMutex;
 use crate::fs::{Fs, OpenMode, is_out_of_space, replace_file, write_whole};
+use crate::lock::{IoMutex, Mutex, MutexGuard, rank};
 
 /// The name of the file in a partition directory.
 pub const SEALED_CHECKSUMS_FILE: &str = "barnabas-sealed";
@@ -245,9 +244,8 @@ pub(crate) fn checksum_segment_with(
 /// State shared between the logs of one log directory and its scrubber.
 #[derive(Debug, Default)]
 pub(crate) struct SealedFiles {
-    /// Held while writing `barnabas-sealed` or changing a file that it covers; both are rare and brief. Taken before a
-    /// log's writer lock.
-    lock: IoMutex<()>,
+    /// Held while writing `barnabas-sealed` or changing a file that it covers; both are rare and brief.
+    lock: IoMutex<(), rank::SealedChecksums>,
     /// Base offsets of the sealed segments that have no checksums yet.
     pending: Mutex<BTreeMap<TopicPartition, Vec<Offset>>>,
     /// Files that were found to be corrupt.
@@ -255,7 +253,7 @@ pub(crate) struct SealedFiles {
 }
 
 impl SealedFiles {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, (), rank::SealedChecksums> {
         self.lock.lock()
     }
 
@@ -266,7 +264,7 @@ impl SealedFiles {
         fs: &dyn Fs,
         dir: &Path,
         is_changed: impl Fn(Offset) -> bool,
-    ) -> io::Result<MutexGuard<'_, ()>> {
+    ) -> io::Result<MutexGuard<'_, (), rank::SealedChecksums>> {
         let guard = self.lock();
         invalidate(fs, dir, is_changed)?;
         Ok(guard)

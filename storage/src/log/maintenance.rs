@@ -327,16 +327,12 @@ impl<'a> Maintenance<'a> {
         let log = self.log;
         let files = self.log.files();
         let Replacement { old, cleaned, .. } = replacement;
-        // Invalidate the old checksums first. The new segment is checksummed later.
-        let is_old = |base| old.iter().any(|segment| segment.base_offset() == base);
-        let checksums = log.dir().sealed().invalidate(files.fs(), files.path(), is_old);
-        let _checksums = checksums.map_err(|error| files.postponed(REPLACE, error))?;
         let staged = self.stage(replacement);
-        if !matches!(staged, Ok(true)) {
+        let Ok(Some(_checksums)) = staged else {
             let removed = cleaned.remove(files.fs(), &[CLEANED_SUFFIX, SWAP_SUFFIX]);
             removed.map_err(|error| files.postponed(REPLACE, error))?;
-            return staged;
-        }
+            return staged.map(|_| false);
+        };
         // From here on the swap cannot be undone: after a crash, startup completes it.
         let new = files.swap_files(replacement, &log.deleted_files);
         let new = new.map_err(|error| files.interrupted(REPLACE, error))?;
@@ -346,11 +342,12 @@ impl<'a> Maintenance<'a> {
         Ok(true)
     }
 
-    /// Prepares a replacement up to the point after which startup would complete it. Returns `false` if it is outdated.
+    /// Prepares a replacement up to the point after which startup would complete it. Returns the guard of the invalidated
+    /// checksums, or `None` if the replacement is outdated.
     fn stage(
         &self,
         Replacement { old, cleaned, truncations, .. }: Replacement<'_>,
-    ) -> Result<bool, ChangeError> {
+    ) -> Result<Option<MutexGuard<'a, (), rank::SealedChecksums>>, ChangeError> {
         let log = self.log;
         let files = self.log.files();
         // A truncation may have removed the records that superseded the discarded ones.
@@ -360,7 +357,7 @@ impl<'a> Maintenance<'a> {
         })?;
         let segments = log.segment_list();
         let index = index_of(&segments, old).filter(|_| is_current && !log.is_tiered());
-        let (Some(index), Some(last)) = (index, old.last()) else { return Ok(false) };
+        let (Some(index), Some(last)) = (index, old.last()) else { return Ok(None) };
         let next_base = segments[index + old.len()].base_offset();
         files.check_replacement(segments[index].base_offset()..next_base, cleaned)?;
         for (number, segment) in (index..).zip(old) {
@@ -374,6 +371,10 @@ impl<'a> Maintenance<'a> {
         invalidate_replaced(log, last.base_offset() + 1)?;
         drop(no_sync);
         let failed = |error| files.postponed(REPLACE, error);
+        // The new segment is checksummed later.
+        let is_old = |base| old.iter().any(|segment| segment.base_offset() == base);
+        let checksums =
+            log.dir().sealed().invalidate(files.fs(), files.path(), is_old).map_err(failed)?;
         if cleaned.next_offset() < next_base {
             files.raise_compacted_offset(next_base).map_err(failed)?;
         }
@@ -381,11 +382,11 @@ impl<'a> Maintenance<'a> {
             files.raise_removal_offset(offset).map_err(failed)?;
             // A replica that has left the ISR may need the removed tombstones.
             if !log.view().are_replicas_in_sync {
-                return Ok(false);
+                return Ok(None);
             }
         }
         files.stage_swap(cleaned).map_err(failed)?;
-        Ok(true)
+        Ok(Some(checksums))
     }
 
     /// Replaces the segments `old` with `new` in the segment list.

@@ -17,8 +17,9 @@ use storage_types::AbortedTxn;
 use super::{Segment, SegmentError};
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::FileChecksum;
-use crate::fs::watch::{Latency, lock_shared, run_blocking};
+use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, read_exact_at};
+use crate::lock::lock_shared;
 use crate::segment::index::{IndexEntry, decode_all, encode_all, write_entries};
 
 /// The number of entries that one read returns, which is about a page.

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use parking_lot::RwLock;
-
 use super::lazy_files::SegmentDir;
 use super::{Indexes, Segment, SegmentError};
 use crate::fs::Fs;
+use crate::lock::RwLock;
 
 impl Segment {
     /// Returns the segment for the copy of this one in `dir`, without accessing that directory. The copy of a sealed
@@ -28,7 +27,8 @@ impl Segment {
             copy.set_indexes(Indexes::empty(self.base_offset, false));
             return Ok(copy);
         }
-        copy.set_indexes(self.indexes(fs)?.to_memory().map_err(failed)?);
+        let indexes = self.indexes(fs)?.to_memory().map_err(failed)?;
+        copy.set_indexes(indexes);
         Ok(copy)
     }
 }

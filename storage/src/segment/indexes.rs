@@ -4,7 +4,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use protocol_codec::Offset;
 use storage_types::AbortedTxn;
 
@@ -14,9 +13,10 @@ use super::index::{Index, IndexEntry};
 use super::lazy_files::LazyFile;
 use super::{BatchInfo, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, relative};
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
-use crate::fs::watch::{Latency, lock_shared, run_blocking};
+use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode, remove_if_exists};
 use crate::lazy_box::{LazyBox, shared_default};
+use crate::lock::{RwLockReadGuard, RwLockWriteGuard, lock_shared, rank};
 
 /// If more trailing bytes of a segment are unindexed, its index is considered incomplete.
 const UNINDEXED_BYTES_MAX: u64 = 4 << 20;
@@ -187,7 +187,7 @@ impl Segment {
     pub(crate) fn indexes(
         &self,
         fs: &dyn Fs,
-    ) -> Result<RwLockReadGuard<'_, LazyBox<Indexes>>, SegmentError> {
+    ) -> Result<RwLockReadGuard<'_, LazyBox<Indexes>, rank::Indexes>, SegmentError> {
         let indexes = lock_shared(&self.indexes);
         if indexes.loaded {
             return Ok(indexes);

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
 use protocol_codec::{LeaderEpoch, Offset};
 
+use crate::lock::{MutexGuard, rank};
 use crate::log::flush::invalidate_journal;
 use crate::log::writer::Writer;
 use crate::log::{Log, Maintenance};
@@ -153,7 +153,10 @@ impl Maintenance<'_> {
 
     /// Invalidates the checksums of the segments from base offset `from` on. The guard keeps the scrubber from
     /// recording new ones.
-    fn invalidate_checksums(&self, from: Offset) -> Result<MutexGuard<'_, ()>, ChangeError> {
+    fn invalidate_checksums(
+        &self,
+        from: Offset,
+    ) -> Result<MutexGuard<'_, (), rank::SealedChecksums>, ChangeError> {
         let files = self.log.files();
         let guard =
             files.log_dir().sealed().invalidate(files.fs(), files.path(), |base| base >= from);

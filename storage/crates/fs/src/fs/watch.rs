@@ -10,7 +10,6 @@ mod detector;
 mod device;
 mod jobs;
 mod monitor;
-mod mutex;
 mod readers;
 mod stall;
 #[cfg(test)]
@@ -28,7 +27,6 @@ use super::pacing::StepSize;
 
 pub use device::BlockDevice;
 pub use monitor::{DiskMonitor, DiskReport};
-pub use mutex::{IoMutex, lock_shared};
 pub use readers::{ActiveRead, READERS_MAX};
 pub use stall::Stall;
 

@@ -1,4 +1,4 @@
-//! Tests of call tracking, deferred jobs and the mutex.
+//! Tests of call tracking and deferred jobs.
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -58,16 +58,4 @@ fn waiters_return_on_hang_and_jobs_run_before_resume() {
     }
     assert_eq!(order.try_iter().collect::<Vec<_>>(), [1, 2]);
     assert!(!watch.is_hung());
-}
-
-#[test]
-fn a_wait_for_the_mutex_ends_when_the_directory_hangs() {
-    let watch = IoWatch::default();
-    let mutex = IoMutex::new(());
-    let _held = mutex.lock_unless(|| watch.is_hung()).unwrap();
-    thread::scope(|scope| {
-        let waiter = scope.spawn(|| mutex.lock_unless(|| watch.is_hung()).is_none());
-        watch.mark_hung();
-        assert!(waiter.join().unwrap());
-    });
 }
