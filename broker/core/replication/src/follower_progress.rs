@@ -14,7 +14,7 @@ use storage::Log;
 
 use crate::lock::Mutex;
 
-/// A follower's progress towards its leader. No other lock is taken while its lock is held.
+/// A follower's progress towards its leader.
 #[derive(Debug)]
 pub(crate) struct FollowerProgress(Mutex<Progress>);
 
