@@ -203,9 +203,9 @@ impl Output {
     pub async fn wait_for_turn(&mut self) {
         if let Some(piece @ Piece::Region(region)) = self.pieces.front()
             && piece.needs_turn()
-            && let Some(watch) = region.file.watch()
+            && let Some(gate) = region.gate()
         {
-            watch.wait_for_turn().await;
+            gate.wait().await;
             self.has_turn = true;
         } else {
             tokio::task::yield_now().await;
