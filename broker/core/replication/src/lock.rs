@@ -10,8 +10,6 @@ pub type MutexGuard<'a, T, R = rank::Leaf> = storage::lock::MutexGuard<'a, T, R>
 
 /// The ranks 1 to 9 precede all locks of `storage`. The callbacks of a log may take only the others.
 pub mod rank {
-    use storage::lock::rank::{self, Rank};
-
     storage::lock_ranks! {
         /// A change of the roles of replicas.
         Roles = 1,
@@ -26,6 +24,6 @@ pub mod rank {
         /// The requests that wait for one partition. A new log start offset wakes them under the writer lock.
         Purgatory = 90,
         /// A lock whose holder takes no other.
-        Leaf = rank::Leaf::VALUE,
+        Leaf = storage::lock::rank::Leaf::VALUE,
     }
 }

@@ -131,12 +131,7 @@ fn a_wait_for_another_flush_is_a_long_call() {
         }
         call();
     }
-    // This file system is not watched, so the fsyncs themselves do not reach the hook.
-    let disk = TestDisk::with(|_| {});
-    let log = disk.create();
-    append(&log, &batch(3, 0));
-    log.flush().unwrap();
-    for lock in [&log.sync_lock, &log.file_lock, &log.maintenance_lock] {
+    fn flush_behind(log: &Log, lock: &IoMutex<(), impl rank::Rank>) {
         let (sender, long_calls) = mpsc::channel();
         std::thread::scope(|scope| {
             let _flushing = lock.lock();
@@ -148,4 +143,12 @@ fn a_wait_for_another_flush_is_a_long_call() {
             long_calls.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
         });
     }
+    // This file system is not watched, so the fsyncs themselves do not reach the hook.
+    let disk = TestDisk::with(|_| {});
+    let log = disk.create();
+    append(&log, &batch(3, 0));
+    log.flush().unwrap();
+    flush_behind(&log, &log.sync_lock);
+    flush_behind(&log, &log.file_lock);
+    flush_behind(&log, &log.maintenance_lock);
 }
