@@ -22,6 +22,11 @@ pub(crate) enum FreeLocks {
     All,
 }
 
+/// Runs `work` without the locks and the group commit scope of this thread, as a concurrent caller would, and waits for it.
+pub(crate) fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(work).join().unwrap())
+}
+
 impl Log {
     pub(crate) fn free_locks(&self) -> FreeLocks {
         let is_written = self.state.try_lock().is_none();

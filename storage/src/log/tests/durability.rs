@@ -87,7 +87,7 @@ fn append_during_fsync_waits_for_next_one() {
 
 /// Runs the queued fsyncs as the commit thread does, outside the caller's [`GroupCommitScope`].
 fn commit_on_another_thread(log: &Log) {
-    std::thread::scope(|scope| _ = scope.spawn(|| log.context().sync_queue.run_pending()));
+    testing::on_another_thread(|| log.context().sync_queue.run_pending());
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn appends_continue_during_retention_fsyncs() {
         let free = log.free_locks();
         seen.lock().push(free);
         if free >= FreeLocks::AllButSync {
-            append(&log, &batch(1, 1_000_000));
+            testing::on_another_thread(|| append(&log, &batch(1, 1_000_000)));
         }
     });
     assert_eq!(retention::delete_old_segments(&log, 500_000).unwrap(), 2);
