@@ -17,6 +17,7 @@
 //! |---|---|
 //! | `open.rs`, `open_dir.rs`, `report.rs` | loading and recovery at startup, and the recovery report |
 //! | `create.rs` | looking up or creating the log of a partition |
+//! | `purge.rs` | removing an earlier log from the checkpoints and the journal |
 //! | `lost.rs` | missing partition directories |
 //! | `duplicates.rs` | two logs of one partition in different log directories |
 //! | `repair.rs` | reopening damaged logs, and setting a corrupt journal aside |
@@ -43,6 +44,7 @@ pub(crate) mod lost;
 mod moves;
 mod open;
 mod open_dir;
+mod purge;
 mod repair;
 mod report;
 mod retention;

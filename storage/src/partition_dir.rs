@@ -133,8 +133,11 @@ impl<'a> PartitionDir<'a> {
     }
 
     /// Creates the partition directory and its `partition.metadata`. Fails if the directory of an earlier log is still
-    /// there, because the next startup would add its segments to this log.
+    /// there, because the next startup would add its segments to this log, or if that log has not been purged.
     fn create_dir(&self) -> io::Result<()> {
+        if self.log_dir().awaits_purge(self.partition) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         self.fs().create_dir_all(self.path())?;
         if self.fs().list(self.path())?.iter().any(|entry| entry.name.ends_with(LOG_SUFFIX)) {
             let message = format!(

@@ -7,14 +7,14 @@
 //!
 //! The checkpoints are cached here because a log must lower its recovery point before it is truncated.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, Uuid};
 
 use crate::TopicPartition;
 use crate::data_dirs::retired_files::RetiredFiles;
@@ -53,6 +53,8 @@ pub struct LogDir {
     retired: RetiredFiles,
     /// The current contents of the checkpoint files, by file name.
     checkpoints: IoMutex<HashMap<&'static str, Offsets>, rank::Checkpoints>,
+    /// The new logs whose names the checkpoints or the journal still use for an earlier log, with their topic IDs.
+    unpurged: Mutex<BTreeMap<TopicPartition, Uuid>>,
     /// The logs that the next tick must visit. A flag in each log prevents duplicates.
     changed_logs: Mutex<Vec<TopicPartition>>,
     /// The logs that may be damaged, and the task that inspects them.
@@ -95,6 +97,15 @@ impl LogDir {
 
     pub(crate) fn changed_logs(&self) -> &Mutex<Vec<TopicPartition>> {
         &self.changed_logs
+    }
+
+    pub(crate) fn unpurged(&self) -> &Mutex<BTreeMap<TopicPartition, Uuid>> {
+        &self.unpurged
+    }
+
+    /// Returns whether the log of `partition` must not create files yet; see `log_manager/purge.rs`.
+    pub(crate) fn awaits_purge(&self, partition: &TopicPartition) -> bool {
+        self.unpurged.lock().contains_key(partition)
     }
 
     pub(crate) fn report_suspect(&self, partition: TopicPartition) {

@@ -211,6 +211,8 @@ fn entry_of(log: &Log, offset: Offset) -> OffsetEntry {
 fn high_watermark_entry(log: &Log, previous: &Offsets) -> Option<OffsetEntry> {
     let checkpointed =
         previous.get(log.topic_partition()).and_then(|it| it.offset_for(log.topic_id()));
+    // Such an entry belongs to an earlier log with the same topic ID.
+    let checkpointed = checkpointed.filter(|_| !log.dir().awaits_purge(log.topic_partition()));
     let snapshot = log.snapshot();
     snapshot
         .commit

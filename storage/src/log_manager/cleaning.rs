@@ -1,7 +1,7 @@
 //! Compaction scheduling: selects the next log, handles the result and checkpoints progress.
 //!
 //! As in Kafka, `cleaner-offset-checkpoint` in each log directory stores the first dirty offset of each log. A log that
-//! fails to compact is skipped until the next startup. If the disk was full, the log is retried later.
+//! fails to compact is skipped until the next startup. If the disk was full, the log is retried once space is freed.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -25,8 +25,11 @@ use crate::log::Log;
 use crate::threads::{StopSignal, ThreadGroup};
 use crate::{RateLimiter, TopicPartition, repair};
 
-/// Delay before compaction of a log is retried after the disk was full.
+/// Delay before compaction of a log is retried after the disk was full, unless space is freed.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
+
+/// A smaller gain of free space does not end that delay, because each attempt reads the dirty segments.
+const FREED_BYTES_MIN: u64 = 4 << 20;
 
 /// The pause between two steps of erasing a journal, in which commits can use it.
 const ERASURE_PAUSE: Duration = Duration::from_millis(10);
@@ -58,11 +61,32 @@ struct CleanerState {
     in_progress: HashSet<TopicPartition>,
     /// The weak reference distinguishes a later log with the same name.
     uncleanable: HashMap<TopicPartition, Weak<Log>>,
-    postponed_until_ms: HashMap<TopicPartition, i64>,
+    postponed: HashMap<TopicPartition, Postponement>,
     /// The last cleaning of each thread.
     last: HashMap<usize, LastCleaning>,
     dirtiest_ratio: f64,
     last_run_ms: Option<i64>,
+}
+
+/// The backoff of a log whose compaction has failed.
+#[derive(Clone, Copy, Debug)]
+struct Postponement {
+    until_ms: i64,
+    /// The free space after the failure.
+    usable_bytes: Option<u64>,
+}
+
+impl Postponement {
+    fn has_gained_space(self, log: &Log) -> bool {
+        let gained = || Some(usable_bytes(log)?.saturating_sub(self.usable_bytes?));
+        gained().is_some_and(|bytes| bytes >= FREED_BYTES_MIN)
+    }
+}
+
+/// Returns the free space on the disk of `log`, or `None` if that disk does not respond.
+fn usable_bytes(log: &Log) -> Option<u64> {
+    let space = (!log.is_hung()).then(|| log.fs().space(log.path()))?;
+    space.ok().map(|space| space.usable)
 }
 
 /// A log selected for compaction.
@@ -269,6 +293,7 @@ impl LogManager {
             let log = logs.get(at).map(Arc::clone)?;
             let (range, _) = *ranges.get(at)?;
             state.in_progress.insert(log.topic_partition().clone());
+            state.postponed.remove(log.topic_partition());
             let delay_ms = ranges.iter().map(|(range, _)| range.delay_ms).max().unwrap_or(0);
             Some(LogToClean { log, range, delay_ms })
         });
@@ -338,7 +363,8 @@ impl LogManager {
         }
         tracing::warn!(%partition, %error, "Postponed log cleaning");
         let until_ms = now_ms.saturating_add(NO_SPACE_BACKOFF_MS);
-        self.cleaners.state.lock().postponed_until_ms.insert(partition.clone(), until_ms);
+        let postponement = Postponement { until_ms, usable_bytes: usable_bytes(log) };
+        self.cleaners.state.lock().postponed.insert(partition.clone(), postponement);
     }
 
     fn mark_uncleanable(&self, log: &Arc<Log>, reason: &str) {
@@ -373,7 +399,7 @@ impl CleanerState {
         let partition = log.topic_partition();
         self.in_progress.contains(partition)
             || self.uncleanable.contains_key(partition)
-            || self.postponed_until_ms.contains_key(partition)
+            || self.postponed.get(partition).is_some_and(|it| !it.has_gained_space(log))
     }
 
     fn mark_uncleanable(&mut self, log: &Arc<Log>, reason: &str) {
@@ -390,8 +416,7 @@ impl CleanerState {
         self.uncleanable.retain(|_, log| log.upgrade().is_some_and(|l| !l.is_closed()));
         // A clock that was set back must not prolong the backoff.
         let backoff = 1..=2 * NO_SPACE_BACKOFF_MS;
-        self.postponed_until_ms
-            .retain(|_, until_ms| backoff.contains(&until_ms.saturating_sub(now_ms)));
+        self.postponed.retain(|_, it| backoff.contains(&it.until_ms.saturating_sub(now_ms)));
     }
 }
 

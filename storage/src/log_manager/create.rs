@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::Uuid;
 use storage_types::LogConfig;
@@ -10,9 +9,8 @@ use thiserror::Error;
 
 use super::{FailedLog, LogEntry, LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
-use crate::data_dirs::reserve;
 use crate::files::partition_metadata;
-use crate::journal::{CommitError, PartitionKey};
+use crate::journal::PartitionKey;
 use crate::log::Log;
 
 /// Free space is compared in this many steps, so that nearly equal disks count as equal.
@@ -41,12 +39,6 @@ pub enum CreateLogError {
     /// The directory belongs to another topic with the same name, and must first be renamed as a stray.
     #[error("The directory of {partition} belongs to the topic id {found}, not {expected}")]
     InconsistentTopicId { partition: TopicPartition, found: Uuid, expected: Uuid },
-    /// The entries of an earlier log with this name could not be removed from the checkpoint files.
-    #[error("The checkpoints in {} cannot be written: free some space and restart the broker", dir.display())]
-    NotCheckpointed { dir: PathBuf },
-    /// The journal entries of an earlier log of this partition could not be invalidated.
-    #[error("The journal in {} cannot be written: free some space and restart the broker", dir.display())]
-    JournalFull { dir: PathBuf },
     /// The file system may be case-insensitive, so both partitions would share one directory.
     #[error(
         "{partition} and {other} differ only in case, which macOS cannot store; use another topic name"
@@ -64,7 +56,8 @@ impl LogManager {
     /// Returns the log of `partition`, creating it if necessary.
     ///
     /// A new log exists only in memory. Its first append creates its files, and its first durable append fsyncs them.
-    /// The checkpoints and the journal of a hung directory are updated before it accepts appends again.
+    /// The checkpoints and the journal of a hung directory are updated before it accepts appends again. If a full disk
+    /// prevents that update, the log rejects appends until a tick has made it.
     ///
     /// # Errors
     /// Fails if the log or its directory is unavailable, or the log belongs to another topic ID.
@@ -84,8 +77,8 @@ impl LogManager {
                 let manager = Arc::clone(self);
                 let partition = partition.clone();
                 let index = dir.index;
-                let purge = move || manager.dirs[index].purge_earlier_log(&partition, topic_id);
-                dir.log_dir().io().run_job(purge).transpose()?;
+                let purge = move || manager.dirs[index].purge_or_postpone(partition, topic_id);
+                dir.log_dir().io().run_job(purge);
             }
         }
         self.get_or_insert(partition, topic_id, config.into(), placement)
@@ -204,76 +197,6 @@ impl LogManager {
             logs: logs.counts[dir.index] as u64,
         };
         best_dir(online.map(candidate).collect()).ok_or(CreateLogError::AllOffline)
-    }
-}
-
-impl ManagedDir {
-    /// Removes an earlier log with this name from the checkpoint files and the journal.
-    /// Otherwise the next startup would apply its offsets and its journaled bytes to the new log.
-    pub(super) fn purge_earlier_log(
-        &self,
-        partition: &TopicPartition,
-        topic_id: Uuid,
-    ) -> Result<(), CreateLogError> {
-        self.logs.write().unchecked_losses.remove(partition);
-        if !self.is_online() {
-            return Ok(());
-        }
-        // A power failure must not restore the earlier log, because the new one may be in another log directory.
-        if self.has_unsynced_rename.swap(false, Ordering::SeqCst) {
-            self.sync_entries();
-            if !self.is_online() {
-                return Ok(());
-            }
-        }
-        if self.checkpoints_contain(partition) && !self.write_checkpoints() {
-            // The replica would stay offline until a restart.
-            if self.log_dir().is_full() {
-                reserve::release(self.fs(), self.log_dir());
-            }
-            if !self.write_checkpoints() {
-                return Err(CreateLogError::NotCheckpointed { dir: self.path().to_owned() });
-            }
-        }
-        let key = PartitionKey { topic_id, partition: partition.partition };
-        let Some(journal) = self.context.sync_queue.journal() else { return Ok(()) };
-        // If the partition is dirty, a concurrent call has created the new log, and the bytes belong to it.
-        let is_stale = || journal.may_contain(key) && !journal.is_dirty(key);
-        if is_stale()
-            && let Err(CommitError::Full) =
-                self.invalidate_journal(key, &partition.topic, &is_stale)
-        {
-            return Err(CreateLogError::JournalFull { dir: self.path().to_owned() });
-        }
-        Ok(())
-    }
-
-    /// Returns whether [`Self::purge_earlier_log`] may have work here. This does not wait for the disk.
-    fn may_need_purge(&self, partition: &TopicPartition, key: PartitionKey) -> bool {
-        self.checkpoints_may_contain(partition)
-            || self.has_unsynced_rename.load(Ordering::SeqCst)
-            || self.context.sync_queue.journal().is_some_and(|journal| journal.may_contain(key))
-    }
-
-    /// Invalidates the journal entries of an earlier log of a partition, unless `is_needed` has become false. An I/O
-    /// error takes this directory offline. The caller must hold no log's lock.
-    pub(super) fn invalidate_journal(
-        &self,
-        key: PartitionKey,
-        topic: &Arc<str>,
-        is_needed: &dyn Fn() -> bool,
-    ) -> Result<(), CommitError> {
-        let queue = &self.context.sync_queue;
-        let Some(journal) = queue.journal() else { return Ok(()) };
-        let mut invalidated = journal.invalidate_incoming(key, topic, is_needed);
-        if let Err(CommitError::Full) = invalidated {
-            queue.flush_all_dirty();
-            invalidated = journal.invalidate_incoming(key, topic, is_needed);
-        }
-        if let Err(error @ CommitError::Io { .. }) = &invalidated {
-            self.log_dir().take_offline(&error.to_string());
-        }
-        invalidated
     }
 }
 

@@ -66,6 +66,11 @@ impl LogManager {
         self.dir_of_damaged(partition).is_some()
     }
 
+    /// Returns whether a damaged log is on a full or hung disk, so that [`LogManager::reopen_damaged`] has to wait.
+    pub fn postpones_reopening(&self, partition: &TopicPartition) -> bool {
+        self.dir_of_damaged(partition).is_some_and(|dir| dir.log_dir().rejects_appends())
+    }
+
     /// Returns the checkpointed high watermark of a log for which [`LogManager::is_damaged`] is true. It is `None` for
     /// other logs, and while a checkpoint is being written.
     pub fn damaged_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {
@@ -200,8 +205,8 @@ impl LogManager {
         logs.insert(LogEntry::unclaimed(log, Some(*topic_id), dir.index));
         drop(logs);
         // With the old offsets, the next startup would report the truncation as new damage.
-        if let Err(error) = dir.purge_earlier_log(partition, *topic_id) {
-            tracing::warn!(%partition, %error, "Cannot remove the old offsets of a damaged log");
+        if !dir.purge_earlier_log(partition, *topic_id) {
+            tracing::warn!(%partition, "Cannot remove the old offsets of a damaged log");
         }
         Ok(true)
     }

@@ -7,6 +7,7 @@ mod clock;
 mod deleting;
 mod dirs;
 mod faults;
+mod full_disk;
 mod hung;
 mod journal;
 mod lost;

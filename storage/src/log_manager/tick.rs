@@ -80,6 +80,7 @@ impl ManagedDir {
             self.log_dir().retired().revoke_due(now.wall_ms, self.log_dir().needs_space())
         });
         catch_panic("journal maintenance", || self.maintain_journal(recovery_points));
+        catch_panic("the purge of earlier logs", || self.retry_purges());
         if recovery_points {
             catch_panic("the recovery point checkpoint", || self.write_recovery_points());
         }

@@ -79,6 +79,10 @@ impl PartitionDir<'_> {
     /// missing file descriptor or a name in use.
     pub(crate) fn write_error(&self, source: io::Error) -> AppendError {
         let dir = self.log_dir();
+        // The disk may have space again, so the other logs must not be affected.
+        if is_out_of_space(&source) && dir.awaits_purge(self.partition) {
+            return self.no_space();
+        }
         dir.handle_write_error(&source, &format!("cannot write to {}", self.partition));
         if is_out_of_space(&source) {
             reserve::release(self.fs(), dir);

@@ -46,6 +46,9 @@ impl CommittedLoss {
 impl PartitionDir<'_> {
     /// Postpones a truncation that would run out of space halfway, which would take the directory offline.
     pub(crate) fn check_space_to_truncate(&self) -> Result<(), ChangeError> {
+        if self.log_dir().awaits_purge(self.partition) {
+            return Err(self.postponed(TRUNCATE, io::ErrorKind::StorageFull.into()));
+        }
         if reserve::can_write_small_files(self.fs(), self.log_dir()) {
             return Ok(());
         }

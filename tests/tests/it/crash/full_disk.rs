@@ -168,6 +168,44 @@ fn deleting_data_recovers_a_full_disk() {
     broker.stop();
 }
 
+/// The metadata is on another disk, which accepts the new topic.
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_topic_that_is_recreated_on_a_full_disk_resumes_by_itself() {
+    let disk = LoopDisk::new(64);
+    let node = Node::new().on(&disk.path());
+    let metadata = node.scratch().join("metadata").display().to_string();
+    let node = node.with("metadata.log.dir", &metadata);
+    let bootstrap = node.bootstrap();
+    let broker = node.start();
+    let mut client = Client::connect(&bootstrap);
+    create_topic(&mut client, "again", 1, &[]);
+    (0..3).for_each(|_| append_until_accepted(&mut client, "again"));
+    // This enters the topic in the checkpoints.
+    broker.stop();
+    let mut broker = node.start();
+    let mut client = Client::connect(&bootstrap);
+
+    // With these links, neither the deletion nor the release of the reserve frees any space.
+    for file in fs::read_dir(node.data().join("again-0")).unwrap().map(Result::unwrap) {
+        fs::hard_link(file.path(), disk.path().join(file.file_name())).unwrap();
+    }
+    fs::hard_link(node.data().join("barnabas-reserve"), disk.path().join("reserve")).unwrap();
+    let ballast = disk.fill();
+    delete(&mut client, "again");
+    create_topic(&mut client, "again", 1, &[]);
+    let _ = broker.process().wait_for_line("until there is space to remove the offsets");
+    assert_eq!(append(&mut client, "again"), ErrorCode::KafkaStorageError.code());
+
+    fs::remove_file(ballast).unwrap();
+    append_until_accepted(&mut client, "again");
+    broker.kill();
+    let broker = node.start();
+    let offsets: Vec<i64> = read_all(&bootstrap, "again").iter().map(|it| it.offset).collect();
+    assert_eq!(offsets, [0]);
+    broker.stop();
+}
+
 /// Another program takes all free space before each startup, including any that the node has released.
 #[test]
 #[ignore = "needs root; run ./test full"]

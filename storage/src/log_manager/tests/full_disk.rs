@@ -1,0 +1,142 @@
+//! Tests that the work which a full disk has prevented resumes without a restart.
+
+use super::*;
+use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS};
+use crate::fs::{Fault, FaultRule, Op};
+use crate::threads::StopSignal;
+use crate::{AppendError, ChangeError, CleanerClock, CleanupPolicy, CommitLimit, truncation};
+
+/// Makes every write to the files whose path contains `name` fail.
+fn fill(machine: &Machine, name: &str) {
+    let rule = FaultRule::next(Op::Write, usize::MAX, Fault::NoSpace);
+    machine.faulty.add(FaultRule { path_contains: name.to_owned(), ..rule });
+}
+
+/// Deletes a log that is in the checkpoints and the journal, and creates one for the topic `id` while the files with
+/// `name` cannot be written.
+fn recreate_on_full_disk(machine: &Machine, name: &str, id: u8) -> (Arc<LogManager>, Arc<Log>) {
+    let (manager, _) = machine.start();
+    let old = create(&manager, 0);
+    append_durably(&old, 9);
+    append_durably(&old, 1);
+    old.delete_records_before(Offset(4)).unwrap();
+    old.set_committed(CommitLimit::UpTo(Offset(10)));
+    assert!(manager.dirs[0].write_checkpoints());
+    manager.delete(&partition(0), 0).unwrap();
+    fill(machine, name);
+    let config = LogConfig::default();
+    let log = manager.get_or_create(&partition(0), topic_id(id), config, Placement::Any).unwrap();
+    (manager, log)
+}
+
+fn is_rejected(log: &Arc<Log>) -> bool {
+    let log = log.lead_alone(0);
+    let appended = log.append_as_coordinator(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 0);
+    matches!(appended, Err(AppendError::NoSpace { .. }))
+}
+
+/// A replica that is removed from a broker and added again keeps its topic ID.
+#[test]
+fn a_recreated_log_accepts_appends_once_its_name_is_purged() {
+    for (name, id) in [("offset-checkpoint", 9), ("offset-checkpoint", 1), ("barnabas-journal", 1)]
+    {
+        let machine = Machine::new(&["/a"]);
+        let (manager, log) = recreate_on_full_disk(&machine, name, id);
+        manager.tick(0);
+        assert!(is_rejected(&log), "{name}");
+
+        // Free space alone is not enough, and the other logs do not wait.
+        machine.faulty.heal();
+        append(&create(&manager, 1), 1);
+        assert!(is_rejected(&log) && !log.dir().is_full(), "{name}");
+        assert!(!machine.names("/a").contains(&"orders-0".to_owned()));
+
+        manager.tick(0);
+        append_durably(&log, 2);
+        machine.crash(manager);
+        let log = machine.start().0.get(&partition(0)).unwrap();
+        assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(2)));
+    }
+}
+
+#[test]
+fn a_recreated_log_without_a_role_inherits_no_offset() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _log) = recreate_on_full_disk(&machine, "offset-checkpoint", 1);
+    machine.faulty.heal();
+    manager.tick(0);
+    for name in OFFSET_CHECKPOINTS {
+        assert!(offsets::read(&machine.mem, Path::new("/a"), name).unwrap().is_empty(), "{name}");
+    }
+}
+
+#[test]
+fn a_recreated_follower_postpones_its_restart_until_its_name_is_purged() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, log) = recreate_on_full_disk(&machine, "offset-checkpoint", 9);
+    log.become_follower(LeaderEpoch(1));
+    machine.faulty.heal();
+    let restart =
+        || log.run_job(|log| truncation::restart_copy(log, Offset(7), Offset(7), LeaderEpoch(1)));
+    assert!(matches!(restart(), Some(Err(ChangeError::NoSpace { .. }))));
+    manager.tick(0);
+    restart().unwrap().unwrap();
+    assert!(manager.all_online() && log.log_end_offset() == Offset(7));
+}
+
+#[test]
+fn a_lost_log_does_not_become_a_new_one_when_space_returns() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    append_durably(&create(&manager, 0), 5);
+    assert!(manager.close(EPOCH));
+    drop(manager);
+    machine.mem.remove_dir_all(Path::new("/a/orders-0")).unwrap();
+    fill(&machine, "offset-checkpoint");
+    let (manager, _) = machine.start();
+    assert!(manager.check_not_lost(&partition(0), topic_id(1), Placement::Any).is_err());
+    assert!(manager.postpones_reopening(&partition(0)));
+    machine.faulty.heal();
+    manager.tick(0);
+    assert!(!manager.postpones_reopening(&partition(0)));
+    let config = LogConfig::default();
+    let created = manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any);
+    assert!(matches!(created, Err(CreateLogError::Failed { .. })), "{created:?}");
+}
+
+struct StoppedClock;
+
+impl CleanerClock for StoppedClock {
+    fn wall_ms(&self) -> i64 {
+        0
+    }
+
+    fn monotonic_ms(&self) -> i64 {
+        0
+    }
+}
+
+#[test]
+fn compaction_resumes_before_its_backoff_ends_only_if_space_is_freed() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    let config = LogConfig { cleanup_policy, ..LogConfig::default() };
+    let log = manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any);
+    let log = log.unwrap().lead_alone(0);
+    let mut builder = BatchBuilder::new();
+    (0..2).for_each(|_| builder.append(0, Some(b"key"), Some(b"value"), &[]).unwrap());
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
+    log.roll().unwrap();
+    log.flush().unwrap();
+    let clean = || manager.clean_dirtiest(0, &StopSignal::default(), &StoppedClock);
+
+    fill(&machine, ".cleaned");
+    assert!(!clean());
+    let reads = machine.faulty.count(Op::Read);
+    assert!(!clean());
+    assert_eq!(machine.faulty.count(Op::Read), reads);
+    machine.faulty.heal();
+    assert!(clean());
+}
