@@ -38,6 +38,8 @@ pub enum Health {
 pub(crate) struct UnopenedLog {
     pub(crate) config: Arc<LogConfig>,
     pub(crate) step: PatchStep,
+    /// A full or hung disk has prevented the attempts to open the log as it is.
+    pub(crate) is_postponed: bool,
 }
 
 /// The progress of patching an [`UnopenedLog`].
@@ -153,10 +155,8 @@ mod tests {
         let state = || (repairs.is_patching(&partition), repairs.damaged_replicas());
         assert_eq!(state(), (false, 0));
         let step = PatchStep::Searching { is_patched: false };
-        repairs
-            .unopened
-            .lock()
-            .insert(partition.clone(), UnopenedLog { config: Arc::default(), step });
+        let log = UnopenedLog { config: Arc::default(), step, is_postponed: false };
+        repairs.unopened.lock().insert(partition.clone(), log);
         assert_eq!(state(), (true, 1));
         repairs.set_step(&partition, PatchStep::Exhausted(None));
         assert_eq!(state(), (false, 1));

@@ -110,9 +110,35 @@ fn a_file_backup_is_recognized_without_a_copied_metadata_store() {
     });
 }
 
-/// Checks a backup whose checkpoint is newer than its segment. `restore` gets the backup, the target and the old files.
-fn serves_a_live_backup(restore: fn(&Path, &Path, &Path)) {
-    let node = Node::new().with("log.flush.offset.checkpoint.interval.ms", "10");
+/// A full disk postpones the truncation that opens such a log.
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_file_backup_on_a_full_disk_is_served_once_there_is_space() {
+    let disk = tests::disk::LoopDisk::new(128);
+    let node = Node::new().on(&disk.path());
+    let node = restore_a_live_backup(node, |backup, data, _| {
+        // The journal would supply the missing records.
+        fs::remove_file(backup.join("barnabas-journal")).unwrap();
+        copy(backup, data);
+    });
+    // The file system keeps some free space, but less than the broker's headroom.
+    let space = rustix::fs::statvfs(disk.path()).unwrap();
+    let ballast = disk.path().join("ballast");
+    let bytes = space.f_bavail * space.f_frsize - (3 << 20);
+    fs::write(&ballast, vec![0; usize::try_from(bytes).unwrap()]).unwrap();
+    let mut broker = node.start();
+    let _ = broker.process().wait_for_line("Partition is offline");
+
+    fs::remove_file(ballast).unwrap();
+    let _ = broker.process().wait_for_line("Opened a log that has waited for its disk");
+    assert!(read_all(&broker.bootstrap(), "orders").len() >= 10);
+    broker.stop();
+}
+
+/// Restores a backup whose checkpoint is newer than its segment, and returns the stopped node. `restore` gets the backup,
+/// the target and the old files.
+fn restore_a_live_backup(node: Node, restore: fn(&Path, &Path, &Path)) -> Node {
+    let node = node.with("log.flush.offset.checkpoint.interval.ms", "10");
     let broker = start_with(&node, &["orders"], &[]);
     let early = node.scratch().join("early");
     let backup = node.scratch().join("backup");
@@ -124,12 +150,16 @@ fn serves_a_live_backup(restore: fn(&Path, &Path, &Path)) {
     });
     broker.kill();
     copy(&node.data(), &backup);
-    let original = node.scratch().join("original");
+    let original = node.data().with_file_name("original");
     fs::rename(node.data(), &original).unwrap();
     fs::remove_dir_all(backup.join("orders-0")).unwrap();
     copy(&early, &backup.join("orders-0"));
     restore(&backup, &node.data(), &original);
+    node
+}
 
+fn serves_a_live_backup(restore: fn(&Path, &Path, &Path)) {
+    let node = restore_a_live_backup(Node::new(), restore);
     let broker = node.start();
     let restored = read_all(&broker.bootstrap(), "orders").len();
     assert!(restored >= 10, "{restored}");

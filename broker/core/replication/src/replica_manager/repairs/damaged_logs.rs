@@ -23,6 +23,14 @@ use crate::replica_manager::{
 };
 use crate::write_mode::WriteMode;
 
+/// The next attempt to open a damaged log.
+#[derive(Clone, Copy, Debug)]
+enum Attempt {
+    /// Repeats [`ReplicaManager::open_damaged_log`], which its disk has postponed.
+    Repeat,
+    Repair(AllowedLoss),
+}
+
 impl ReplicaManager {
     /// Repeats `open` if a damaged log can be opened without losing anything, or if `accepts_loss` is set after an
     /// unclean election. Otherwise the log awaits its repair.
@@ -43,6 +51,7 @@ impl ReplicaManager {
             let request = self.reopening(partition, topic.id, config, loss);
             self.logs.reopen_damaged(Reopening { is_last_copy, ..request })
         };
+        let was_postponed = self.logs.postpones_reopening(partition);
         if accepts_loss && reopen(AllowedLoss::Tail)
             || reopen(AllowedLoss::UncopiedEnd)
             || is_replicated && reopen(AllowedLoss::Nothing)
@@ -54,9 +63,11 @@ impl ReplicaManager {
         } else {
             PatchStep::Exhausted(None)
         };
-        let unopened = UnopenedLog { config: config.clone(), step };
-        self.shared.repairs.unopened.lock().entry(partition.clone()).or_insert(unopened);
-        self.shared.repairs.wake.notify_one();
+        let is_postponed = was_postponed || self.logs.postpones_reopening(partition);
+        let new = UnopenedLog { config: config.clone(), step, is_postponed };
+        let repairs = &self.shared.repairs;
+        repairs.unopened.lock().entry(partition.clone()).or_insert(new).is_postponed = is_postponed;
+        repairs.wake.notify_one();
         None
     }
 
@@ -79,14 +90,15 @@ impl ReplicaManager {
         }
     }
 
-    /// Reopens the damaged logs that have been patched, or may lose their tail now. Returns whether any remain.
+    /// Reopens the damaged logs that have been patched, have waited for their disk, or may lose their tail now. Returns
+    /// whether any remain.
     pub(super) fn reopen_damaged_logs(&self, node: &NodeContext) -> bool {
         let unopened = &self.shared.repairs.unopened;
         let partitions: Vec<TopicPartition> = unopened.lock().keys().cloned().collect();
         for partition in partitions.iter().take_while(|_| !node.is_draining()) {
             if self.is_gone(partition) {
                 unopened.lock().remove(partition);
-            } else if self.allowed_loss(&node.image(), partition).is_some() {
+            } else if self.next_attempt(&node.image(), partition).is_some() {
                 blocking::allow(|| {
                     let _roles = node.connectivity.lock_roles();
                     let activity = format_args!("reopening the log of {partition}");
@@ -103,17 +115,23 @@ impl ReplicaManager {
         !self.logs.is_damaged(name) && replica.is_none_or(|replica| replica.log().is_some())
     }
 
-    /// Returns the loss with which a damaged log may be reopened now, or `None` if it has to wait.
-    fn allowed_loss(&self, image: &MetadataImage, name: &TopicPartition) -> Option<AllowedLoss> {
+    /// Returns how a damaged log may be reopened now, or `None` if it has to wait.
+    fn next_attempt(&self, image: &MetadataImage, name: &TopicPartition) -> Option<Attempt> {
+        if self.logs.postpones_reopening(name) {
+            return None;
+        }
         let id = self.shared.node_id;
         image.brokers.get(id).filter(|own| own.epoch == self.shared.epoch.get())?;
         let registration = image.topics.by_name(&name.topic)?.partition(name.partition)?;
         // A leader without a log resigns.
         (registration.has_replica(id) && registration.leader != Some(id)).then_some(())?;
         let is_expendable = registration.leader.is_some() && !registration.is_in_isr_or_elr(id);
-        match self.shared.repairs.unopened.lock().get(name)?.step {
-            PatchStep::Patched => Some(AllowedLoss::Nothing),
-            PatchStep::Exhausted(_) => is_expendable.then_some(AllowedLoss::Tail),
+        let unopened = self.shared.repairs.unopened.lock();
+        let log = unopened.get(name)?;
+        match log.step {
+            PatchStep::Patched => Some(Attempt::Repair(AllowedLoss::Nothing)),
+            _ if log.is_postponed => Some(Attempt::Repeat),
+            PatchStep::Exhausted(_) => is_expendable.then_some(Attempt::Repair(AllowedLoss::Tail)),
             PatchStep::Searching { .. } | PatchStep::Fetching(_) => None,
         }
     }
@@ -127,24 +145,13 @@ impl ReplicaManager {
         let mut replicas = TopicReplicas::clone(topics.by_id(&topic.id)?);
         let offline = replicas.partitions.get_mut(usize::try_from(name.partition).ok()?)?.take()?;
         let config = Arc::clone(&self.shared.repairs.unopened.lock().get(name)?.config);
-        let allowed_loss = self.allowed_loss(image, name).filter(|_| offline.log().is_none())?;
-        let is_patched = allowed_loss == AllowedLoss::Nothing;
-        let request =
-            Reopening { is_patched, ..self.reopening(name, topic.id, &config, allowed_loss) };
-        let is_open = || {
-            if self.logs.has_duplicates(name) {
-                return self.logs.mark_stray(name).is_ok() && !self.logs.has_duplicates(name);
+        let attempt = self.next_attempt(image, name).filter(|_| offline.log().is_none())?;
+        match attempt {
+            Attempt::Repeat => {
+                self.shared.repairs.unopened.lock().get_mut(name)?.is_postponed = false;
             }
-            // A job that a hung disk has delayed may have reopened the log already.
-            self.logs.reopen_damaged(request) || !self.logs.is_damaged(name)
-        };
-        if !is_open() {
-            if is_patched {
-                self.shared.repairs.set_step(name, PatchStep::Exhausted(None));
-            }
-            return None;
+            Attempt::Repair(loss) => self.repair(self.reopening(name, topic.id, &config, loss))?,
         }
-        self.shared.repairs.unopened.lock().remove(name);
         let id = (topic.id, name.partition);
         let context = PlacementContext {
             image,
@@ -162,17 +169,43 @@ impl ReplicaManager {
         offline.wake_waiters();
         let partition = changes.updated.first()?;
         let end = partition.log()?.log_end_offset();
-        if is_patched {
-            self.shared.repairs.record(RepairKind::Segment);
-            tracing::warn!(partition = %name, "Repaired a damaged log");
-        } else {
-            self.shared.repairs.record(RepairKind::Log);
-            tracing::warn!(
-                partition = %name,
-                "Repairing a damaged log: the records from offset {end} on are copied from the leader"
-            );
+        match attempt {
+            Attempt::Repeat => {
+                self.shared.repairs.unopened.lock().remove(name);
+                tracing::info!(partition = %name, "Opened a log that has waited for its disk");
+            }
+            Attempt::Repair(AllowedLoss::Nothing) => {
+                self.shared.repairs.record(RepairKind::Segment);
+                tracing::warn!(partition = %name, "Repaired a damaged log");
+            }
+            Attempt::Repair(_) => {
+                self.shared.repairs.record(RepairKind::Log);
+                tracing::warn!(
+                    partition = %name,
+                    "Repairing a damaged log: the records from offset {end} on are copied from the leader"
+                );
+            }
         }
         self.follow(partition);
         Some(())
+    }
+
+    /// Makes the log manager accept a damaged log. Returns `None` if that has failed.
+    fn repair(&self, request: Reopening) -> Option<()> {
+        let name = &request.partition.clone();
+        let is_patched = request.allowed_loss == AllowedLoss::Nothing;
+        let is_open = if self.logs.has_duplicates(name) {
+            self.logs.mark_stray(name).is_ok() && !self.logs.has_duplicates(name)
+        } else {
+            // A job that a hung disk has delayed may have reopened the log already.
+            self.logs.reopen_damaged(Reopening { is_patched, ..request })
+                || !self.logs.is_damaged(name)
+        };
+        if is_open {
+            self.shared.repairs.unopened.lock().remove(name);
+        } else if is_patched && !self.logs.postpones_reopening(name) {
+            self.shared.repairs.set_step(name, PatchStep::Exhausted(None));
+        }
+        is_open.then_some(())
     }
 }

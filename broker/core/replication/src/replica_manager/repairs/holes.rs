@@ -23,7 +23,7 @@ async fn patch(
     node: &NodeContext,
     replicas: &ReplicaManager,
     name: &TopicPartition,
-    UnopenedLog { config, mut step }: UnopenedLog,
+    UnopenedLog { config, mut step, .. }: UnopenedLog,
 ) -> Result<(), ChangeError> {
     let Some(partition) = replicas.partition(&name.topic, name.partition) else { return Ok(()) };
     let request = replicas.reopening(name, partition.topic_id(), &config, AllowedLoss::Nothing);
