@@ -62,7 +62,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, RwLock};
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
@@ -73,6 +72,7 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::files::dir_lock::DirLock;
 use crate::fs::{DiskSpace, Fs};
 use crate::journal::PartitionKey;
+use crate::lock::{Mutex, RwLock, rank};
 use crate::log::Log;
 use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
@@ -170,11 +170,11 @@ impl Default for LogManagerConfig {
 pub struct LogManager {
     shared: Arc<SharedState>,
     dirs: Vec<ManagedDir>,
-    logs: Arc<RwLock<LogTable>>,
+    logs: Arc<RwLock<LogTable, rank::LogTable>>,
     open_files: OpenFiles,
     producer_count: Arc<ProducerCount>,
     /// The threads of [`LogManager::start_ticking`].
-    ticker: Mutex<Option<(ThreadGroup, FlushTimerThread)>>,
+    ticker: Mutex<Option<(ThreadGroup, FlushTimerThread)>, rank::Threads>,
     cleaners: Cleaners,
     mover: Mover,
     flush_timer: FlushTimer,
@@ -206,11 +206,11 @@ struct ManagedDir {
     index: usize,
     shared: Arc<SharedState>,
     /// The logs of all directories.
-    logs: Arc<RwLock<LogTable>>,
+    logs: Arc<RwLock<LogTable, rank::LogTable>>,
     context: Arc<LogContext>,
     directory_id: Option<Uuid>,
     /// `None` once the manager is closed.
-    sync_threads: Mutex<Option<SyncThreads>>,
+    sync_threads: Mutex<Option<SyncThreads>, rank::Threads>,
     schedule: Mutex<TickSchedule>,
     removals: Mutex<Vec<PendingRemoval>>,
     /// A checkpoint of the log start offsets was requested while the directory was hung, so a tick must write it.
@@ -219,7 +219,7 @@ struct ManagedDir {
     has_unsynced_rename: AtomicBool,
     /// The logs that have changed since the last periodic checkpoint of the high watermarks. `None` before the first
     /// one, which covers all logs.
-    stale_high_watermarks: Mutex<Option<HashSet<TopicPartition>>>,
+    stale_high_watermarks: Mutex<Option<HashSet<TopicPartition>>, rank::StaleHighWatermarks>,
     /// The result of the last periodic disk space check.
     last_space: Mutex<Option<DiskSpace>>,
     offline_reported: AtomicBool,

@@ -125,11 +125,18 @@ impl ManagedDir {
     /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `storage verify`
     /// would conclude from those epochs that the first segment is missing.
     pub(super) fn write_log_start_offsets(&self) -> bool {
+        let mut closed = Vec::new();
+        if self.shared.is_closed() {
+            closed.extend(self.logs.read().logs_in(self.index).cloned());
+        }
+        // This takes the writer locks, which precede the lock of the table.
+        closed.retain(|log| tiering::has_remote_epochs(log));
+        let with_remote_epochs: HashSet<_> =
+            closed.iter().map(|log| log.topic_partition()).collect();
         let mut listed = Vec::new();
         let is_written = self.write_offsets(LOG_START_CHECKPOINT, |log| {
-            // A closed log has no append for which `has_remote_epochs` could wait.
             let is_needed = log.start_offsets().needs_checkpoint()
-                || self.shared.is_closed() && tiering::has_remote_epochs(log);
+                || with_remote_epochs.contains(log.topic_partition());
             let start = is_needed.then(|| log.stored_start_offset())?;
             listed.push((Arc::clone(log), start));
             Some(start)

@@ -8,7 +8,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{io, mem};
 
-use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage_types::CleanerConfig;
 
@@ -21,6 +20,7 @@ use crate::clock_reading::ClockReading;
 use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::journal::CommitError;
+use crate::lock::{Mutex, rank};
 use crate::log::Log;
 use crate::threads::{StopSignal, ThreadGroup};
 use crate::{RateLimiter, TopicPartition, repair};
@@ -51,9 +51,9 @@ pub trait CleanerClock: Send + Sync + 'static {
 pub(super) struct Cleaners {
     config: Mutex<CleanerConfig>,
     throttle: Mutex<RateLimiter>,
-    state: Mutex<CleanerState>,
-    threads: Mutex<ThreadGroup>,
-    reconfiguring: Mutex<()>,
+    state: Mutex<CleanerState, rank::CleanerState>,
+    threads: Mutex<ThreadGroup, rank::Threads>,
+    reconfiguring: Mutex<(), rank::CleanerRestart>,
 }
 
 #[derive(Debug, Default)]

@@ -8,7 +8,6 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
 use super::duplicates::location;
@@ -23,6 +22,7 @@ use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, JournalError, JournalStartup, ROUND_PARTITIONS};
+use crate::lock::{Mutex, RwLock, rank};
 use crate::partition_dir::location::LogContext;
 use crate::producer_state::eviction::ProducerCount;
 use crate::segment::open_files::OpenFiles;
@@ -41,7 +41,7 @@ pub enum OpenError {
 /// The resources that the log directories of a node share.
 struct DirResources {
     shared: Arc<SharedState>,
-    logs: Arc<RwLock<LogTable>>,
+    logs: Arc<RwLock<LogTable, rank::LogTable>>,
     open_files: OpenFiles,
     flush_timer: FlushTimer,
     producer_count: Arc<ProducerCount>,

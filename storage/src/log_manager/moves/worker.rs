@@ -9,11 +9,11 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fmt, mem};
 
-use parking_lot::Mutex;
 use protocol_codec::Uuid;
 
 use super::LogMove;
 use super::task::{MoveStep, MoveTask};
+use crate::lock::{Mutex, rank};
 use crate::log_copy::CHUNK_BYTES;
 use crate::log_manager::{CleanerClock, LogManager};
 use crate::threads::StopSignal;
@@ -46,7 +46,7 @@ pub(in crate::log_manager) struct Mover {
     /// No thread starts before this is set.
     pub(super) environment: OnceLock<(Arc<dyn CleanerClock>, MoveListener)>,
     throttle: Mutex<RateLimiter>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    threads: Mutex<Vec<JoinHandle<()>>, rank::Threads>,
     stop: StopSignal,
     pub(super) copied_bytes: AtomicU64,
     pub(super) failures: AtomicU64,

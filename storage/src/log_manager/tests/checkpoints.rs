@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::IoSlice;
 
+use parking_lot::Mutex;
+
 use super::*;
 use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -114,7 +116,7 @@ fn a_start_offset_survives_a_crash_once_it_is_reported_as_durable() {
     let weak = Arc::downgrade(&manager);
     machine.faulty.on_each_sync(move || {
         if let Some(manager) = weak.upgrade().filter(|manager| !manager.is_checkpointing()) {
-            manager.checkpoint_log_start_offsets();
+            crate::log::testing::on_another_thread(|| manager.checkpoint_log_start_offsets());
             captured.lock().push(mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
         }
     });

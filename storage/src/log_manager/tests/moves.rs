@@ -5,6 +5,7 @@ mod recreated;
 
 use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use protocol_codec::ProducerId;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::split_batches;

@@ -1,5 +1,7 @@
 //! Tests of restarts after a clean shutdown and after a power failure.
 
+use parking_lot::Mutex;
+
 use super::*;
 use crate::fs::{Fault, FaultRule, Op, OpenMode};
 

@@ -71,8 +71,10 @@ fn logs_that_fsync_their_own_files_do_not_starve_the_flushes() {
         if busy[0].log_end_offset() < Offset(150_000) {
             sender.send(busy[0].recovery_point()).unwrap();
             for (log, batch) in busy.iter().zip(&batches) {
-                log.append_as_leader(batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
-                log.request_sync();
+                crate::log::testing::on_another_thread(|| {
+                    log.append_as_leader(batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
+                    log.request_sync();
+                });
             }
         }
     });

@@ -5,6 +5,7 @@
 
 use std::env;
 
+use parking_lot::Mutex;
 use seeded_rng::SeededRng;
 
 use super::*;
