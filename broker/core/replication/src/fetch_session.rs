@@ -15,10 +15,10 @@ use broker_config::FetchConfig;
 use node_common::fair_cache::{CacheLimits, CacheUsage, FairCache};
 use node_common::principal::Principal;
 use node_common::prometheus::exposition::Exposition;
-use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use crate::fetch_tags::FollowerTags;
+use crate::lock::{Mutex, MutexGuard, rank};
 
 pub use session::{CachedPartition, Cursor, FetchSession, SessionView};
 
@@ -48,8 +48,8 @@ pub const FINAL_EPOCH: i32 = -1;
 /// All fetch sessions of this broker.
 #[derive(Debug)]
 pub struct FetchSessionCache {
-    consumers: Mutex<FairCache<i32, Slot>>,
-    followers: Mutex<FairCache<i32, Slot>>,
+    consumers: Mutex<FairCache<i32, Slot>, rank::Partitions>,
+    followers: Mutex<FairCache<i32, Slot>, rank::Partitions>,
     /// Whether a consumer has had a session above [`SMALL_SESSION_BYTES`]. Until then, a fetch needs only one lookup.
     has_large: AtomicBool,
 }
@@ -121,7 +121,10 @@ impl FetchSessionCache {
         }
     }
 
-    fn lock(&self, owner: SessionOwner<'_>) -> MutexGuard<'_, FairCache<i32, Slot>> {
+    fn lock(
+        &self,
+        owner: SessionOwner<'_>,
+    ) -> MutexGuard<'_, FairCache<i32, Slot>, rank::Partitions> {
         if owner.is_follower { self.followers.lock() } else { self.consumers.lock() }
     }
 

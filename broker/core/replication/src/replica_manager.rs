@@ -23,7 +23,6 @@ use controller::image::topics::{
     LEADER_RECOVERING, LOST_DIRECTORY, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
 };
 use controller::{MetadataDelta, MetadataImage};
-use parking_lot::Mutex;
 use protocol_codec::Uuid;
 use storage::files::partition_metadata;
 use storage::{
@@ -37,6 +36,7 @@ use self::log_reports::LogReporter;
 use crate::changes::ImageTransition;
 use crate::directory_assignments::DirectoryAssignments;
 use crate::leader::IsrChanged;
+use crate::lock::{Mutex, rank};
 use crate::partition::isr_changes::IsrChangeQueue;
 use crate::partition::isr_checks::IsrChecks;
 use crate::partition::{IsrCounters, Partition, ReplicaContext};
@@ -69,7 +69,7 @@ pub struct ReplicaManager {
     /// Delayed follower fetches, which look their partitions up again after a change.
     followers: Purgatory,
     leadership_transfer: LeadershipTransfer,
-    pending_resets: Mutex<remote::PendingResets>,
+    pending_resets: Mutex<remote::PendingResets, rank::PendingResets>,
     /// Starts the retries of `pending_resets`.
     reset_postponed: Notify,
 }
