@@ -12,6 +12,7 @@ mod hooks;
 mod ignored;
 mod lexer;
 mod line_endings;
+mod locks;
 mod log;
 mod modules;
 mod partition;
