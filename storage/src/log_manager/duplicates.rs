@@ -70,8 +70,8 @@ impl LogManager {
         }
         drop(logs);
         // The creation of a later log repeats this.
-        if let Err(error) = self.dirs[other.dir].purge_earlier_log(partition, topic_id) {
-            tracing::warn!(%partition, %error, "Cannot remove the entries of a stray log");
+        if !self.dirs[other.dir].purge_earlier_log(partition, topic_id) {
+            tracing::warn!(%partition, "Cannot remove the entries of a stray log");
         }
     }
 }
