@@ -1,7 +1,7 @@
 //! A leader that has been replaced without knowing it must not make a consumer reset its position.
 
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{fetch, produce};
+use protocol_codec::messages::fetch;
 use protocol_codec::records::BatchBuilder;
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
@@ -29,10 +29,11 @@ fn only_the_current_leader_reports_an_offset_beyond_its_log_as_out_of_range() {
     let properties =
         [("broker.heartbeat.interval.ms", "100"), ("broker.session.timeout.ms", "2000")];
     let mut cluster = Cluster::start(&properties);
-    let [leader, successor] = others(cluster.active_controller(-1))[..] else { unreachable!() };
+    let controller = cluster.active_controller(-1);
+    let [leader, successor] = others(controller)[..] else { unreachable!() };
     let [mut old, mut new] =
         [leader, successor].map(|id| Client::connect(&cluster.bootstrap_of(id)));
-    create_topic_on(&mut old, TOPIC, &[leader, successor]);
+    create_topic_on(&mut old, TOPIC, &[leader, successor, controller]);
     let wait_for_out_of_range = |client: &mut Client, offset| {
         wait_until("the leader rejects the offset", || {
             let error = error_of(&client.call(VERSION, &fetch_from(offset)));
@@ -43,7 +44,6 @@ fn only_the_current_leader_reports_an_offset_beyond_its_log_as_out_of_range() {
 
     cluster.freeze(leader);
     let record = produce_request(BatchBuilder::new(), (TOPIC, &[0]), &[(0, vec![0])]);
-    let record = produce::Request { acks: -1, ..record };
     wait_until("the successor commits a record", || {
         (new.call(9, &record).responses[0].partition_responses[0].error_code == 0).then_some(())
     });
