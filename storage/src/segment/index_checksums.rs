@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::Segment;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_file};
-use crate::fs::{File, Fs, OpenMode, is_out_of_space, read_file, remove_if_exists, write_whole};
+use crate::fs::{File, Fs, OpenMode, is_out_of_space, read_file, write_whole};
 
 /// The file's name in the partition directory.
 pub(crate) const INDEX_CHECKSUMS_FILE: &str = "barnabas-active-checksums";
@@ -27,7 +27,10 @@ impl Segment {
         // Without such entries, startup reads the whole segment.
         if files.is_empty() || !has_offsets && self.aborted_len() == 0 {
             // The checksums of an earlier shutdown would make the indexes look damaged.
-            return remove_if_exists(fs, &self.checksums_path()).map(|()| files);
+            if fs.exists(&self.checksums_path())? {
+                fs.remove_file(&self.checksums_path())?;
+            }
+            return Ok(files);
         }
         let mut checksums = SealedChecksums::default();
         for suffix in SEGMENT_SUFFIXES.into_iter().filter(|suffix| *suffix != LOG_SUFFIX) {
