@@ -26,8 +26,7 @@ const PERMIT_WAIT: Duration = Duration::from_millis(1);
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
 
 /// The limit on spare threads, which is Tokio's default. Once long calls occupy them all, no thread can take over a worker's
-/// tasks. The consumers and the producers of a slow log directory each occupy about
-/// [`ACTIVE_MAX`](storage_fs::fs::watch::ACTIVE_MAX).
+/// tasks. Consumers occupy about [`READERS_MAX`](storage_fs::fs::watch::READERS_MAX) for each slow log directory.
 const SPARE_THREADS_MAX: usize = 512;
 
 /// The permits that the threads of one node share. A simulation runs several nodes in one process.

@@ -78,7 +78,7 @@ impl ConsumerRead {
         principal: &Principal,
     ) -> Result<(PartitionData, Source), ConsumerReadError> {
         let Self { mut offset, max_bytes, read_committed, min_one_batch, held_bytes } = self;
-        let _active = (offset < log.high_watermark()).then(|| log.dir().io().readers().enter());
+        let _active = (offset < log.high_watermark()).then(|| log.dir().io().start_read());
         loop {
             let local_log_start_offset =
                 match PartitionData::read(log, offset, max_bytes, read_committed, min_one_batch) {

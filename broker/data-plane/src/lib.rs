@@ -13,11 +13,11 @@
 pub mod api;
 pub mod auto_topics;
 pub mod broker;
+mod cold_reads;
 pub mod connection;
 mod consumer_read;
 mod controller_authorizer;
 pub mod coordinator_log;
-mod disk_wait;
 pub mod dispatch;
 pub mod fault_rules;
 pub mod handlers;

@@ -1,10 +1,10 @@
-//! Slow consumers do not hold the space of deleted files, and the clients of a slow disk do not hold all threads.
+//! Slow consumers hold neither the space of deleted files nor the threads of the broker.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
-use protocol_codec::messages::{delete_records, delete_topics, fetch, produce};
+use protocol_codec::messages::{delete_records, delete_topics, fetch};
 use protocol_codec::records::{BatchBuilder, split_batches};
 use protocol_codec::wire::Records;
 use tests::barnabas::{Barnabas, Node};
@@ -21,16 +21,10 @@ const BATCH_BYTES: usize = 1_000_000;
 const FETCH_VERSION: i16 = 7;
 const AN_HOUR_MS: &str = "3600000";
 
-/// The connections that wait for a disk. Without a limit, each would occupy a thread.
-const CLIENTS: usize = 200;
-
-fn append_request(topic: &str, bytes: usize) -> produce::Request {
-    let request = produce_request(BatchBuilder::new(), (topic, &[0]), &[(0, vec![7; bytes])]);
-    produce::Request { acks: 1, ..request }
-}
-
 fn produce(client: &mut Client, topic: &str, bytes: usize) -> i16 {
-    client.call(9, &append_request(topic, bytes)).responses[0].partition_responses[0].error_code
+    let mut request = produce_request(BatchBuilder::new(), (topic, &[0]), &[(0, vec![7; bytes])]);
+    request.acks = 1;
+    client.call(9, &request).responses[0].partition_responses[0].error_code
 }
 
 /// Returns a request that also opens a fetch session.
@@ -136,84 +130,45 @@ fn a_stalled_consumer_does_not_keep_a_disk_full() {
     broker.kill();
 }
 
-fn send_fetch(node: &Node, topic: &str) -> Client {
-    let mut consumer = Client::connect(&node.bootstrap());
-    consumer.send(FETCH_VERSION, &fetch_request(topic, 1 << 20));
-    consumer
-}
-
-/// Returns a node that never regards its disk as hung, and has the same number of workers on every machine.
-fn patient_node(disk: &LoopDisk) -> Node {
-    let node = Node::new().on(&disk.path()).with("barnabas.disk.hang.timeout.ms", AN_HOUR_MS);
-    node.run_by(&["env", "TOKIO_WORKER_THREADS=4"])
-}
-
-/// Starts the node with two batches in each of the topics `slow` and `cached`.
-fn start_with_topics(node: &Node) -> Barnabas {
-    let broker = node.start();
-    let mut client = Client::connect(&node.bootstrap());
-    for topic in ["slow", "cached"] {
-        create_topic(&mut client, topic, 1, &[("retention.ms", "-1")]);
-        (0..2).for_each(|_| assert_eq!(produce(&mut client, topic, 20_000), 0));
-        // The first read writes the access time of the file.
-        assert_eq!(receive_batches(&mut send_fetch(node, topic)), Some(2));
-    }
-    broker
-}
-
-/// Sends requests that wait for the disk with `connect`, and checks that the broker serves cached records with few threads.
-fn block_clients(node: &Node, pid: u32, connect: impl Fn() -> Client) -> Vec<Client> {
-    let threads = || fs::read_dir(format!("/proc/{pid}/task")).unwrap().count();
-    let threads_max = threads() + CLIENTS / 2;
-    let clients: Vec<_> = (0..CLIENTS).map(|_| connect()).collect();
-    for _ in 0..50 {
-        assert_eq!(receive_batches(&mut send_fetch(node, "cached")), Some(2));
-        assert!(threads() < threads_max, "{} threads", threads());
-    }
-    assert!(!clients.iter().any(Client::has_response));
-    clients
-}
-
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn cold_reads_occupy_few_threads_and_delay_no_cached_read() {
-    let disk = SlowDisk::new(200);
-    let node = patient_node(&disk);
-    let mut broker = start_with_topics(&node);
-    // After a failure, the disk must lift its limits before the broker is killed.
-    let mut disk = disk;
-    let cold = first_segment(&node, "slow");
+    const CONSUMERS: usize = 200;
+    // The disk is declared after the broker, so that a failure lifts its limits first.
+    let mut broker;
+    let mut disk = SlowDisk::new(200);
+    let node = Node::new().on(&disk.path()).with("barnabas.disk.hang.timeout.ms", AN_HOUR_MS);
+    let node = node.run_by(&["env", "TOKIO_WORKER_THREADS=4"]);
+    broker = node.start();
+    let send_fetch = |topic| {
+        let mut consumer = Client::connect(&node.bootstrap());
+        consumer.send(FETCH_VERSION, &fetch_request(topic, 1 << 20));
+        consumer
+    };
+    for topic in ["cold", "cached"] {
+        let mut client = Client::connect(&node.bootstrap());
+        create_topic(&mut client, topic, 1, &[("retention.ms", "-1")]);
+        (0..2).for_each(|_| assert_eq!(produce(&mut client, topic, 50_000), 0));
+        // The first read writes the access time of the file.
+        assert_eq!(receive_batches(&mut send_fetch(topic)), Some(2));
+    }
+    let cold = first_segment(&node, "cold");
     File::open(&cold).unwrap().sync_all().unwrap();
     let mut evict = Command::new("dd");
     evict.arg(format!("if={}", cold.display())).args(["iflag=nocache", "count=0", "status=none"]);
     assert!(evict.status().unwrap().success());
+    let tasks = format!("/proc/{}/task", broker.process().pid());
+    let threads = || fs::read_dir(&tasks).unwrap().count();
+    let threads_max = threads() + CONSUMERS / 2;
 
     disk.limit(DiskLimits { bytes_per_second: 1, ..DiskLimits::default() });
-    let consumers = block_clients(&node, broker.process().pid(), || send_fetch(&node, "slow"));
+    let consumers: Vec<_> = (0..CONSUMERS).map(|_| send_fetch("cold")).collect();
+    for _ in 0..50 {
+        assert_eq!(receive_batches(&mut send_fetch("cached")), Some(2));
+        assert!(threads() < threads_max, "{} threads", threads());
+    }
+    assert!(!consumers.iter().any(Client::has_response));
     disk.limit(DiskLimits::default());
     consumers.into_iter().for_each(|mut it| assert_eq!(receive_batches(&mut it), Some(2)));
-    broker.stop();
-}
-
-#[test]
-#[ignore = "needs root; run ./test full"]
-fn blocked_appends_occupy_few_threads_and_keep_their_order() {
-    let disk = LoopDisk::new(200);
-    let node = patient_node(&disk);
-    let mut broker = start_with_topics(&node);
-    let frozen = disk.freeze();
-    let producers = block_clients(&node, broker.process().pid(), || {
-        let mut producer = Client::connect(&node.bootstrap());
-        (0..3).for_each(|_| producer.send(9, &append_request("slow", 10)));
-        producer
-    });
-    drop(frozen);
-    for mut producer in producers {
-        let offsets = [(); 3].map(|()| {
-            let response = producer.receive::<produce::Request>(9).unwrap();
-            response.responses[0].partition_responses[0].base_offset
-        });
-        assert!(offsets[0] >= 2 && offsets.is_sorted(), "{offsets:?}");
-    }
     broker.stop();
 }

@@ -43,8 +43,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::cold_reads::{self, Bottleneck};
 use crate::consumer_read::Source;
-use crate::disk_wait::{Access, Bottleneck};
 use crate::handlers::is_inspection;
 use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::blocked_readers;
@@ -259,7 +259,8 @@ impl Fetch<'_, '_> {
         watches: bool,
         mut follower: Option<Follower>,
     ) -> (Vec<PartitionRead>, bool) {
-        if Access::Read.may_have_to_wait(self.broker) && self.limits.reader.follower().is_none() {
+        if cold_reads::is_any_dir_saturated(self.broker) && self.limits.reader.follower().is_none()
+        {
             self.bottleneck().wait().await;
         }
         while let Some(turn) = self.turn
@@ -304,11 +305,7 @@ impl Fetch<'_, '_> {
                 let log = entry.partition.as_ref().ok().and_then(|partition| partition.log());
                 if let Some((log, wanted)) = log.zip(entry.read_position()) {
                     let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0);
-                    bottleneck.add_read(
-                        log,
-                        wanted.fetch_offset,
-                        max_bytes.min(self.limits.max_bytes),
-                    );
+                    bottleneck.add(log, wanted.fetch_offset, max_bytes.min(self.limits.max_bytes));
                 }
             }
         });

@@ -2,7 +2,7 @@
 //!
 //! Everything up to the append runs inline, without switching tasks. Only `acks=all` waits, until the batch is
 //! committed. The first batch of a transaction is appended after verification ([`transactions`]), and a batch that is
-//! slow to validate or whose disk is busy or hung may have to wait ([`queue`]).
+//! slow to validate or whose disk hangs may have to wait ([`queue`]).
 
 mod acks;
 mod admission;
@@ -49,7 +49,6 @@ use self::queue::{GaveWay, Placement, QueuedBatch, Turn};
 use self::rejection::{BatchRejection, append_rejection, empty_response, set_error};
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
-use crate::disk_wait::Access;
 use crate::handlers::absent::{absent, absent_by_name};
 use crate::handlers::read_only::{is_repair, read_only};
 use crate::response::{Fault, IntoReply, Reply};
@@ -147,9 +146,6 @@ pub(crate) async fn handle(
         let response = error_response(&request, ErrorCode::InvalidRequiredAcks);
         return ProduceReply { response, acks, gave_way: None };
     };
-    if Access::Append.may_have_to_wait(broker) {
-        Box::pin(queue::wait_for_busy_disk(broker, context, &request)).await;
-    }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transactional_id = request.transactional_id.clone();
     let may_write_as =
@@ -505,7 +501,6 @@ impl<'a> ProduceContext<'a> {
         verification: Verification,
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {
-        let _active = log.dir().io().writers().enter();
         self.check_connection(partition, log, batch)?;
         let config = log.config();
         let acks = acks::for_log(self.acks, config.durability);

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::share_partition::{AckBatch, ShareLookup, ack_batches, await_acks, member};
 use crate::broker::Broker;
-use crate::disk_wait::{Access, Bottleneck};
+use crate::cold_reads::{self, Bottleneck};
 use crate::response::{Fault, IntoReply, Reply};
 use crate::share::leader::{AckFailure, AckReceiver, FetchedRecords, PartitionFetch};
 
@@ -300,7 +300,7 @@ async fn wait_for_disk(
     member: &SessionMember,
     partitions: &[TopicIdPartition],
 ) -> bool {
-    if !Access::Read.may_have_to_wait(lookup.broker) {
+    if !cold_reads::is_any_dir_saturated(lookup.broker) {
         return false;
     }
     let mut bottleneck = Bottleneck::default();

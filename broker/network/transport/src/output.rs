@@ -203,9 +203,9 @@ impl Output {
     pub async fn wait_for_turn(&mut self) {
         if let Some(piece @ Piece::Region(region)) = self.pieces.front()
             && piece.needs_turn()
-            && let Some(gate) = region.gate()
+            && let Some(watch) = region.file.watch()
         {
-            gate.wait().await;
+            watch.wait_for_turn().await;
             self.has_turn = true;
         } else {
             tokio::task::yield_now().await;

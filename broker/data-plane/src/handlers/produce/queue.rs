@@ -2,7 +2,7 @@
 //! refresh of a produce check, and the batches for a hung log directory (see docs/internals/storage.md#hung-disks).
 //!
 //! The later batches of the request queue too, and no other request on the connection starts, so batches are appended in
-//! arrival order. A request for a [saturated](crate::disk_wait) log directory waits as a whole, before it begins.
+//! arrival order.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -14,15 +14,14 @@ use broker_security::context::RequestContext;
 use broker_transport::budget::OVERCOMMIT_TIME_MAX;
 use bytes::Bytes;
 use node_common::fair_semaphore::FairPermit;
-use protocol_codec::messages::produce::{Request, Response};
+use protocol_codec::messages::produce::Response;
 use protocol_codec::{ErrorCode, LeaderEpoch};
 use storage::{AppendInfo, Log, Verification, with_group_commit};
 use tokio::time::Instant;
 
+use super::ProduceContext;
 use super::rejection::BatchRejection;
-use super::{IDS_FROM, ProduceContext};
 use crate::broker::Broker;
-use crate::disk_wait::Bottleneck;
 
 /// How often a queued request checks whether another principal needs its memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,30 +104,6 @@ async fn wait_for_turn(broker: &Broker, context: &RequestContext) -> Result<Fair
         }
     }
     Err(GaveWay::SlowValidation)
-}
-
-/// Waits if too many appends are blocked in a log directory that the request of a client writes to.
-pub(super) async fn wait_for_busy_disk(
-    broker: &Broker,
-    context: &RequestContext,
-    request: &Request,
-) {
-    if !broker.is_own_request(context) {
-        let _first = context.connection.hold();
-        bottleneck(broker, context.api_version >= IDS_FROM, request).wait().await;
-    }
-}
-
-fn bottleneck(broker: &Broker, by_id: bool, request: &Request) -> Bottleneck {
-    let topics = broker.replicas().topics();
-    let mut bottleneck = Bottleneck::default();
-    for topic in &request.topic_data {
-        let found = if by_id { topics.by_id(&topic.topic_id) } else { topics.by_name(&topic.name) };
-        let logs =
-            topic.partition_data.iter().filter_map(|data| found?.partition(data.index)?.log());
-        logs.for_each(|log| bottleneck.add_append(log));
-    }
-    bottleneck
 }
 
 impl ProduceContext<'_> {

@@ -14,8 +14,8 @@ use protocol_codec::{ErrorCode, Offset};
 use storage::{AbortedTxn, Log, ReadError};
 
 use super::ShareLeader;
+use crate::cold_reads::Bottleneck;
 use crate::consumer_read::{ConsumerRead, ConsumerReadError, Source};
-use crate::disk_wait::Bottleneck;
 
 /// The maximum number of reads per fetch when the records were acquired by others, or were only markers and aborted
 /// records. Other members then get their turn.
@@ -189,7 +189,7 @@ impl ShareLeader {
         if let Some(log) = self.partition.log()
             && let Ok(Some(offset)) = self.next_offset(now_ms, log, i16::MAX)
         {
-            bottleneck.add_read(log, offset, READ_BYTES_MIN);
+            bottleneck.add(log, offset, READ_BYTES_MIN);
         }
     }
 

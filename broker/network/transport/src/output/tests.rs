@@ -3,7 +3,7 @@
 use super::*;
 use std::path::Path;
 use std::sync::Arc;
-use storage_fs::fs::watch::{ACTIVE_MAX, IoWatch};
+use storage_fs::fs::watch::{IoWatch, READERS_MAX};
 use storage_fs::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs, WatchedFs};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket};
@@ -182,7 +182,7 @@ async fn only_a_cold_region_waits_for_a_saturated_directory() {
             fs::write_whole(&*file, &vec![1; len]).unwrap();
             output.push_region(FileRegion { file, position: 0, len });
         }
-        let reads: Vec<_> = (0..ACTIVE_MAX).map(|_| watch.readers().enter()).collect();
+        let reads: Vec<_> = (0..READERS_MAX).map(|_| watch.start_read()).collect();
         let (mut client, mut server) = connect().await;
         let mut received = vec![0; len];
         tokio::select! {

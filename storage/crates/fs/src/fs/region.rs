@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::watch::{Gate, IoWatch, Latency, run_blocking};
+use super::watch::{IoWatch, Latency, run_blocking};
 use super::{File, read_exact_at};
 
 /// The read size of [`FileRegion::prefetch`].
@@ -18,16 +18,10 @@ pub struct FileRegion {
 }
 
 impl FileRegion {
-    /// Returns the gate for the readers of the file, if it is in a log directory.
-    #[inline]
-    pub fn gate(&self) -> Option<Gate<'_>> {
-        self.file.watch().map(IoWatch::readers)
-    }
-
-    /// Returns whether a read of the first `len` bytes must first wait at [`FileRegion::gate`].
+    /// Returns whether a read of the first `len` bytes must first call [`IoWatch::wait_for_turn`].
     #[inline]
     pub fn needs_turn(&self, len: usize) -> bool {
-        self.gate().is_some_and(Gate::is_saturated)
+        self.file.watch().is_some_and(IoWatch::is_saturated)
             && !self.file.is_cached(self.position, len.min(self.len))
     }
 
@@ -37,7 +31,7 @@ impl FileRegion {
     /// The errors of [`read_exact_at`].
     #[inline]
     pub fn read(&self, buf: &mut [u8]) -> io::Result<()> {
-        let _active = self.gate().map(Gate::enter);
+        let _active = self.file.watch().map(IoWatch::start_read);
         read_exact_at(&*self.file, buf, self.position)
     }
 
@@ -50,7 +44,7 @@ impl FileRegion {
     /// Returns any I/O error.
     pub fn prefetch(&self, len: usize) -> io::Result<()> {
         let Some(last) = len.checked_sub(1) else { return Ok(()) };
-        let _active = self.gate().map(Gate::enter);
+        let _active = self.file.watch().map(IoWatch::start_read);
         match self.file.read_cached_at(&mut [0], self.position + last as u64) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             probed => return probed.map(drop),

@@ -8,9 +8,9 @@
 
 mod detector;
 mod device;
-mod gate;
 mod jobs;
 mod monitor;
+mod readers;
 mod stall;
 #[cfg(test)]
 mod tests;
@@ -26,8 +26,8 @@ use parking_lot::Mutex;
 use super::pacing::StepSize;
 
 pub use device::BlockDevice;
-pub use gate::{ACTIVE_MAX, ActiveCall, Gate};
 pub use monitor::{DiskMonitor, DiskReport};
+pub use readers::{ActiveRead, READERS_MAX};
 pub use stall::Stall;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
@@ -77,8 +77,7 @@ pub struct IoWatch {
     monitor: OnceLock<Thread>,
     is_monitor_parked: AtomicBool,
     jobs: Mutex<jobs::Jobs>,
-    readers: gate::GateState,
-    writers: gate::GateState,
+    readers: readers::Readers,
 }
 
 /// Counts one call until it is dropped.
@@ -157,8 +156,7 @@ impl IoWatch {
     /// Marks the directory as hung until [`IoWatch::try_resume`] succeeds.
     fn mark_hung(&self) {
         self.is_hung.store(true, Ordering::Release);
-        self.readers().wake();
-        self.writers().wake();
+        self.wake_readers();
     }
 
     /// Runs `test` while the directory is marked as hung. The directory then resumes, once its jobs have finished.
