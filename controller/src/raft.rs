@@ -13,6 +13,7 @@
 
 mod access_propagation;
 mod assertions;
+mod barriers;
 mod conf_change;
 mod contacts;
 pub mod driver;

@@ -19,6 +19,7 @@ use raft::eraftpb::{Entry, EntryType, Message, Snapshot};
 use raft::{RawNode, StateRole};
 
 use super::access_propagation::AccessPropagation;
+use super::barriers::Barriers;
 use super::contacts::PeerContacts;
 use super::liveness::ticks;
 use super::members::PendingMembership;
@@ -82,6 +83,7 @@ pub struct RaftNode {
     /// The mutation quota buckets, while this node is the active controller.
     pub(super) buckets: MutationBuckets,
     pub(super) proposals: VecDeque<Proposal>,
+    pub(super) barriers: Barriers,
     pub(super) access_propagation: AccessPropagation,
     /// Commands that arrived after the election but before this leader was ready.
     waiting: VecDeque<(AnyCommand, u128, Reply)>,
@@ -167,6 +169,7 @@ impl RaftNode {
             buckets: MutationBuckets::default(),
             full_disk_resigned_at: None,
             proposals: VecDeque::new(),
+            barriers: Barriers::default(),
             access_propagation: AccessPropagation::default(),
             waiting: VecDeque::new(),
             leader_term: 0,
@@ -372,8 +375,8 @@ impl RaftNode {
             self.leader_term = leader_term;
         }
         self.outgoing.append(&mut ready.take_messages());
-        if let (CatchUp::Requested, Some(read)) = (self.catch_up, ready.take_read_states().first())
-        {
+        self.release_barriers(ready.read_states());
+        if let (CatchUp::Requested, Some(read)) = (self.catch_up, ready.read_states().first()) {
             self.catch_up = CatchUp::Until(read.index);
         }
         if !ready.snapshot().is_empty() {
@@ -473,7 +476,8 @@ impl RaftNode {
         self.log_reports = LogReports::default();
         self.release_propagated_replies();
         self.buckets = MutationBuckets::default();
-        for proposal in std::mem::take(&mut self.proposals) {
+        for proposal in std::mem::take(&mut self.proposals).into_iter().chain(self.barriers.take())
+        {
             (proposal.reply)(Err(ControllerError::OutcomeUnknown));
         }
         self.fail_voter_changes();

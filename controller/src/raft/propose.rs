@@ -78,7 +78,11 @@ impl RaftNode {
         let new = (!records.is_empty()).then_some(at.index);
         let propagate_index =
             command.flags().changes_access.then(|| self.access_propagation.track(new));
-        self.proposals.push_back(Proposal { at, outcome, reply, propagate_index });
+        let proposal = Proposal { at, outcome, reply, propagate_index };
+        match command {
+            AnyCommand::Barrier(_) => self.confirm_leadership(proposal),
+            _ => self.proposals.push_back(proposal),
+        }
     }
 
     /// Proposes the records of a command in one or more entries, if they are within its limits.

@@ -26,14 +26,25 @@ fn error_of(response: &fetch::Response) -> i16 {
 
 #[test]
 fn only_the_current_leader_reports_an_offset_beyond_its_log_as_out_of_range() {
+    fetch_from_a_frozen_leader(false);
+}
+
+#[test]
+fn a_replaced_active_controller_does_not_confirm_its_own_leadership() {
+    fetch_from_a_frozen_leader(true);
+}
+
+fn fetch_from_a_frozen_leader(is_controller: bool) {
     let properties =
         [("broker.heartbeat.interval.ms", "100"), ("broker.session.timeout.ms", "2000")];
     let mut cluster = Cluster::start(&properties);
     let controller = cluster.active_controller(-1);
-    let [leader, successor] = others(controller)[..] else { unreachable!() };
+    let mut replicas = others(controller);
+    replicas.insert(if is_controller { 0 } else { 2 }, controller);
+    let [leader, successor, _] = replicas[..] else { unreachable!() };
     let [mut old, mut new] =
         [leader, successor].map(|id| Client::connect(&cluster.bootstrap_of(id)));
-    create_topic_on(&mut old, TOPIC, &[leader, successor, controller]);
+    create_topic_on(&mut old, TOPIC, &replicas);
     let wait_for_out_of_range = |client: &mut Client, offset| {
         wait_until("the leader rejects the offset", || {
             let error = error_of(&client.call(VERSION, &fetch_from(offset)));

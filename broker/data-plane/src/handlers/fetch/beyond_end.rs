@@ -24,7 +24,8 @@ pub(super) async fn confirm(broker: &Broker, session: &FetchSession, reads: &mut
         let offset = entry.position.fetch_offset;
         if let (Ok(partition), ErrorCode::OffsetOutOfRange) = (&entry.partition, read.error)
             && partition.has_followers()
-            && partition.log().is_some_and(|log| offset > log.log_end_offset())
+            // The log may have reached the offset since the read.
+            && partition.log().is_some_and(|log| offset >= log.log_start_offset())
         {
             doubtful.push((partition, partition.leadership().epoch, read));
         }
