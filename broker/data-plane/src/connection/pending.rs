@@ -179,6 +179,7 @@ impl<'a> InFlightRequests<'a> {
             };
             throttle = throttle.max(completed.throttle);
             if let Reply::Response(response) = completed.reply {
+                output.is_for_node = completed.is_for_node;
                 let bytes = response.memory_bytes();
                 if !output.charge(bytes, response_budget) {
                     return Err(CloseReason::NoMemory { bytes });

@@ -57,6 +57,8 @@ thread_local! {
 /// The unsent data of one connection.
 #[derive(Debug, Default)]
 pub struct Output {
+    /// Whether the peer is a node. Its regions wait for no turn, because producers wait for its acknowledgements.
+    pub is_for_node: bool,
     pieces: VecDeque<Piece>,
     tail: BytesMut,
     bytes: usize,
@@ -202,6 +204,7 @@ impl Output {
     /// Waits after [`WriteStatus::Yield`]: for the log directory if that is necessary, and otherwise for the other tasks.
     pub async fn wait_for_turn(&mut self) {
         if let Some(piece @ Piece::Region(region)) = self.pieces.front()
+            && !self.is_for_node
             && piece.needs_turn()
             && let Some(watch) = region.file.watch()
         {
@@ -215,6 +218,7 @@ impl Output {
     /// Returns whether the first piece must wait before it is read. Otherwise the caller must read it.
     fn lacks_turn(&mut self) -> bool {
         !std::mem::take(&mut self.has_turn)
+            && !self.is_for_node
             && self.prefetched == 0
             && self.pieces.front().is_some_and(Piece::needs_turn)
     }
