@@ -54,6 +54,7 @@ use storage_types::CleanerConfig;
 use crate::log::{Log, LogRules};
 use crate::log_segments::verify::BatchRules as _;
 
+pub(crate) use rewrite::SPACE_RESERVE_BYTES;
 pub use status::CleanerStatus;
 
 /// Returns the number of logs that are compacted concurrently. It is 0 if the cleaner is disabled, or if the offset map

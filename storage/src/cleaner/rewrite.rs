@@ -17,7 +17,7 @@ use crate::segment::cleaned::CleanedSegment;
 use crate::segment_change::{ChangeError, Replacement, SegmentChange};
 
 /// Disk space that must remain free in addition to the new segment.
-const SPACE_RESERVE_BYTES: u64 = 16 << 20;
+pub(crate) const SPACE_RESERVE_BYTES: u64 = 16 << 20;
 
 impl CompactionRun<'_> {
     /// Writes the retained records of a group to one new segment and swaps it into the log. A single segment that is

@@ -15,7 +15,9 @@ use super::{LogManager, ManagedDir};
 use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
 use crate::cleaner::run::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
-use crate::cleaner::{CleanerStatus, log_summary, thread_limits, usable_cleaner_threads};
+use crate::cleaner::{
+    CleanerStatus, SPACE_RESERVE_BYTES, log_summary, thread_limits, usable_cleaner_threads,
+};
 use crate::clock_reading::ClockReading;
 use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
@@ -72,14 +74,13 @@ struct CleanerState {
 #[derive(Clone, Copy, Debug)]
 struct Postponement {
     until_ms: i64,
-    /// The free space after the failure.
-    usable_bytes: Option<u64>,
+    /// The free space that ends the backoff early.
+    sufficient_bytes: Option<u64>,
 }
 
 impl Postponement {
     fn has_gained_space(self, log: &Log) -> bool {
-        let gained = || Some(usable_bytes(log)?.saturating_sub(self.usable_bytes?));
-        gained().is_some_and(|bytes| bytes >= FREED_BYTES_MIN)
+        self.sufficient_bytes.is_some_and(|bytes| usable_bytes(log) >= Some(bytes))
     }
 }
 
@@ -363,7 +364,11 @@ impl LogManager {
         }
         tracing::warn!(%partition, %error, "Postponed log cleaning");
         let until_ms = now_ms.saturating_add(NO_SPACE_BACKOFF_MS);
-        let postponement = Postponement { until_ms, usable_bytes: usable_bytes(log) };
+        let sufficient_bytes = match error {
+            CleanError::NoSpace { needed } => Some(needed.saturating_add(SPACE_RESERVE_BYTES)),
+            _ => usable_bytes(log).map(|bytes| bytes.saturating_add(FREED_BYTES_MIN)),
+        };
+        let postponement = Postponement { until_ms, sufficient_bytes };
         self.cleaners.state.lock().postponed.insert(partition.clone(), postponement);
     }
 
