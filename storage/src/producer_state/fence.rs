@@ -34,8 +34,8 @@ pub struct MarkerTarget {
     /// A topic that is deleted and created again starts at leader epoch 0.
     pub topic_id: Uuid,
     pub leader_epoch: LeaderEpoch,
-    /// The leader's broker epoch. A partition with one replica keeps its leader epoch across a clean
-    /// restart.
+    /// The leader's broker epoch. An untiered partition with one replica keeps its leader epoch across a
+    /// clean restart.
     pub broker_epoch: i64,
 }
 

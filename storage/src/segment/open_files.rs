@@ -5,7 +5,8 @@
 //!
 //! Guarantees:
 //!
-//! - An [`OpenFile`] stays valid regardless of its handle. A file that is in use is never closed.
+//! - An [`OpenFile`] stays valid regardless of its handle. A file that is in use is closed only after its segment is
+//!   deleted (`Segment::retire`).
 //! - A file with unsynced writes is never closed. The kernel reports a write-back error only to the descriptors that
 //!   are open at the time, so after a reopen the next fsync could wrongly succeed. Such a file is fsynced first, and a
 //!   failure takes its log directory offline. Many such files share one `syncfs`.

@@ -42,7 +42,7 @@ pub struct Export {
     /// The first offset. The first batch starts before it if the log start offset is inside that batch.
     pub base_offset: Offset,
     pub end_offset: Offset,
-    /// Whole batches. If retention deletes the files, they stay readable for `file.delete.delay.ms`.
+    /// Whole batches. If retention deletes the files, they stay readable for `file.delete.delay.ms`, unless the disk is full.
     pub regions: Vec<FileRegion>,
     /// All aborted transactions that overlap the range, including those whose markers come later.
     pub aborted: Vec<AbortedTxn>,

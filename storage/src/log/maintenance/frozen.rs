@@ -1,7 +1,8 @@
 //! Switches a log to its copy in another log directory.
 //!
 //! The [`Log`] itself stays the same, so its role, producers, high watermark and waiting requests are unaffected. Only
-//! its segments are replaced. File regions that readers hold stay valid, and a failed read retries on the new segments.
+//! its segments are replaced. File regions that readers hold stay valid until `Segment::retire` closes them, and a failed
+//! read retries on the new segments.
 
 use std::sync::Arc;
 
