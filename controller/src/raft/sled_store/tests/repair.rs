@@ -144,7 +144,7 @@ fn the_next_write_replaces_a_second_copy_that_a_full_disk_has_left_outdated() {
     store.copy = CopyWriter::outdated(&store.path);
     for index in [2, 3] {
         store.append(&[entry(index, 1, 3000)], None).unwrap();
-        let second = crate::raft::sled_store::copy::CopyContents::read(&store.path).unwrap();
+        let second = copy::CopyContents::read(&store.path).unwrap();
         assert_eq!((second.sequence, second.last()), (store.sequence, store.last()));
     }
 }
