@@ -348,14 +348,16 @@ fn a_hung_log_fails_waiters_at_once_and_applies_changes_in_order() {
         assert!(log.active_producers().is_some());
 
         let _blocked_append = Writer::lock(&log);
-        assert!(log.active_producers().is_none());
-        log.become_follower(LeaderEpoch(5));
+        testing::on_another_thread(|| {
+            assert!(log.active_producers().is_none());
+            log.become_follower(LeaderEpoch(5));
+        });
         assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
         // The truncation succeeds only between the two role changes.
         assert!(
             log.run_job(|log| truncation::truncate_to(log, Offset(0), LeaderEpoch(5))).is_none()
         );
-        log.become_leader(LeaderEpoch(6));
+        testing::on_another_thread(|| log.become_leader(LeaderEpoch(6)));
         assert_eq!(log.log_end_offset(), Offset(2));
     });
     let appended = log.append_as_leader(&batch(1, 0), LeaderEpoch(6), RequiredAcks::All, 0);

@@ -202,7 +202,7 @@ fn eviction_skips_a_file_that_is_being_fsynced() {
     dir.write(0);
     let file = dir.open(0);
     let _syncing = file.has_sync_failed.lock();
-    drop(dir.open(1));
+    thread::scope(|scope| _ = scope.spawn(|| drop(dir.open(1))));
     assert_eq!((dir.inodes[0].synced.load(Ordering::SeqCst), dir.files.count()), (0, 2));
 }
 
