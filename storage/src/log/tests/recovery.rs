@@ -448,7 +448,8 @@ fn a_sealed_segment_becomes_active_on_a_full_disk() {
         assert_eq!(disk.open().log_end_offset(), Offset(12));
         disk.mem.crash();
         let checksums = SealedChecksums::read(&disk.mem, TestDisk::path()).unwrap();
-        assert_eq!(checksums.iter().count(), kept);
+        let logs = checksums.iter().filter(|(name, _)| name.ends_with(".log"));
+        assert_eq!(logs.count(), kept);
     }
 }
 
