@@ -94,11 +94,11 @@ fn the_prediction_of_a_cold_read_does_not_access_the_disk() {
         let (disk, log) = restarted_log();
         let is_cached = |offset| page_cache::is_cached(&log, Offset(offset), 1_000);
         let before = disk_calls(&disk.faulty);
-        assert!(!is_cached(7), "the files are closed");
+        assert!(!is_cached(270), "the files of the last sealed segment are closed");
         assert!(is_cached(300) && is_cached(301), "these reads return nothing");
         assert_eq!(disk_calls(&disk.faulty), before);
         read_in_every_way(&log);
-        assert!(is_cached(7));
+        assert!(is_cached(7) && is_cached(270));
         let rule = FaultRule::next(Op::CacheLookup, usize::MAX, Fault::NotCached);
         disk.faulty.add(FaultRule { path_contains: suffix.into(), ..rule });
         assert_eq!(short_and_long(&disk, || assert!(!is_cached(7))).1, 0);
