@@ -10,6 +10,7 @@ use protocol_codec::wire::Records;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::cluster::wait_until;
+use tests::configs::set_for_all_brokers;
 use tests::disk::{DiskLimits, LoopDisk, SlowDisk};
 use tests::topics::create_topic;
 use tests::transactions::produce_request;
@@ -47,9 +48,9 @@ fn receive_batches(consumer: &mut Client) -> Option<usize> {
 /// Creates and fills a topic. Returns a consumer that has a session, and does not read its response with all the batches.
 fn stalled_consumer(node: &Node, topic: &str, delay_ms: &str) -> Client {
     let mut client = Client::connect(&node.bootstrap());
-    let configs =
-        [("file.delete.delay.ms", delay_ms), ("segment.bytes", "8388608"), ("retention.ms", "-1")];
-    create_topic(&mut client, topic, 1, &configs);
+    // As in Kafka, a deleted topic no longer has configs of its own.
+    set_for_all_brokers(&mut client, "log.segment.delete.delay.ms", delay_ms);
+    create_topic(&mut client, topic, 1, &[("segment.bytes", "8388608"), ("retention.ms", "-1")]);
     (0..BATCHES).for_each(|_| assert_eq!(produce(&mut client, topic, BATCH_BYTES), 0));
     let mut consumer = Client::connect(&node.bootstrap());
     consumer.send(FETCH_VERSION, &fetch_request(topic, i32::MAX));
