@@ -90,6 +90,7 @@ fn a_name_cannot_forge_a_line_of_an_error_or_of_a_kafka_tool() {
         "kafka-configs --describe --entity-type client-metrics",
         "kafka-acls --add --allow-principal User:NAME --operation Read --group NAME",
         "kafka-acls --list",
+        "acl check --principal NAME --operation read --topic t",
         "acl check --principal other --operation read --group NAME",
     ] {
         let output = run(line, "");

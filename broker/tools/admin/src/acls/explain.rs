@@ -74,7 +74,7 @@ pub fn explain(
     };
     let is_allowed = rule.decision() == Decision::Allowed;
     if !is_allowed && check.is_implied_by_write(&exceptions, &index) {
-        let principal = &check.principal;
+        let principal = terminal::escape(&check.principal.to_string());
         let output =
             format!("Yes: {principal} may write to a topic, which implies IdempotentWrite.\n");
         return (true, output);
@@ -120,6 +120,7 @@ pub fn explain(
 
 fn describe_decision(check: &AccessCheck, rule: MatchingRule<'_>) -> String {
     let AccessCheck { principal, operation, kind, name, .. } = check;
+    let principal = terminal::escape(&principal.to_string());
     let resource = match kind {
         ResourceType::Cluster => "the cluster".to_owned(),
         kind => format!("{} {name}", option(*kind).trim_start_matches('-')),
