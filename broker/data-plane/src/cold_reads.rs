@@ -5,14 +5,12 @@
 use std::sync::Arc;
 
 use protocol_codec::Offset;
-use storage::{Log, LogDir, page_cache};
-
-use crate::broker::Broker;
+use storage::{Log, LogDir, LogManager, page_cache};
 
 /// Returns whether any read may have to wait.
 #[inline]
-pub(crate) fn is_any_dir_saturated(broker: &Broker) -> bool {
-    broker.log_manager().log_dirs().any(|dir| dir.io().is_saturated())
+pub(crate) fn is_any_dir_saturated(logs: &LogManager) -> bool {
+    logs.log_dirs().any(|dir| dir.io().is_saturated())
 }
 
 /// The log directory for which a request must wait before it reads its partitions.

@@ -259,7 +259,8 @@ impl Fetch<'_, '_> {
         watches: bool,
         mut follower: Option<Follower>,
     ) -> (Vec<PartitionRead>, bool) {
-        if cold_reads::is_any_dir_saturated(self.broker) && self.limits.reader.follower().is_none()
+        if cold_reads::is_any_dir_saturated(self.broker.log_manager())
+            && self.limits.reader.follower().is_none()
         {
             self.bottleneck().wait().await;
         }

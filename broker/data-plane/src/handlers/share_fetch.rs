@@ -300,7 +300,7 @@ async fn wait_for_disk(
     member: &SessionMember,
     partitions: &[TopicIdPartition],
 ) -> bool {
-    if !cold_reads::is_any_dir_saturated(lookup.broker) {
+    if !cold_reads::is_any_dir_saturated(lookup.broker.log_manager()) {
         return false;
     }
     let mut bottleneck = Bottleneck::default();
