@@ -146,6 +146,10 @@ proptest! {
     fn the_indexes_find_what_a_scan_finds(commands in vec(command(), 1..40)) {
         let mut world = world();
         for command in commands {
+            if command == "delete-topic t" {
+                // A topic that stayed in the image would get initial offsets again.
+                world.run("topics u:1");
+            }
             world.run(&command);
             let machine = &world.machine;
             if command == "delete-topic t" {
