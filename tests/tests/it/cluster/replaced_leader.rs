@@ -34,6 +34,24 @@ fn a_replaced_active_controller_does_not_confirm_its_own_leadership() {
     fetch_from_a_frozen_leader(true);
 }
 
+/// Unlike a thawed node, this one cannot learn of an election before it responds.
+#[test]
+fn an_active_controller_without_a_majority_reports_no_offset_as_out_of_range() {
+    let mut cluster = Cluster::start(&[]);
+    let controller = cluster.active_controller(-1);
+    let followers = others(controller);
+    let mut client = Client::connect(&cluster.bootstrap_of(controller));
+    create_topic_on(&mut client, TOPIC, &[controller, followers[0], followers[1]]);
+    let mut error = || error_of(&client.call(VERSION, &fetch_from(1)));
+    wait_until("the leader rejects the offset", || {
+        (error() == ErrorCode::OffsetOutOfRange.code()).then_some(())
+    });
+    for id in followers {
+        cluster.freeze(id);
+    }
+    assert_eq!(error(), ErrorCode::NotLeaderOrFollower.code());
+}
+
 fn fetch_from_a_frozen_leader(is_controller: bool) {
     let properties =
         [("broker.heartbeat.interval.ms", "100"), ("broker.session.timeout.ms", "2000")];
