@@ -30,6 +30,12 @@ impl<K: Ord + Clone> FairPool<K> {
         self.0.lock().total()
     }
 
+    /// Returns what to charge for one item of `amount` that must fit at some time, even if it is larger than a share.
+    /// The pool then admits only one such item at a time, and keeps room for small ones.
+    pub fn capped(&self, amount: usize) -> usize {
+        amount.min(self.0.lock().limit() / 2)
+    }
+
     /// Charges `amount` to `owner` if it fits.
     ///
     /// # Errors
@@ -73,5 +79,21 @@ impl<K: Ord + Clone> Charge<K> {
 impl<K: Ord + Clone> Drop for Charge<K> {
     fn drop(&mut self) {
         self.pool.0.lock().release(&self.owner, self.amount);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_oversized_item_fits_at_a_time_and_leaves_room_for_small_ones() {
+        let pool = FairPool::new(100);
+        let charge = |owner, amount| pool.try_charge(owner, pool.capped(amount));
+        let oversized = charge("alice", 1000).unwrap();
+        assert!(charge("alice", 1000).is_err() && charge("bob", 1000).is_err());
+        assert!(charge("alice", 10).is_ok() && charge("bob", 30).is_ok());
+        drop(oversized);
+        assert!(charge("bob", 1000).is_ok());
     }
 }

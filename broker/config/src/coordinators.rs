@@ -19,7 +19,7 @@ pub struct CoordinatorsConfig {
     /// `share.coordinator.write.timeout.ms`
     pub share_write_timeout: Duration,
     pub add_partitions: AddPartitionsRetry,
-    /// `barnabas.state.max.bytes`. `None` means half of the available memory.
+    /// `barnabas.state.max.bytes`. `None` means the default, which depends on the memory.
     pub state_max_bytes: Option<u64>,
 }
 

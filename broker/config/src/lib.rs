@@ -30,6 +30,7 @@ pub mod listeners;
 mod live;
 mod load;
 mod log_config;
+mod memory_defaults;
 mod metadata_limits;
 pub mod oauth;
 mod peers;

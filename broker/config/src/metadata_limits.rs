@@ -1,29 +1,22 @@
 //! The limits on the metadata that clients can create: `barnabas.metadata.max.*`.
 
 use controller::config_rules::MetadataLimits;
-use node_common::memory::defaults::{self, MemoryDefault};
-use node_common::memory::memory_limit;
 
+use crate::memory_defaults;
 use crate::reader::Reader;
 
-/// The memory of an idle partition replica (docs/reference/performance.md).
-const REPLICA_BYTES: usize = 4 << 10;
-
 impl Reader<'_> {
-    /// Returns the values of the `barnabas.metadata.max.*` keys. The defaults of a dedicated controller are higher,
-    /// because the metadata is all that it holds.
+    /// Returns the values of the `barnabas.metadata.max.*` keys.
     pub(super) fn metadata_limits(&self, is_broker: bool) -> MetadataLimits {
         let explicit = |name| usize::try_from(self.explicit(name)?).ok();
-        let default = |budget: MemoryDefault| {
-            if is_broker { budget.bytes() } else { budget.full_bytes_in(memory_limit()) }
-        };
+        let default = memory_defaults::metadata_limits(is_broker);
         MetadataLimits {
             partitions_per_broker: explicit("barnabas.metadata.max.partitions.per.broker")
-                .unwrap_or(default(defaults::REPLICAS) / REPLICA_BYTES),
+                .unwrap_or(default.partitions_per_broker),
             config_bytes: explicit("barnabas.metadata.max.config.bytes")
-                .unwrap_or(default(defaults::CONFIGS)),
+                .unwrap_or(default.config_bytes),
             delegation_token_bytes: explicit("barnabas.metadata.max.delegation.token.bytes")
-                .unwrap_or(default(defaults::DELEGATION_TOKENS)),
+                .unwrap_or(default.delegation_token_bytes),
         }
     }
 }

@@ -33,6 +33,7 @@ use crate::bootstrap_users::BootstrapUser;
 use crate::groups::Assignor;
 use crate::groups::MembershipConfig;
 use crate::groups::{AssignmentInterval, ConsumerGroupConfig, MigrationPolicy, StreamsConfig};
+use crate::memory_defaults::dedupe_buffer_bytes;
 use crate::quorum::{ConfiguredController, QuorumKind};
 use crate::quota::Windows;
 
@@ -261,8 +262,7 @@ impl<'a> Reader<'a> {
 
     fn cleaner(&self) -> CleanerConfig {
         let threads = self.size("log.cleaner.threads");
-        // Kafka requires more than 1 MiB per thread.
-        let dedupe_bytes = defaults::CLEANER.bytes().max(threads.saturating_mul((1 << 20) + 1));
+        let dedupe_bytes = dedupe_buffer_bytes(threads);
         CleanerConfig {
             enable: self.flag("log.cleaner.enable"),
             threads,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use controller::state::schedule::{REQUIRED_CONFIGS, SCHEDULE_DELAY_MS, SCHEDULE_TARGET};
+use node_common::memory::defaults;
 use protocol_codec::records::RecordView;
 use storage_types::{CleanupPolicy, Compaction, LogConfig, TimestampType};
 
@@ -64,7 +65,9 @@ impl ScheduleLimits {
     pub(crate) fn read(reader: &Reader<'_>) -> Self {
         let unsigned = |name| u64::try_from(reader.number(name)).unwrap_or(1);
         Self {
-            index_bytes: unsigned("barnabas.schedule.index.bytes"),
+            index_bytes: reader
+                .budget("barnabas.schedule.index.bytes", defaults::SCHEDULE_INDEX.bytes())
+                as u64,
             max_records_per_second: unsigned("barnabas.schedule.max.records.per.second"),
         }
     }

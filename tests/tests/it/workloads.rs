@@ -10,6 +10,7 @@ mod requests;
 mod series;
 mod topics;
 
+use node_common::memory::defaults::{Features, state_bytes};
 use protocol_codec::messages::{Request, describe_groups};
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -122,12 +123,13 @@ mod replicated {
 
 /// Runs a workload with the budgets that Barnabas derives from [`MEMORY_BYTES`], and checks its peak memory.
 fn on_barnabas(workload: fn(&str)) {
+    let features = Features { has_console: true, ..Features::default() };
     let node = CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let node = node
         .with("queued.max.request.bytes", &(MEMORY_BYTES / 16).to_string())
         // An explicit budget must not be below this limit.
         .with("socket.request.max.bytes", &(MEMORY_BYTES / 16).to_string())
-        .with("barnabas.state.max.bytes", &(MEMORY_BYTES / 2).to_string());
+        .with("barnabas.state.max.bytes", &state_bytes(MEMORY_BYTES, features).to_string());
     let mut broker = node.start();
     workload(&broker.bootstrap());
     if cfg!(target_os = "linux") {

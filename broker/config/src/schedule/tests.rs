@@ -60,8 +60,11 @@ fn schedule_configs_override_broker_defaults() {
 #[test]
 fn delivery_limits_are_dynamic() {
     let live = LiveConfig::new(config(&[]));
-    let defaults = ScheduleLimits { index_bytes: 32 << 20, max_records_per_second: 500_000 };
-    assert_eq!(live.load().schedule, defaults);
+    let index_bytes = defaults::SCHEDULE_INDEX.bytes() as u64;
+    assert_eq!(
+        live.load().schedule,
+        ScheduleLimits { index_bytes, max_records_per_second: 500_000 }
+    );
     let rate = ("barnabas.schedule.max.records.per.second", "7");
     live.apply([("barnabas.schedule.index.bytes", "4096")], [rate]).unwrap();
     assert_eq!(

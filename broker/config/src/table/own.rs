@@ -164,7 +164,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
          the JAAS config."),
     long("barnabas.schedule.index.bytes").default("33554432").min(1).cluster_wide().implemented(
         "The memory for the index of the soonest pending records, for all schedule partitions that a broker \
-         leads. Records that do not fit are found later by reading the log again."),
+         leads. Records that do not fit are found later by reading the log again. \
+         The default is lower on a node with less than 4 GiB of memory."),
     long("barnabas.schedule.max.records.per.second").default("500000").min(1).cluster_wide().implemented(
         "The maximum number of records per second that a broker delivers from schedule topics to their targets."),
     long("barnabas.scrub.bytes.per.second").default("8388608").min(1).implemented(
@@ -190,7 +191,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The memory for this broker's producer state, and for the groups, offsets, share partitions and \
          transactions that it coordinates. Idle producers are evicted first. Principals share the rest fairly, \
          and only requests that add state fail at the limit. -1 is half of the memory of the machine or the \
-         container."),
+         container, or what the other memory budgets leave if that is less."),
     string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).implemented(
         "How compressed batches are validated. full: every record, as in Kafka. header: only the \
          batch header and its checksum."),

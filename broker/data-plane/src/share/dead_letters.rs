@@ -36,8 +36,6 @@ const BATCH_RECORDS_MAX: i64 = 100;
 
 /// The largest batch that is written, even if the topic's `max.message.bytes` is higher.
 const BATCH_BYTES_MAX: u32 = 64 << 20;
-const _: () =
-    assert!(BATCH_BYTES_MAX as u64 <= defaults::DEAD_LETTERS.min_bytes(), "a batch must fit");
 
 /// The backoff after a failed write.
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
@@ -211,7 +209,9 @@ async fn build_batch<'a>(
     let _first_of_partition = from.dead_letter_queue.lock().await;
     // The semaphores are never closed.
     let _copying = if copies { limits.copying.acquire().await.ok() } else { None };
-    let memory = limits.in_flight_bytes.acquire_many(to.batch_bytes_max).await;
+    // A batch that may be larger than the budget takes all of it, so that a small node omits no more records.
+    let budget = u32::try_from(defaults::DEAD_LETTERS.bytes()).unwrap_or(u32::MAX);
+    let memory = limits.in_flight_bytes.acquire_many(to.batch_bytes_max.min(budget)).await;
     let mut memory = memory.map_err(|_| DlqError::LeaderChanged)?;
     if !from.serves() {
         return Err(DlqError::LeaderChanged);
@@ -219,7 +219,7 @@ async fn build_batch<'a>(
     let format = Format {
         copies,
         needs_keys: to.is_compacted,
-        bytes_max: memory.num_permits(),
+        bytes_max: to.batch_bytes_max as usize,
         timestamp_ms: context.node.clock.wall_ms(),
     };
     let leader = Arc::clone(from);
@@ -234,7 +234,7 @@ async fn build_batch<'a>(
         Ok(Some(Ok(None)) | None) => return Err(DlqError::Rejected(ErrorCode::KafkaStorageError)),
         Ok(Some(Err(_))) | Err(_) => return Err(DlqError::Rejected(ErrorCode::UnknownServerError)),
     };
-    drop(memory.split(format.bytes_max.saturating_sub(batch.bytes.len())));
+    drop(memory.split(memory.num_permits().saturating_sub(batch.bytes.len())));
     Ok((batch, memory))
 }
 

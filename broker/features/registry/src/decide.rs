@@ -31,7 +31,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Returns the limits for a broker with `bytes` of memory: an eighth of it up to 512 MiB, and half of that per principal.
+    /// Returns the limits for a broker with `bytes` of memory: a sixteenth of it up to 512 MiB, and half of that per principal.
     pub fn for_memory(bytes: u64) -> Self {
         let max_bytes = defaults::REGISTRY_SCHEMAS.bytes_in(bytes);
         Self { max_bytes, max_principal_bytes: max_bytes / 2, max_batch_bytes: 1 << 20 }

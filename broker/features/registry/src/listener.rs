@@ -181,10 +181,9 @@ impl Server {
             response_bytes_max: usize::MAX,
         };
         let response = self.registry.handle(&context, request).await;
-        if response.body.len() > bytes {
-            charge.check_growth(response.body.len() - bytes).map_err(|_| overloaded())?;
-        }
-        charge.set_amount(response.body.len());
+        let response_bytes = self.budget.capped(response.body.len());
+        charge.check_growth(response_bytes.saturating_sub(bytes)).map_err(|_| overloaded())?;
+        charge.set_amount(response_bytes);
         Ok((
             response.status,
             Bytes::from_owner(ChargedBody { text: response.body, _charge: charge }),

@@ -12,14 +12,12 @@ use broker_tier::backup::schedule::{CopyId, ScheduleKey};
 use broker_tier::{LedPartition, PartitionKey, Tier, TierError};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use node_common::memory::defaults;
 use protocol_codec::Offset;
 
 use crate::backup::relay::{self, Peers};
 use crate::error::RestoreError;
 use crate::format;
-
-/// The size at which a part ends.
-const PART_BYTES: usize = 8 << 20;
 
 /// The number of passes after which a new copy begins. It bounds the number of small objects.
 const PASSES_MAX: u32 = 1000;
@@ -129,8 +127,9 @@ async fn back_up(
     }
     copy.passes += 1;
     uploads.next_sequence = copy.next.copy.sequence.saturating_add(1);
+    let part_bytes = defaults::SCHEDULE_BACKUP.bytes() / CONCURRENT_PARTITIONS_MAX;
     loop {
-        let (batches, is_complete) = copy.cursor.read(scheduler, &led.log, PART_BYTES).await?;
+        let (batches, is_complete) = copy.cursor.read(scheduler, &led.log, part_bytes).await?;
         let progress = copy.cursor.progress.clone();
         let bytes = tier.blocking(move || format::encode_schedule(&progress, &batches)).await?;
         if !led.is_active() {

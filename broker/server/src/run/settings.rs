@@ -8,7 +8,7 @@ use broker_coordinator::runtime::budget::PRODUCER_BYTES;
 use broker_data_plane::net::NetSettings;
 use broker_data_plane::net::open_connections::ConnectionLimits;
 use broker_transport::budget::MemoryBudget;
-use node_common::memory::{defaults, memory_limit};
+use node_common::memory::memory_limit;
 use node_common::rlimit;
 use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
 
@@ -43,7 +43,7 @@ pub(super) fn budget(config: &BrokerConfig) -> MemoryBudget {
 /// Returns the value of `barnabas.state.max.bytes`.
 pub(super) fn state_max_bytes(config: &BrokerConfig) -> usize {
     let bytes = config.coordinators.state_max_bytes;
-    bytes.map_or(defaults::STATE.bytes(), |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+    bytes.map_or(config.default_state_bytes(), |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {
@@ -189,8 +189,10 @@ mod tests {
 
     /// The tests of the largest workloads assume this default.
     #[test]
-    fn state_gets_half_of_the_memory_by_default() {
-        assert_eq!(state_max_bytes(&config(&[])) as u64, memory_limit() / 2);
+    fn state_leaves_room_only_for_the_console_by_default() {
+        use node_common::memory::defaults::{Features, state_bytes};
+        let features = Features { has_console: true, ..Features::default() };
+        assert_eq!(state_max_bytes(&config(&[])), state_bytes(memory_limit(), features));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use node_common::fair_pool::{Charge, FairPool};
 use node_common::fair_semaphore::FairSemaphore;
+use node_common::memory::defaults;
 
 use super::error::ApiError;
 
@@ -22,9 +23,6 @@ pub(super) const BODY_BYTES_MAX: usize = 64 << 10;
 /// The largest body that writes a record. A record of 20 MB fits as JSON.
 pub(super) const RECORD_BODY_BYTES_MAX: usize = 32 << 20;
 
-/// The limit for all bodies that exceed [`BODY_BYTES_MAX`] together.
-const LARGE_BODIES_BYTES_MAX: usize = 2 * RECORD_BODY_BYTES_MAX;
-
 /// A JSON value of a few bytes takes hundreds of bytes once it is parsed, so the size of a body does not bound memory.
 const JSON_VALUES_MAX: usize = 2000;
 
@@ -33,6 +31,7 @@ const JSON_VALUES_MAX: usize = 2000;
 pub(super) struct Limits {
     pub(super) requests: FairSemaphore<String>,
     pub(super) diagnoses: FairSemaphore<Option<String>>,
+    /// The bytes of the bodies that exceed [`BODY_BYTES_MAX`].
     large_bodies: FairPool<String>,
 }
 
@@ -42,12 +41,13 @@ impl Limits {
         Self {
             requests: FairSemaphore::new(REQUESTS_MAX - shared, shared),
             diagnoses: FairSemaphore::new(DIAGNOSES_MAX - 1, 1),
-            large_bodies: FairPool::new(LARGE_BODIES_BYTES_MAX),
+            large_bodies: FairPool::new(defaults::CONSOLE_BODIES.bytes()),
         }
     }
 
     /// Charges a large body to `user`, or fails with status 429 if that exceeds the user's share.
     pub(super) fn charge_body(&self, user: &str, bytes: usize) -> Result<Charge<String>, ApiError> {
+        let bytes = self.large_bodies.capped(bytes);
         self.large_bodies.try_charge(user.to_owned(), bytes).map_err(|exceeded| {
             let message = format!(
                 "this user has {} bytes of large request bodies in progress, and all users have {} of at most {}; retry later",

@@ -12,11 +12,8 @@ use node_common::memory::defaults;
 
 use super::error::ApiError;
 
-/// The number of requests that read records at the same time. Further requests wait.
-const CONCURRENT_REQUESTS: usize = 4;
-
-/// One user may have only one of this many requests, so that another user does not have to wait.
-const RESERVED_REQUESTS: usize = 2;
+/// The records that `browse::page` keeps for one request. Requests that exceed the budget for pages wait.
+const PAGE_BYTES: usize = 8 << 20;
 
 /// A response of up to this size is sent even if the user's share is exhausted. The limit on connections bounds their total.
 const SMALL_RESPONSE_BYTES: usize = 16 << 10;
@@ -38,13 +35,10 @@ struct ChargedBody {
 impl RecordMemory {
     pub(super) fn new() -> Self {
         let responses = FairPool::new(defaults::CONSOLE_RESPONSES.bytes());
-        Self {
-            requests: FairSemaphore::new(
-                RESERVED_REQUESTS,
-                CONCURRENT_REQUESTS - RESERVED_REQUESTS,
-            ),
-            responses,
-        }
+        let requests = defaults::CONSOLE_PAGES.bytes() / PAGE_BYTES;
+        // One user may have only one of the reserved requests, so that another user does not have to wait.
+        let reserved = requests.div_ceil(2);
+        Self { requests: FairSemaphore::new(reserved, requests - reserved), responses }
     }
 
     /// Waits until a request of `user` may read records.
@@ -70,12 +64,12 @@ impl RecordMemory {
         bytes: Bytes,
         is_repeatable: bool,
     ) -> Result<Bytes, ApiError> {
-        // A response that is larger than a whole share must still fit at some time.
-        let is_checked = is_repeatable && bytes.len() > SMALL_RESPONSE_BYTES;
-        let required =
-            if is_checked { bytes.len().min(defaults::CONSOLE_RESPONSES.bytes() / 2) } else { 0 };
-        let mut charge = self.responses.try_charge(user, required).map_err(share_exceeded)?;
-        charge.set_amount(bytes.len());
+        let amount = self.responses.capped(bytes.len());
+        let charge = if is_repeatable && bytes.len() > SMALL_RESPONSE_BYTES {
+            self.responses.try_charge(user, amount).map_err(share_exceeded)?
+        } else {
+            self.responses.charge(user, amount)
+        };
         Ok(Bytes::from_owner(ChargedBody { bytes, _charge: charge }))
     }
 }

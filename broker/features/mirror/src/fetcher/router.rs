@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use controller::command::MirrorChange;
+use node_common::memory::defaults;
 use node_common::sort::OrderBy as _;
 use node_common::task::spawn;
 use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
@@ -33,8 +34,7 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of Metadata responses that must support a divergence. With the backoff, they take about three seconds.
 const CONFIRMATIONS: u32 = 7;
 
-/// The total size of one response from each broker of the source, and the bounds for one response.
-const RESPONSES_BYTES: usize = 16 << 20;
+/// The bounds for the response of one broker of the source.
 const RESPONSE_BYTES_MIN: usize = 256 << 10;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
@@ -147,7 +147,7 @@ impl Router {
             inbox.retain(Assignment::is_current);
             inbox.extend(assignments);
         } else if let Some(broker) = cluster.dedicated_broker(lane.broker) {
-            let bytes = RESPONSES_BYTES / cluster.brokers().len().max(1);
+            let bytes = defaults::MIRROR_RESPONSES.bytes() / cluster.brokers().len().max(1);
             let bytes = bytes.clamp(RESPONSE_BYTES_MIN, RESPONSE_BYTES_MAX) as i32;
             let inbox = Arc::new(Inbox::new(assignments));
             self.inboxes.insert(lane.clone(), Arc::downgrade(&inbox));

@@ -7,12 +7,15 @@ use std::mem;
 use std::ops::Range;
 
 use node_common::blocking;
+use node_common::memory::defaults;
 use protocol_codec::Offset;
 use storage::remote::{FooterBuilder, Manifest, ObjectId, PART_BYTES, RemoteSegment};
 
 use super::input::Target;
 use super::state::CompactionError;
 use crate::writer::ManifestWriter;
+
+const _: () = assert!(PART_BYTES <= defaults::TIER_COMPACTION_PART.min_bytes(), "a part must fit");
 
 /// The writer lock of a partition whose manifest still has the segments of a group.
 #[derive(Debug)]

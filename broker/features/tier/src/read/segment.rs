@@ -9,15 +9,13 @@ use bytes::Bytes;
 use controller::features::tier::image::IncompleteTransaction;
 use futures_util::future::try_join_all;
 use node_common::blocking;
+use node_common::memory::defaults;
 use protocol_codec::Uuid;
 use storage::UploadedTransaction;
 use storage::producer_state::snapshot;
 use storage::remote::{Block, Footer, RemoteSegment, part_ranges};
 
 use super::error::RemoteReadError;
-
-/// The size of a chunk of a [`SegmentStream`], unless a single batch is larger.
-const CHUNK_BYTES: u64 = 8 << 20;
 
 /// A remote segment and its partition, which together determine the keys of its objects.
 #[derive(Clone, Copy, Debug)]
@@ -168,14 +166,15 @@ impl SegmentStream {
         &self.footer
     }
 
-    /// Returns about 8 MiB of whole batches, or `None` at the end of the segment.
+    /// Returns whole batches of about [`defaults::TIER_CHUNK`], or `None` at the end of the segment.
     ///
     /// # Errors
     /// A request failed, or an object is missing or corrupt. The next call reads the same chunk again.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, RemoteReadError> {
         let rest = self.footer.blocks().get(self.next..).unwrap_or_default();
         let Some(first) = rest.first() else { return Ok(None) };
-        let fits = |block: &Block| block.range().end <= first.position + CHUNK_BYTES;
+        let end = first.position + defaults::TIER_CHUNK.bytes() as u64;
+        let fits = |block: &Block| block.range().end <= end;
         let (blocks, _) = rest.split_at(rest.partition_point(fits).max(1));
         let bytes = read_range(&self.bucket, &self.location, range_of(blocks)).await?;
         let verify = |block| self.location.verified(block, first.position, &bytes).map(drop);
