@@ -66,6 +66,16 @@ impl ConfigEntry {
     pub fn wire_type(&self) -> i8 {
         self.kind.map_or(0, ConfigType::wire_id)
     }
+
+    /// Replaces the table's default, in the synonyms and in the value unless the config is set.
+    pub(crate) fn set_default(&mut self, default: usize) {
+        let synonyms = self.synonyms.iter_mut().map(|it| (it.source, &mut it.value));
+        for (source, value) in synonyms.chain([(self.source, &mut self.value)]) {
+            if source == ConfigSource::Default {
+                *value = Some(default.to_string());
+            }
+        }
+    }
 }
 
 /// The dynamic configs of one resource, by name.
@@ -83,7 +93,14 @@ pub fn broker(config: &BrokerConfig) -> Vec<ConfigEntry> {
     let mut names: Vec<&str> = shown.chain(given).collect();
     names.sort_unstable();
     names.dedup();
-    names.into_iter().map(|name| broker_entry(layers, name)).collect()
+    let entry = |name| {
+        let mut entry = broker_entry(layers, name);
+        if let Some(default) = config.memory_default(name) {
+            entry.set_default(default);
+        }
+        entry
+    };
+    names.into_iter().map(entry).collect()
 }
 
 /// Describes the cluster-wide dynamic defaults.

@@ -32,12 +32,7 @@ pub fn apply(mut entries: Vec<ConfigEntry>, replicas: usize) -> Vec<ConfigEntry>
             REPLICATION_FACTOR if entry.source == ConfigSource::Default => replicas,
             _ => continue,
         };
-        let synonyms = entry.synonyms.iter_mut().map(|it| (it.source, &mut it.value));
-        for (source, value) in synonyms.chain([(entry.source, &mut entry.value)]) {
-            if source == ConfigSource::Default {
-                *value = Some(default.to_string());
-            }
-        }
+        entry.set_default(default);
     }
     entries
 }

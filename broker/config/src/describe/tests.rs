@@ -31,6 +31,45 @@ fn line(entries: &[ConfigEntry], name: &str) -> String {
 }
 
 #[test]
+fn defaults_that_depend_on_the_memory_are_shown_as_they_apply() {
+    let live = live(&[]);
+    let config = live.load();
+    let entries = broker(&config);
+    for (name, in_effect) in [
+        ("barnabas.http.metrics.max.bytes", config.http.metrics_max_bytes),
+        ("barnabas.metadata.max.config.bytes", config.metadata_limits.config_bytes),
+        (
+            "barnabas.metadata.max.delegation.token.bytes",
+            config.metadata_limits.delegation_token_bytes,
+        ),
+        (
+            "barnabas.metadata.max.partitions.per.broker",
+            config.metadata_limits.partitions_per_broker,
+        ),
+        ("barnabas.schedule.index.bytes", config.schedule.index_bytes as usize),
+        ("barnabas.session.cache.max.bytes", config.fetch.session_cache_max_bytes),
+        ("barnabas.state.max.bytes", config.default_state_bytes()),
+        ("log.cleaner.dedupe.buffer.size", config.storage.cleaner.dedupe_buffer_size as usize),
+    ] {
+        let line = line(&entries, name);
+        assert!(line.starts_with(&format!("{name}={in_effect} Default")), "{line}");
+        assert!(line.ends_with(&format!("[{name}={in_effect}:Default]")), "{line}");
+    }
+}
+
+#[test]
+fn an_explicit_budget_is_shown_before_the_default_of_the_node() {
+    const KEY: &str = "barnabas.state.max.bytes";
+    let live = live(&[&format!("{KEY}=1000")]);
+    let config = live.load();
+    let default = config.default_state_bytes();
+    assert_eq!(
+        line(&broker(&config), KEY),
+        format!("{KEY}=1000 StaticBroker LONG [{KEY}=1000:StaticBroker, {KEY}={default}:Default]")
+    );
+}
+
+#[test]
 fn broker_entries() {
     let live =
         live(&["log.retention.hours=100", "num.partitions=2", "my.own=1", "ssl.key.password=x"]);

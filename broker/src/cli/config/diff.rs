@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use broker_admin::configs::ConfigTarget;
+use broker_admin::configs::{ConfigTarget, ConfigValueSource};
 use broker_admin::{brokers, configs};
-use broker_config::{BrokerConfig, Sources, describe};
+use broker_config::describe::{self, ConfigEntry, ConfigSource};
+use broker_config::{BrokerConfig, Sources};
 use clap::Args;
 use node_common::sort::CollectBTree as _;
 use serde::Serialize;
@@ -41,7 +42,7 @@ struct Differences(BTreeMap<String, BTreeMap<String, Option<String>>>);
 
 impl DiffArgs {
     pub(super) fn run(&self, environment: Vec<(String, String)>) -> Result<(), Failure> {
-        let mut compared = self.cluster.run(async |cluster| {
+        let (mut compared, defaults) = self.cluster.run(async |cluster| {
             let topics = self.topic.iter().cloned().map(ConfigTarget::Topic);
             let mut resources: Vec<ConfigTarget> = topics.collect();
             if resources.is_empty() {
@@ -55,13 +56,17 @@ impl DiffArgs {
                 resources.extend(ids.into_iter().map(ConfigTarget::Broker));
             }
             let mut compared = BTreeMap::new();
+            let mut defaults = Values::new();
             for resource in resources {
                 let configs = configs::describe(&cluster, &resource).await?;
+                for entry in configs.iter().filter(|it| it.source == ConfigValueSource::Default) {
+                    defaults.insert(entry.name.clone(), entry.value.clone());
+                }
                 let values: Values =
                     configs.into_iter().map(|entry| (entry.name, entry.value)).collect();
                 compared.insert(resource.to_string(), values);
             }
-            Ok(compared)
+            Ok((compared, defaults))
         })?;
         if let Some(file) = &self.file {
             let sources = Sources { file: Some(file.clone()), environment, ..Sources::default() };
@@ -69,9 +74,7 @@ impl DiffArgs {
                 Failure::new(format!("{error}; run barnabas config check to see all errors"))
                     .keep_lines()
             })?;
-            let configs = describe::broker(&loaded.config).into_iter();
-            let values = configs.map(|entry| (entry.name, entry.value)).collect();
-            compared.insert(file.display().to_string(), values);
+            compared.insert(file.display().to_string(), file_values(&loaded.config, &defaults));
         }
         if compared.len() < 2 {
             return Err(Failure::usage(
@@ -80,6 +83,19 @@ impl DiffArgs {
         }
         self.output.show(&differences(&compared))
     }
+}
+
+/// Returns the values of a file. A default that depends on the memory comes from the brokers' `defaults`, because this
+/// machine may have another size.
+fn file_values(config: &BrokerConfig, defaults: &Values) -> Values {
+    let value = |entry: ConfigEntry| {
+        let is_derived =
+            entry.source == ConfigSource::Default && config.memory_default(&entry.name).is_some();
+        let value =
+            if is_derived { defaults.get(&entry.name).cloned().flatten() } else { entry.value };
+        (entry.name, value)
+    };
+    describe::broker(config).into_iter().map(value).collect()
 }
 
 fn differences(compared: &BTreeMap<String, Values>) -> Differences {

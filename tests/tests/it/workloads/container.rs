@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, SyncSender, TrySendError};
 use std::time::Duration;
 
 use protocol_codec::Uuid;
+use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 use protocol_codec::messages::incremental_alter_configs::{
     self, AlterConfigsResource, AlterableConfig,
 };
@@ -13,7 +14,8 @@ use protocol_codec::messages::{fetch, get_telemetry_subscriptions, metadata, sha
 use tests::barnabas::Node;
 use tests::cgroup::MemoryCgroup;
 use tests::client::Client;
-use tests::configs::GROUP;
+use tests::cluster::wait_until;
+use tests::configs::{BROKER, GROUP, set_for_all_brokers};
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::topics::{create_topic, try_create_topic};
@@ -21,6 +23,7 @@ use tests::topics::{create_topic, try_create_topic};
 use super::groups::{assert_committed, commit};
 use super::producers::{append, one_batch_each, writable_topic};
 use super::{call_all, connect_to_coordinator};
+use crate::commands::run_cli;
 
 const MEMORY_BYTES: u64 = 512 << 20;
 const PARTITIONS: i32 = 200;
@@ -78,6 +81,65 @@ fn a_node_in_512_mib_survives_full_limits_and_two_scrapers() {
     }
     assert_committed(&client.call(9, &commit("late", ["late"], 1)));
     broker.kill();
+}
+
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_node_in_512_mib_makes_room_for_its_features_and_shows_its_defaults() {
+    const STATE: &str = "barnabas.state.max.bytes";
+    let cgroup = MemoryCgroup::new("features", MEMORY_BYTES);
+    let [http, registry] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let node = Node::new().run_by(&cgroup.runner());
+    let bucket = node.scratch().join("bucket");
+    std::fs::create_dir(&bucket).unwrap();
+    let node = node
+        .with("barnabas.http.listeners", &format!("http://{http}"))
+        .with("barnabas.registry.listeners", &format!("http://{registry}"))
+        .with("barnabas.tier.url", &format!("file://{}", bucket.display()));
+    let broker = node.start();
+    let bootstrap = broker.bootstrap();
+    let mut client = Client::connect(&bootstrap);
+    for (key, expected) in [
+        (STATE, 26 << 20),
+        ("barnabas.http.metrics.max.bytes", 8 << 20),
+        ("barnabas.metadata.max.config.bytes", 8 << 20),
+        ("barnabas.metadata.max.delegation.token.bytes", 2 << 20),
+        ("barnabas.metadata.max.partitions.per.broker", 10_752),
+        ("barnabas.schedule.index.bytes", 4 << 20),
+        ("barnabas.session.cache.max.bytes", 6 << 20),
+        ("barnabas.tier.cache.bytes", 16 << 20),
+        ("log.cleaner.dedupe.buffer.size", 6 << 20),
+        ("queued.max.request.bytes", 32 << 20),
+    ] {
+        assert_eq!(described(&mut client, key), expected, "{key}");
+    }
+    let state_max = || value(&scrape(&http), r#"barnabas_limit_max{limit="state_bytes"}"#);
+    let limit = wait_until("the metrics have the limit", state_max);
+    assert!(limit <= f64::from(26 << 20), "{limit}");
+
+    // The command runs outside of the container, where the defaults are higher.
+    let diff = format!("config diff --file {}", node.properties_file().display());
+    let differences = run_cli(&bootstrap, &diff).stdout;
+    assert!(!differences.is_empty() && !differences.contains(".bytes"), "{differences}");
+
+    set_for_all_brokers(&mut client, STATE, &(300 << 20).to_string());
+    wait_until("the explicit limit applies", || {
+        let is_raised = state_max() > Some(f64::from(200 << 20));
+        (is_raised && described(&mut client, STATE) == 300 << 20).then_some(())
+    });
+    assert!(run_cli(&bootstrap, &diff).stdout.contains(STATE));
+    broker.kill();
+}
+
+/// Returns the value that DescribeConfigs shows for a numeric config of the broker.
+fn described(client: &mut Client, key: &str) -> i64 {
+    let resources = vec![DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: "1".into(),
+        configuration_keys: Some(vec![key.into()]),
+    }];
+    let response = client.call(4, &describe_configs::Request { resources, ..Default::default() });
+    response.results[0].configs[0].value.as_deref().expect(key).parse().expect(key)
 }
 
 fn assert_filled(text: &str) {
