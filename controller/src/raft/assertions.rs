@@ -58,6 +58,10 @@ impl RaftNode {
             self.is_ready(),
             "exactly the active controller must track broker sessions"
         );
+        debug_assert!(
+            self.waiting.is_empty() || raft.state == StateRole::Leader && !self.is_ready(),
+            "commands may wait only for a leader that is not ready yet"
+        );
         let Some(speculative) = &self.speculative else {
             debug_assert!(self.proposals.is_empty(), "only the active controller has proposals");
             return;

@@ -86,7 +86,7 @@ pub struct RaftNode {
     pub(super) barriers: Barriers,
     pub(super) access_propagation: AccessPropagation,
     /// Commands that arrived after the election but before this leader was ready.
-    waiting: VecDeque<(AnyCommand, u128, Reply)>,
+    pub(super) waiting: VecDeque<(AnyCommand, u128, Reply)>,
     /// The term in which this node is the leader, or 0 if it is not.
     leader_term: u64,
     bytes_since_snapshot: u64,
@@ -295,6 +295,8 @@ impl RaftNode {
         } else if self.raw.raft.state == StateRole::Leader
             && self.waiting.len() < WAITING_COMMANDS_MAX
         {
+            // The next round must fail the command even if this leadership ends before that round sees it.
+            self.leader_term = self.raw.raft.term;
             self.waiting.push_back((command, seed, reply));
         } else {
             reply(Err(ControllerError::NotController { leader: self.leader() }));

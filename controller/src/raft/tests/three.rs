@@ -359,3 +359,22 @@ fn the_election_timeout_is_configurable_above_a_minimum() {
         assert_eq!(node.raw.raft.election_timeout(), ticks);
     }
 }
+
+/// The votes, the command and a message from a later term arrive in the same round.
+#[test]
+fn a_command_fails_if_the_leadership_is_won_and_lost_within_one_round() {
+    let mut cluster = Cluster::with_broker();
+    cluster.wait_until_equal();
+    let leader = cluster.leader();
+    let id = IDS.into_iter().find(|id| *id != leader).unwrap();
+    cluster.node(id).raw.raft.become_candidate();
+    cluster.node(id).process(0).unwrap();
+    cluster.node(id).raw.raft.become_leader();
+    let slot = cluster.submit(id, create("orders"));
+    assert!(slot.lock().is_none());
+    let node = cluster.node(id);
+    let later_term = node.raw.raft.term + 1;
+    node.raw.raft.become_follower(later_term, raft::INVALID_ID);
+    node.process(0).unwrap();
+    assert!(matches!(*slot.lock(), Some(Err(ControllerError::NotController { .. }))));
+}
