@@ -1,7 +1,7 @@
 //! The raft thread: drives a node with a bounded event queue, the clock and the snapshot writer, and passes its output
 //! to the publisher thread.
 //!
-//! With a single voter the thread sleeps until a command arrives or a snapshot is due, so there are no ticks.
+//! With a single voter the thread sleeps until a command arrives or a write is due, so there are no ticks.
 //! Commands that queue up during a write are batched into the next one.
 
 use std::any::Any;
@@ -30,6 +30,9 @@ use crate::status::ControllerState;
 
 /// The tick interval. A sole voter normally does not tick.
 const TICK: Duration = Duration::from_millis(TICK_MS.cast_unsigned());
+
+/// The interval between the attempts to repeat a write that has failed for lack of space.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of events per round, and therefore per store write.
 const EVENTS_PER_ROUND_MAX: usize = 256;
@@ -122,6 +125,7 @@ impl RaftDriver {
 
     fn drive(&mut self) -> Result<(), RaftNodeError> {
         let mut next_tick = Instant::now() + TICK;
+        let mut next_retry = Instant::now();
         // Replay the committed entries first, because they may add other voters.
         self.round()?;
         if self.node.is_only_member() {
@@ -130,9 +134,10 @@ impl RaftDriver {
         }
         loop {
             let ticks = self.node.needs_ticks();
+            let retries = self.node.raw.store().store.has_postponed_writes();
             let wake_at = if ticks {
                 Some(next_tick)
-            } else if self.snapshots.is_running() {
+            } else if retries || self.snapshots.is_running() {
                 Some(Instant::now() + TICK)
             } else {
                 self.next_snapshot
@@ -165,6 +170,10 @@ impl RaftDriver {
             self.round()?;
             if stop {
                 return Ok(());
+            }
+            if retries && Instant::now() >= next_retry {
+                self.node.raw.mut_store().store.retry_postponed_writes()?;
+                next_retry = Instant::now() + RETRY_INTERVAL;
             }
         }
     }

@@ -320,7 +320,16 @@ impl RaftStore for SledStore {
         }
         // The second copy must not take the space of the reserve.
         drop(space);
-        if !self.defers_fsync && self.copy.can_catch_up() {
+        self.retry_postponed_writes()
+    }
+
+    fn has_postponed_writes(&self) -> bool {
+        // A replacement is durable, so it must not get ahead of the database.
+        self.copy.is_outdated() && !self.has_deferred_writes
+    }
+
+    fn retry_postponed_writes(&mut self) -> Result<(), StoreError> {
+        if self.has_postponed_writes() && self.copy.has_space() {
             self.replace_copy()?;
         }
         Ok(())

@@ -101,6 +101,16 @@ pub trait RaftStore: Send + std::fmt::Debug {
         false
     }
 
+    /// Returns whether a write that no acknowledgement depends on has failed for lack of space.
+    fn has_postponed_writes(&self) -> bool {
+        false
+    }
+
+    /// Repeats the postponed writes, if there are any and the disk has space for them.
+    fn retry_postponed_writes(&mut self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// Returns the position and bytes of the newest snapshot.
     fn read_snapshot(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError>;
 

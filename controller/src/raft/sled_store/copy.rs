@@ -162,9 +162,13 @@ impl CopyWriter {
         self.file.is_some() && self.start == start
     }
 
-    /// Returns whether the file is outdated, and the disk has space for a replacement that has grown since the last attempt.
-    pub(super) fn can_catch_up(&self) -> bool {
-        self.file.is_none() && reserve::can_spare(&self.dir, 2 * self.refused_bytes)
+    pub(super) fn is_outdated(&self) -> bool {
+        self.file.is_none()
+    }
+
+    /// Returns whether the disk has space for a replacement that has grown since the last attempt.
+    pub(super) fn has_space(&self) -> bool {
+        reserve::can_spare(&self.dir, 2 * self.refused_bytes)
     }
 
     /// Appends a frame without an fsync.
@@ -223,7 +227,7 @@ impl CopyWriter {
             {
                 tracing::warn!(
                     path = %path.display(), %error,
-                    "Cannot write the second copy of the metadata. The first change after space is freed tries again"
+                    "Cannot write the second copy of the metadata. It is written again when space is freed"
                 );
                 Ok(None)
             }

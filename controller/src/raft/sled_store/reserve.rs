@@ -18,7 +18,7 @@ pub(super) const RESERVE: &str = "reserve";
 pub(super) const RESERVE_BYTES: u64 = 4 << 20;
 
 /// A temporary file that tests whether space can be allocated.
-const PROBE: &str = "probe.tmp";
+pub(super) const PROBE: &str = "probe.tmp";
 
 /// The space that a write may need in addition to its data. This is one of sled's segments.
 const OVERHEAD_BYTES: u64 = 512 << 10;

@@ -1,8 +1,12 @@
 //! Tests the repair of one copy from the other.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
+
+use protocol_codec::BrokerId;
 
 use super::*;
+use crate::config::ControllerConfig;
+use crate::testing::{block_on, start_without_peers};
 
 const SNAPSHOT: &str = "00000000000000000004-0000000001.checkpoint";
 
@@ -147,4 +151,35 @@ fn the_next_write_replaces_a_second_copy_that_a_full_disk_has_left_outdated() {
         let second = copy::CopyContents::read(&store.path).unwrap();
         assert_eq!((second.sequence, second.last()), (store.sequence, store.last()));
     }
+}
+
+#[test]
+fn an_idle_controller_replaces_an_outdated_second_copy_when_space_returns() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |store: SledStore| {
+        let config = ControllerConfig::sole_voter(BrokerId(1), "c");
+        let handle = start_without_peers(config, Box::new(store), Box::new(|_: &_, _: &_| {}));
+        let handle = handle.unwrap();
+        block_on(handle.ready()).unwrap();
+        handle
+    };
+    block_on(start(SledStore::open(dir.path()).unwrap()).shutdown());
+    let mut store = SledStore::open(dir.path()).unwrap();
+    assert!(!store.has_postponed_writes());
+    let path = store.path.clone();
+    store.copy = CopyWriter::outdated(&path);
+    // This makes the test for free space fail.
+    fs::create_dir(path.join(reserve::PROBE)).unwrap();
+
+    let handle = start(store);
+    let is_current =
+        || copy::CopyContents::read(&path).unwrap().last() == handle.image().last_applied;
+    assert!(!is_current());
+    fs::remove_dir(path.join(reserve::PROBE)).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_current() {
+        assert!(Instant::now() < deadline, "the second copy is still outdated");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    block_on(handle.shutdown());
 }
