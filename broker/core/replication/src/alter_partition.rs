@@ -34,15 +34,21 @@ pub async fn run(
         let results = partition_results(outcome);
         for (index, entry) in proposed.into_iter().enumerate() {
             let alter_result = results.as_ref().and_then(|results| results.get(index));
-            let alter_result = alter_result.copied().unwrap_or(ProposalResult::Lost);
-            let activity = format_args!("an ISR change of {}", entry.partition.topic_partition());
-            catch_panic(activity, || {
-                entry.partition.on_proposal_result(entry.proposal.partition_epoch, alter_result)
-            });
+            report(&entry, alter_result.copied().unwrap_or(ProposalResult::Lost));
         }
         if stopped {
             return;
         }
+    }
+}
+
+/// Passes the result of a proposal to the leader state that has made it.
+fn report(entry: &QueuedProposal, result: ProposalResult) {
+    if entry.is_awaited {
+        let activity = format_args!("an ISR change of {}", entry.partition.topic_partition());
+        catch_panic(activity, || {
+            entry.partition.on_proposal_result(entry.proposal.partition_epoch, result)
+        });
     }
 }
 

@@ -83,7 +83,7 @@ impl LeaderReset {
 }
 
 /// Proposes to the controller that another in-sync replica replaces this leader, if one exists.
-fn resign(
+pub(crate) fn resign(
     partition: &Arc<Partition>,
     shared: &ReplicaContext,
     registration: &PartitionRegistration,
@@ -100,7 +100,7 @@ fn resign(
     };
     if !proposal.isr.is_empty() {
         tracing::warn!(partition = %partition.topic_partition(), "Resigning, because the store has not supplied the lost producer state");
-        shared.isr_changes.push(partition.clone(), proposal);
+        shared.isr_changes.push_unawaited(partition.clone(), proposal);
     }
 }
 

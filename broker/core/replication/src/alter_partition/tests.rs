@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use controller::image::brokers::BrokerRegistration;
+use controller::image::topics::PartitionRegistration;
 use controller::{BoxFuture, ForwardError, LogPosition, MetadataRecord, Peers};
+use protocol_codec::Offset;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::mpsc;
 
 use super::*;
+use crate::leader_reset;
 use crate::partition::fixture::*;
 
 /// A controller that receives commands, but whose responses are lost.
@@ -44,6 +47,28 @@ async fn a_proposal_without_a_response_is_repeated_without_another_fetch() {
         let json = String::from_utf8(command.unwrap().unwrap().to_vec()).unwrap();
         assert!(json.contains(&format!(r#""is_repeated":{is_repeated}"#)), "{json}");
     }
+}
+
+/// The leader has resigned during its reset, and has finished that reset before the controller responds.
+#[tokio::test(start_paused = true)]
+async fn a_rejected_resignation_does_not_end_the_wait_for_a_proposed_member() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    let shared = context(&partition);
+    let registration = PartitionRegistration { partition_epoch: 0, ..metadata(0, 0, &[0, 1]) };
+    leader_reset::resign(&partition, shared, &registration);
+    serve(&partition, fetch_of(2, 0..0));
+    let [resignation, expansion] = &shared.isr_changes.take(2).await[..] else {
+        panic!("expected two proposals")
+    };
+    append_one_record(log);
+    log.flush().unwrap();
+    serve(&partition, fetch_of(1, 0..1));
+    report(resignation, ProposalResult::Rejected);
+    assert_eq!(log.high_watermark(), Offset(0));
+    report(expansion, ProposalResult::Rejected);
+    assert_eq!(log.high_watermark(), Offset(1));
 }
 
 /// KIP-903: the controller must notice that a follower has restarted after its fetch.

@@ -8,7 +8,7 @@ use crate::Partition;
 use crate::leader::IsrProposal;
 use crate::lock::{Mutex, rank};
 
-/// The queue of proposals, with at most one for each partition that this broker leads.
+/// The queue of proposals, with at most one awaited proposal for each partition that this broker leads.
 #[derive(Debug, Default)]
 pub struct IsrChangeQueue {
     pending: Mutex<Vec<QueuedProposal>, rank::Partitions>,
@@ -19,12 +19,24 @@ pub struct IsrChangeQueue {
 pub(crate) struct QueuedProposal {
     pub(crate) partition: Arc<Partition>,
     pub(crate) proposal: IsrProposal,
+    /// Whether the partition's leader state has made this proposal, and awaits its result.
+    pub(crate) is_awaited: bool,
 }
 
 impl IsrChangeQueue {
-    /// Queues a proposal without waiting.
+    /// Queues the pending proposal of a leader state without waiting.
     pub(crate) fn push(&self, partition: Arc<Partition>, proposal: IsrProposal) {
-        self.pending.lock().push(QueuedProposal { partition, proposal });
+        self.enqueue(QueuedProposal { partition, proposal, is_awaited: true });
+    }
+
+    /// Queues a proposal of a leader that has no leader state yet. Its result is dropped, because a later state can have
+    /// the same partition epoch, and would mistake it for the result of its own proposal.
+    pub(crate) fn push_unawaited(&self, partition: Arc<Partition>, proposal: IsrProposal) {
+        self.enqueue(QueuedProposal { partition, proposal, is_awaited: false });
+    }
+
+    fn enqueue(&self, proposal: QueuedProposal) {
+        self.pending.lock().push(proposal);
         self.pushed.notify_one();
     }
 
