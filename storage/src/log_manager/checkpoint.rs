@@ -21,12 +21,10 @@ impl LogManager {
     /// disk has responded, so only [`Log::durable_start_offset`] tells whether an offset is durable.
     pub fn checkpoint_log_start_offsets(self: &Arc<Self>) {
         for (index, dir) in self.dirs.iter().enumerate() {
-            // Requests keep arriving during a hang, so a job for each would grow the queue without limit.
-            if dir.log_dir().is_hung() {
+            let manager = Arc::clone(self);
+            let write = move || manager.dirs[index].write_log_start_offsets();
+            if dir.log_dir().io().run_unordered(write).is_none() {
                 dir.has_postponed_starts.store(true, Ordering::SeqCst);
-            } else {
-                let manager = Arc::clone(self);
-                dir.log_dir().io().run_job(move || manager.dirs[index].write_log_start_offsets());
             }
         }
     }

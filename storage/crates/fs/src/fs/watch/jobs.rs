@@ -37,13 +37,39 @@ impl IoWatch {
         self: &Arc<Self>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
+        self.run_with(work, &|job| self.push(self.jobs.lock(), job))
+    }
+
+    /// Like [`IoWatch::run_job`], but on a thread of its own, so that `work` does not wait for earlier jobs. It is dropped
+    /// if the directory is hung already or no thread can start. The caller must therefore repeat it after `None`.
+    pub fn run_unordered<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        // Callers keep arriving during a hang, and each would leave a thread behind.
+        if self.is_hung() {
+            return None;
+        }
+        self.run_with(work, &|job| {
+            let run = move || _ = catch_panic("a job of a log directory", job);
+            if let Err(error) = spawn_detached("log-dir-jobs", run) {
+                tracing::warn!(%error, "Cannot start a thread for disk I/O, so that work is postponed");
+            }
+        })
+    }
+
+    /// Passes `work` to `start`, and waits for its result until the directory is hung.
+    fn run_with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+        start: &dyn Fn(Job),
+    ) -> Option<T> {
         if self.monitor.get().is_none() {
             return catch_panic("a job of a log directory", work);
         }
         let (sender, result) = channel();
         // The caller no longer listens if the directory has hung.
-        let job = Box::new(move || drop(sender.send(work())));
-        self.push(self.jobs.lock(), job);
+        start(Box::new(move || drop(sender.send(work()))));
         run_blocking(Latency::Long, || {
             while !self.is_hung() {
                 match result.recv_timeout(HUNG_CHECK_INTERVAL) {
