@@ -30,7 +30,7 @@
 //! | `offsets.rs` | verifying the offsets of the batches | yes |
 //! | `stream.rs` | the same two passes over the bytes of remote segments, for tiered logs | |
 //!
-//! Scheduling, checkpoints and threads are in `log_manager/cleaning.rs`.
+//! Scheduling and checkpoints are in `log_manager/cleaning.rs`, and the threads in `log_manager/cleaner_threads.rs`.
 
 pub(crate) mod choose;
 mod clean;

@@ -132,9 +132,9 @@ impl SyncQueue {
         Self::default()
     }
 
-    /// Creates a queue that commits through `journal`, if any, and schedules `flush.ms` on `timer`.
-    pub fn with(journal: Option<Arc<Journal>>, timer: FlushTimer) -> Self {
-        let shared = QueueShared { journal, timer, ..QueueShared::default() };
+    /// Creates a queue that commits through `journal`, if any.
+    pub fn with(journal: Option<Arc<Journal>>) -> Self {
+        let shared = QueueShared { journal, ..QueueShared::default() };
         Self { shared: Arc::new(shared) }
     }
 

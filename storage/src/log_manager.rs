@@ -29,11 +29,12 @@
 //! | `ticker.rs` | the threads of the periodic work, and the work for the whole node |
 //! | `checkpoint.rs` | checkpoint files |
 //! | `writeback.rs` | writing back dirty pages, and scheduling the checkpoints of logs |
-//! | `cleaning.rs` | compaction scheduling and the cleaner threads |
+//! | `cleaning.rs`, `cleaner_threads.rs` | compaction scheduling, and the cleaner threads |
 //! | `describe.rs` | DescribeLogDirs and disk space |
 //! | `shutdown.rs` | clean shutdown |
 
 mod checkpoint;
+mod cleaner_threads;
 mod cleaning;
 mod create;
 mod delete;
@@ -66,7 +67,7 @@ use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
 use crate::TopicPartition;
-use crate::commit::flush_timer::{FlushTimer, FlushTimerThread};
+use crate::commit::flush_timer::FlushTimerThread;
 use crate::commit::{CommitTotals, SyncThreads};
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::dir_lock::DirLock;
@@ -174,10 +175,9 @@ pub struct LogManager {
     open_files: OpenFiles,
     producer_count: Arc<ProducerCount>,
     /// The threads of [`LogManager::start_ticking`].
-    ticker: Mutex<Option<(ThreadGroup, FlushTimerThread)>, rank::Threads>,
+    ticker: Mutex<Option<(ThreadGroup, Vec<FlushTimerThread>)>, rank::Threads>,
     cleaners: Cleaners,
     mover: Mover,
-    flush_timer: FlushTimer,
     /// The number of calls of [`LogManager::request_scrub`] that no complete scrub has followed.
     pub(crate) scrub_requests: AtomicUsize,
     /// Released when the manager is dropped.

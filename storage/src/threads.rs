@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
+use std::thread::{self, JoinHandle, ThreadId};
 use std::time::Duration;
 use std::{io, iter};
 
@@ -57,7 +57,16 @@ impl ThreadGroup {
         Ok(())
     }
 
-    /// Returns the number of threads that have exited unexpectedly.
+    /// Sets the signal without waiting for the threads.
+    pub(crate) fn stop(&self) {
+        self.stop.set();
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = ThreadId> {
+        self.threads.iter().map(|thread| thread.thread().id())
+    }
+
+    /// Returns the number of threads that have exited.
     pub(crate) fn dead_count(&self) -> usize {
         self.threads.iter().filter(|thread| thread.is_finished()).count()
     }

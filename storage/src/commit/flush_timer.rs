@@ -1,4 +1,4 @@
-//! The timer for `flush.ms` and its thread.
+//! The timer for `flush.ms` and its thread. Each log directory has its own, because it waits for the logs' writer locks.
 //!
 //! A log is scheduled at most once, and only while `flush.ms` is set and it has unflushed records. The thread checks
 //! the clock at least once per second, because the wall clock can jump.
@@ -58,7 +58,8 @@ impl FlushTimer {
         while let Some(log) = self.pop_due(now_ms) {
             let next = log.isolated("checked for flush.ms", || log.flush_if_due(now_ms));
             if let Some(due_ms) = next.flatten() {
-                self.add(due_ms, Arc::downgrade(&log));
+                // The log may have moved to another directory.
+                log.queue().timer().add(due_ms, Arc::downgrade(&log));
             }
         }
     }

@@ -4,13 +4,14 @@
 //! fails to compact is skipped until the next startup. If the disk was full, the log is retried once space is freed.
 
 use std::collections::{HashMap, HashSet};
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use std::{io, mem};
 
 use protocol_codec::Offset;
 use storage_types::CleanerConfig;
 
+use super::cleaner_threads::CleanerThreads;
 use super::{LogManager, ManagedDir};
 use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
 use crate::cleaner::run::{CleanError, CleanedStats, CompactionRun};
@@ -24,7 +25,7 @@ use crate::isolate::{Panic, isolated};
 use crate::journal::CommitError;
 use crate::lock::{Mutex, rank};
 use crate::log::Log;
-use crate::threads::{StopSignal, ThreadGroup};
+use crate::threads::StopSignal;
 use crate::{RateLimiter, TopicPartition, repair};
 
 /// Delay before compaction of a log is retried after the disk was full, unless space is freed.
@@ -53,8 +54,9 @@ pub trait CleanerClock: Send + Sync + 'static {
 pub(super) struct Cleaners {
     config: Mutex<CleanerConfig>,
     throttle: Mutex<RateLimiter>,
+    /// Its holder must not access a disk, or a hung one would stop all threads.
     state: Mutex<CleanerState, rank::CleanerState>,
-    threads: Mutex<ThreadGroup, rank::Threads>,
+    threads: CleanerThreads,
     reconfiguring: Mutex<(), rank::CleanerRestart>,
 }
 
@@ -104,7 +106,7 @@ impl Cleaners {
             throttle: Mutex::new(RateLimiter::new(config.io_rate(), Duration::ZERO)),
             config: Mutex::new(config),
             state: Mutex::default(),
-            threads: Mutex::default(),
+            threads: CleanerThreads::default(),
             reconfiguring: Mutex::default(),
         }
     }
@@ -122,7 +124,8 @@ impl LogManager {
         clock: Arc<dyn CleanerClock>,
     ) -> io::Result<()> {
         let _one_at_a_time = self.cleaners.reconfiguring.lock();
-        self.stop_cleaner();
+        self.cleaners.threads.retire_all();
+        self.cleaners.state.lock().last.clear();
         if self.is_closed() {
             return Ok(());
         }
@@ -139,28 +142,31 @@ impl LogManager {
         *self.cleaners.throttle.lock() = RateLimiter::new(config.io_rate(), Duration::ZERO);
         let backoff = Duration::from_millis(config.backoff_ms);
         *self.cleaners.config.lock() = config;
-        let mut threads = ThreadGroup::default();
-        for number in 0..count {
-            let manager = Arc::downgrade(self);
-            let clock = Arc::clone(&clock);
-            threads.spawn(&format!("kafka-log-cleaner-thread-{number}"), move |stop| {
-                let mut delay = Duration::ZERO;
-                while stop.wait(delay) {
-                    let Some(manager) = manager.upgrade() else { return };
-                    let has_cleaned = manager.clean_dirtiest(number, &stop, &*clock);
-                    delay = if has_cleaned { Duration::ZERO } else { backoff };
-                }
-            })?;
-        }
-        *self.cleaners.threads.lock() = threads;
-        Ok(())
+        let manager = Arc::downgrade(self);
+        let run = move |number: usize, stop: &StopSignal| {
+            let mut delay = Duration::ZERO;
+            while stop.wait(delay) {
+                let Some(manager) = manager.upgrade() else { return };
+                let has_cleaned = manager.clean_dirtiest(number, stop, &*clock);
+                delay = if has_cleaned { Duration::ZERO } else { backoff };
+            }
+        };
+        self.cleaners.threads.start(count, Arc::new(run))
     }
 
     pub(super) fn stop_cleaner(&self) {
-        let threads = mem::take(&mut *self.cleaners.threads.lock());
-        // Join the threads outside the lock.
-        drop(threads);
+        self.cleaners.threads.join_all();
         self.cleaners.state.lock().last.clear();
+    }
+
+    /// Replaces the threads that are stuck in a hung directory. That aborts their compactions, so it is done only if
+    /// another directory can use the new threads.
+    pub(super) fn replace_stuck_cleaners(&self) {
+        if self.dirs.iter().any(ManagedDir::is_working)
+            && let Err(error) = self.cleaners.threads.replace_stuck()
+        {
+            tracing::warn!(%error, "Failed to replace a log cleaner thread that waits for a hung log directory");
+        }
     }
 
     pub(crate) fn cleaner_config(&self) -> CleanerConfig {
@@ -192,12 +198,8 @@ impl LogManager {
     ) -> bool {
         let now = clock.read();
         self.enforce_deadlines(now, stop);
-        let (selected, reset) = self.scan_logs(now);
-        for (log, first_dirty_offset) in reset {
-            self.catch_panic(&log, || self.update_first_dirty_offset(&log, first_dirty_offset));
-        }
-        let Some(selected) = selected else { return false };
-        let cleaned = self.catch_panic(&selected.log, || self.clean(&selected, now, stop, clock));
+        let Some(selected) = self.select_log(now, stop) else { return false };
+        let cleaned = self.work_on(&selected.log, || self.clean(&selected, now, stop, clock));
         let mut state = self.cleaners.state.lock();
         state.in_progress.remove(selected.log.topic_partition());
         let Some(last) = cleaned.flatten() else { return false };
@@ -209,31 +211,32 @@ impl LogManager {
     /// values from the journals.
     fn enforce_deadlines(&self, now: ClockReading, stop: &StopSignal) {
         let mut logs = self.logs.read().claimed_logs(|entry| has_deadline(&entry.log));
-        logs.retain(|log| {
-            log.failure().is_none() && !log.dir().is_offline() && !log.dir().is_hung()
-        });
+        logs.retain(|log| log.failure().is_none() && !log.dir().is_offline());
         for log in &logs {
-            if let Some(Err(error)) =
-                self.catch_panic(log, || log_summary::roll_if_overdue(log, now))
-            {
+            if let Some(Err(error)) = self.work_on(log, || log_summary::roll_if_overdue(log, now)) {
                 tracing::warn!(log = %log.topic_partition(), %error, "Failed to roll a segment for compaction");
             }
         }
         for dir in &self.dirs {
             if let Some(journal) = dir.context.sync_queue.journal()
-                && logs.iter().any(|log| log.dir().path() == dir.path())
-                && let Err(error @ CommitError::Io { .. }) =
-                    journal.erase(&|| stop.wait(ERASURE_PAUSE))
+                && let Some(log) = logs.iter().find(|log| log.dir().path() == dir.path())
+                && let Some(Err(error @ CommitError::Io { .. })) =
+                    self.work_on(log, || journal.erase(&|| stop.wait(ERASURE_PAUSE)))
             {
                 dir.log_dir().take_offline(&error.to_string());
             }
         }
     }
 
-    /// Runs one step of compacting `log`. A panic marks only this log as uncleanable.
-    fn catch_panic<T>(&self, log: &Arc<Log>, work: impl FnOnce() -> T) -> Option<T> {
+    /// Runs one step of compacting `log`, unless its directory is hung. A panic marks only this log as uncleanable.
+    ///
+    /// A cleaner thread must access a disk only in such a step, because it is otherwise not replaced if that disk hangs.
+    fn work_on<T>(&self, log: &Arc<Log>, work: impl FnOnce() -> T) -> Option<T> {
+        if log.is_hung() {
+            return None;
+        }
         let panicked = |panic: &Panic| self.mark_uncleanable(log, &format!("a panic: {panic}"));
-        isolated(work).inspect_err(panicked).ok()
+        self.cleaners.threads.visit(log, || isolated(work)).inspect_err(panicked).ok()
     }
 
     /// Compacts one log on the calling thread, even if it is not due. For tests and benchmarks.
@@ -252,53 +255,75 @@ impl LogManager {
         Some(self.clean(&selected, now, &StopSignal::default(), clock)?.stats)
     }
 
-    /// Returns the next log to compact, and the logs whose first dirty offset must be reset.
-    fn scan_logs(&self, now: ClockReading) -> (Option<LogToClean>, Vec<(Arc<Log>, Offset)>) {
+    /// Returns the dirtiest log that is due, and marks it as in progress.
+    fn select_log(&self, now: ClockReading, stop: &StopSignal) -> Option<LogToClean> {
+        let (mut logs, mut ranges) = self.scan_logs(now);
+        let delay_ms = ranges.iter().map(|(range, _)| range.delay_ms).max().unwrap_or(0);
+        while let Some(at) = dirtiest(&ranges).filter(|_| !stop.is_set()) {
+            let log = logs.swap_remove(at);
+            let (_, min_ratio) = ranges.swap_remove(at);
+            let partition = log.topic_partition();
+            let mut state = self.cleaners.state.lock();
+            if state.should_skip(&log) {
+                continue;
+            }
+            state.in_progress.insert(partition.clone());
+            drop(state);
+            // Another thread may have compacted the log since the scan.
+            let range = self.work_on(&log, || self.cleanable_range(&log, now)).flatten();
+            let mut state = self.cleaners.state.lock();
+            if let Some(range) = range.filter(|range| range.is_due(min_ratio)) {
+                state.postponed.remove(partition);
+                return Some(LogToClean { log, range, delay_ms });
+            }
+            state.in_progress.remove(partition);
+        }
+        None
+    }
+
+    /// Returns the logs that may be compacted, and the range and `min.cleanable.dirty.ratio` of each.
+    fn scan_logs(&self, now: ClockReading) -> (Vec<Arc<Log>>, Vec<(CleanableRange, f64)>) {
+        // A tiered log is compacted in the bucket. Dropping a local tombstone would expose the remote value again.
+        let is_compacted = |log: &Log| log.config().cleanup_policy.compact && !log.is_tiered();
+        let mut logs = self.logs.read().claimed_logs(|entry| is_compacted(&entry.log));
         let mut state = self.cleaners.state.lock();
         state.last_run_ms = Some(now.wall_ms);
         state.remove_expired(now.wall_ms);
-        let mut logs = Vec::new();
+        // The active segment alone is never cleaned.
+        logs.retain(|log| log.segment_list().len() >= 2 && !state.should_skip(log));
+        drop(state);
         let mut ranges = Vec::new();
-        let mut reset = Vec::new();
-        // A tiered log is compacted in the bucket. Dropping a local tombstone would expose the remote value again.
-        let is_compacted = |log: &Log| log.config().cleanup_policy.compact && !log.is_tiered();
-        let compacted = self.logs.read().claimed_logs(|entry| is_compacted(&entry.log));
-        for log in compacted {
-            let config = log.config();
-            // The active segment alone is never cleaned.
-            if log.segment_list().len() < 2 || log.failure().is_some() || state.should_skip(&log) {
-                continue;
-            }
-            // Compaction would make the loss of a damaged segment's records permanent.
-            if repair::is_under_repair(&log) {
-                continue;
-            }
-            match isolated(|| log_summary::cleaner_summary(&log, now.wall_ms)) {
-                Ok(Ok(facts)) => {
-                    let range = cleanable(&facts, now);
-                    if range.invalid_checkpoint.is_some() {
-                        report_invalid_checkpoint(&log, &range);
-                        reset.push((Arc::clone(&log), range.first_dirty_offset));
-                    }
-                    ranges.push((range, config.min_cleanable_dirty_ratio));
-                    logs.push(log);
-                }
-                Ok(Err(_)) if repair::is_under_repair(&log) => {}
-                Ok(Err(error)) => state.mark_uncleanable(&log, &error.to_string()),
-                Err(panic) => state.mark_uncleanable(&log, &panic.message),
-            }
-        }
-        let ratios = ranges.iter().map(|(range, _)| range.ratio());
-        state.dirtiest_ratio = ratios.fold(0.0, f64::max);
-        let selected = dirtiest(&ranges).and_then(|at| {
-            let log = logs.get(at).map(Arc::clone)?;
-            let (range, _) = *ranges.get(at)?;
-            state.in_progress.insert(log.topic_partition().clone());
-            state.postponed.remove(log.topic_partition());
-            let delay_ms = ranges.iter().map(|(range, _)| range.delay_ms).max().unwrap_or(0);
-            Some(LogToClean { log, range, delay_ms })
+        logs.retain(|log| {
+            let range = self.work_on(log, || self.cleanable_range(log, now)).flatten();
+            ranges.extend(range.map(|range| (range, log.config().min_cleanable_dirty_ratio)));
+            range.is_some()
         });
-        (selected, reset)
+        let ratios = ranges.iter().map(|(range, _)| range.ratio());
+        self.cleaners.state.lock().dirtiest_ratio = ratios.fold(0.0, f64::max);
+        (logs, ranges)
+    }
+
+    /// Returns the range of `log` that may be compacted now, and resets its first dirty offset if that is invalid.
+    fn cleanable_range(&self, log: &Arc<Log>, now: ClockReading) -> Option<CleanableRange> {
+        let postponed = self.cleaners.state.lock().postponed.get(log.topic_partition()).copied();
+        if log.failure().is_some() || postponed.is_some_and(|it| !it.has_gained_space(log)) {
+            return None;
+        }
+        // Compaction would make the loss of a damaged segment's records permanent.
+        if repair::is_under_repair(log) {
+            return None;
+        }
+        let facts = log_summary::cleaner_summary(log, now.wall_ms).inspect_err(|error| {
+            if !repair::is_under_repair(log) {
+                self.mark_uncleanable(log, &error.to_string());
+            }
+        });
+        let range = cleanable(&facts.ok()?, now);
+        if range.invalid_checkpoint.is_some() {
+            report_invalid_checkpoint(log, &range);
+            self.update_first_dirty_offset(log, range.first_dirty_offset);
+        }
+        Some(range)
     }
 
     /// Compacts a log and checkpoints its progress. Returns `None` after an error, which it has handled.
@@ -378,7 +403,7 @@ impl LogManager {
 
     /// Returns the cleaner metrics for `/metrics`.
     pub fn cleaner_status(&self, now_ms: i64) -> CleanerStatus {
-        let dead_threads = self.cleaners.threads.lock().dead_count();
+        let dead_threads = self.cleaners.threads.dead_count();
         let mut status = CleanerStatus { dead_threads, ..CleanerStatus::default() };
         let mut state = self.cleaners.state.lock();
         status.update(&Vec::from_iter(state.last.values().copied()));
@@ -386,12 +411,14 @@ impl LogManager {
         status.max_dirty_percent = (state.dirtiest_ratio * 100.0) as i64;
         let since = state.last_run_ms.map_or(0, |last| now_ms.saturating_sub(last));
         status.time_since_last_run_ms = since;
+        let uncleanable: Vec<_> = state.uncleanable.values().filter_map(Weak::upgrade).collect();
+        drop(state);
         for dir in &self.dirs {
             let path = dir.path();
-            let logs = state.uncleanable.values().filter_map(Weak::upgrade);
-            let logs: Vec<_> = logs.filter(|log| log.dir().path() == path).collect();
+            let logs: Vec<_> = uncleanable.iter().filter(|log| log.dir().path() == path).collect();
+            let responding = logs.iter().filter(|log| !log.is_hung());
             let summaries =
-                logs.iter().filter_map(|log| log_summary::cleaner_summary(log, now_ms).ok());
+                responding.filter_map(|log| log_summary::cleaner_summary(log, now_ms).ok());
             let bytes = summaries.map(|summary| cleanable(&summary, now_ms).cleanable_bytes);
             status.uncleanable.push((path.to_owned(), logs.len(), bytes.sum()));
         }
@@ -402,9 +429,7 @@ impl LogManager {
 impl CleanerState {
     fn should_skip(&self, log: &Log) -> bool {
         let partition = log.topic_partition();
-        self.in_progress.contains(partition)
-            || self.uncleanable.contains_key(partition)
-            || self.postponed.get(partition).is_some_and(|it| !it.has_gained_space(log))
+        self.in_progress.contains(partition) || self.uncleanable.contains_key(partition)
     }
 
     fn mark_uncleanable(&mut self, log: &Arc<Log>, reason: &str) {

@@ -17,7 +17,6 @@ use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
 use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir, SharedState};
-use crate::commit::flush_timer::FlushTimer;
 use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
@@ -43,7 +42,6 @@ struct DirResources {
     shared: Arc<SharedState>,
     logs: Arc<RwLock<LogTable, rank::LogTable>>,
     open_files: OpenFiles,
-    flush_timer: FlushTimer,
     producer_count: Arc<ProducerCount>,
     round_threads: usize,
 }
@@ -55,7 +53,6 @@ impl DirResources {
         Self {
             logs: Arc::default(),
             open_files: OpenFiles::new(config.open_files_max),
-            flush_timer: FlushTimer::default(),
             producer_count: Arc::new(producer_count),
             round_threads: round_threads(&config, dirs),
             shared: Arc::new(SharedState {
@@ -89,8 +86,7 @@ impl LogManager {
         for (index, dir) in data_dirs.log_dirs.into_iter().enumerate() {
             dirs.push(ManagedDir::new(index, dir, &fs, &resources).map_err(OpenError::Thread)?);
         }
-        let DirResources { shared, logs: table, open_files, flush_timer, producer_count, .. } =
-            resources;
+        let DirResources { shared, logs: table, open_files, producer_count, .. } = resources;
         let config = &shared.config;
         dirs.iter().for_each(ManagedDir::enable_sync_all);
         let copies = complete_committed_moves(&mut dirs);
@@ -138,7 +134,6 @@ impl LogManager {
             ticker: Mutex::default(),
             cleaners: super::cleaning::Cleaners::new(),
             mover: Mover::default(),
-            flush_timer,
             scrub_requests: 0.into(),
             _locks: data_dirs.locks,
         };
@@ -155,7 +150,7 @@ impl ManagedDir {
         fs: &Arc<dyn Fs>,
         resources: &DirResources,
     ) -> io::Result<Self> {
-        let DirResources { shared, logs, open_files, flush_timer, producer_count, .. } = resources;
+        let DirResources { shared, logs, open_files, producer_count, .. } = resources;
         let config = &shared.config;
         let watched = WatchedFs::wrap(fs, dir.log_dir.io(), dir.log_dir.path());
         let fs = &watched.unwrap_or_else(|error| {
@@ -194,7 +189,7 @@ impl ManagedDir {
                 "Replayed the journal"
             );
         }
-        let sync_queue = SyncQueue::with(started.journal, flush_timer.clone());
+        let sync_queue = SyncQueue::with(started.journal);
         let count = config.sync_threads_per_data_dir;
         let threads = SyncThreads::start(&sync_queue, count, resources.round_threads)?;
         Ok(Self {

@@ -46,6 +46,7 @@ impl LogManager {
     fn tick_node(&self, now: ClockReading) -> TickReport {
         self.log_dirs().for_each(|dir| dir.count_tick());
         catch_panic("the eviction of idle producers", || self.evict_producers(now));
+        self.replace_stuck_cleaners();
         self.report()
     }
 
@@ -87,10 +88,11 @@ impl LogManager {
         on_report: impl Fn(TickReport) + Send + 'static,
     ) -> io::Result<()> {
         let clock = move || -> ClockReading { clock().into() };
-        let flush_clock = clock.clone();
-        let flushing = self.flush_timer.start(move || flush_clock().wall_ms)?;
+        let mut flushing = Vec::new();
         let mut ticker = ThreadGroup::default();
         for (index, dir) in self.dirs.iter().enumerate() {
+            let flush_clock = clock.clone();
+            flushing.push(dir.context.sync_queue.timer().start(move || flush_clock().wall_ms)?);
             let writeback_clock = clock.clone();
             let mut writeback = Writeback::new(dir);
             spawn_periodic(&mut ticker, "log-writeback", self, move |manager| {

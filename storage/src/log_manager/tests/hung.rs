@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use storage_types::{CleanerConfig, CleanupPolicy};
+
 use super::*;
 use crate::CommitLimit;
 use crate::files::checkpoint::offsets::REPLICATION_CHECKPOINT;
@@ -144,4 +146,153 @@ fn a_hung_directory_postpones_only_its_own_start_offsets() {
     // The periodic checkpoint is not due yet.
     manager.tick(0);
     assert_eq!(durable_starts(), [2, 2]);
+}
+
+#[test]
+fn the_start_offsets_do_not_wait_for_a_long_job() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create_in(&manager, 0, 0);
+    log.delete_records_before(Offset(2)).unwrap();
+    let io = manager.dirs[0].log_dir().io();
+    // This attaches a monitor, without which a job would run on its caller's thread.
+    io.while_hung(|| {});
+    std::thread::scope(|scope| {
+        let (_release, released) = mpsc::channel::<()>();
+        let (started, has_started) = mpsc::channel();
+        scope.spawn(move || io.run_job(move || started.send(()).map(|()| released.recv())));
+        has_started.recv().unwrap();
+        scope.spawn(|| manager.checkpoint_log_start_offsets());
+        wait_until("the start offset is durable", || log.durable_start_offset() == Offset(2));
+    });
+}
+
+#[test]
+fn timed_flushes_continue_beside_a_blocked_log() {
+    let machine = Machine::new(&["/a", "/b"]);
+    let (manager, _) = machine.start();
+    let [blocked, healthy] = [0, 1].map(|index| {
+        let log = create_in(&manager, index, index as i32);
+        log.update_config(LogConfig { flush_ms: 1, ..LogConfig::default() });
+        append(&log, 1);
+        log
+    });
+    // A tick would also apply `flush.ms` to the logs that have changed.
+    manager.take_changed_logs();
+    std::thread::scope(|scope| {
+        let (_release, released) = mpsc::channel::<()>();
+        let (locked, is_locked) = mpsc::channel();
+        let blocked = &blocked;
+        scope.spawn(move || {
+            blocked.with_producers(move |_| locked.send(()).map(|()| released.recv()))
+        });
+        is_locked.recv().unwrap();
+        manager.start_ticking(|| 1000, |_| {}).unwrap();
+        wait_until("the other log is flushed", || healthy.durable_end() == Offset(4));
+    });
+    wait_until("the blocked log is flushed", || blocked.durable_end() == Offset(4));
+}
+
+/// Records the threads that search for a log to compact.
+#[derive(Default)]
+struct Searchers(Mutex<HashSet<std::thread::ThreadId>>);
+
+impl CleanerClock for Searchers {
+    fn wall_ms(&self) -> i64 {
+        self.0.lock().insert(std::thread::current().id());
+        0
+    }
+
+    fn monotonic_ms(&self) -> i64 {
+        0
+    }
+}
+
+/// Starts one cleaner thread.
+fn start_cleaner(manager: &Arc<LogManager>) -> Arc<Searchers> {
+    let searchers = Arc::new(Searchers::default());
+    let config = || CleanerConfig { threads: 1, backoff_ms: 1, ..CleanerConfig::default() };
+    manager.start_cleaner(&config, searchers.clone()).unwrap();
+    searchers
+}
+
+/// Creates a compacted log whose sealed segment has one obsolete record.
+fn create_dirty(manager: &Arc<LogManager>, index: usize, number: i32) -> Arc<Log> {
+    let placement = Placement::In(manager.dirs[index].directory_id.unwrap());
+    let cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    let config = LogConfig { cleanup_policy, ..LogConfig::default() };
+    let log = manager.get_or_create(&partition(number), topic_id(1), config, placement);
+    let log = log.unwrap().lead_alone(0);
+    let mut builder = BatchBuilder::new();
+    (0..2).for_each(|_| builder.append(0, Some(b"key"), Some(b"value"), &[]).unwrap());
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
+    log.roll().unwrap();
+    log.flush().unwrap();
+    log
+}
+
+fn await_compaction(log: &Log) {
+    wait_until("the log is compacted", || log.first_dirty_offset() == Some(Offset(2)));
+}
+
+/// Runs `test` while the only cleaner thread waits for an fsync in the first log directory, which has two dirty logs.
+/// Returns the number of threads that the initial config has started.
+fn while_the_cleaner_waits(dirs: &[&'static str], test: impl FnOnce(&Arc<LogManager>)) -> usize {
+    let machine = Machine::new(dirs);
+    let (manager, _) = machine.start();
+    let logs = [0, 1].map(|number| create_dirty(&manager, 0, number));
+    let (release, released) = mpsc::channel::<()>();
+    let (blocked, is_blocked) = mpsc::channel();
+    let gate: Mutex<_> = Mutex::new(Some(released));
+    machine.faulty.on_each_sync(move || {
+        if std::thread::current().name() == Some("kafka-log-cleaner-thread-0") {
+            let released = gate.lock().take();
+            released.inspect(|it| _ = blocked.send(()).map(|()| it.recv()));
+        }
+    });
+    let searchers = start_cleaner(&manager);
+    is_blocked.recv_timeout(Duration::from_secs(60)).unwrap();
+    test(&manager);
+    drop(release);
+    logs.iter().for_each(|log| await_compaction(log));
+    assert_eq!(manager.cleaner_status(0).dead_threads, 0);
+    manager.stop_cleaner();
+    searchers.0.lock().len()
+}
+
+#[test]
+fn compaction_continues_beside_a_hung_directory() {
+    let threads = while_the_cleaner_waits(&["/a", "/b"], |manager| {
+        manager.dirs[0].log_dir().io().while_hung(|| {
+            manager.start_ticking(|| 0, |_| {}).unwrap();
+            await_compaction(&create_dirty(manager, 1, 2));
+            manager.replace_stuck_cleaners();
+            await_compaction(&create_dirty(manager, 1, 3));
+            for log in [0, 1].map(|number| manager.get(&partition(number)).unwrap()) {
+                assert_ne!(log.first_dirty_offset(), Some(Offset(2)));
+            }
+        });
+    });
+    assert_eq!(threads, 2);
+}
+
+#[test]
+fn a_new_cleaner_config_does_not_wait_for_a_hung_directory() {
+    while_the_cleaner_waits(&["/a", "/b"], |manager| {
+        manager.dirs[0].log_dir().io().while_hung(|| {
+            start_cleaner(manager);
+            await_compaction(&create_dirty(manager, 1, 2));
+        });
+    });
+}
+
+#[test]
+fn a_cleaner_thread_is_not_replaced_on_a_slow_disk_or_on_the_only_disk() {
+    let replace = |manager: &Arc<LogManager>| manager.replace_stuck_cleaners();
+    assert_eq!(while_the_cleaner_waits(&["/a", "/b"], replace), 1);
+    let on_hang = |manager: &Arc<LogManager>| {
+        manager.dirs[0].log_dir().io().while_hung(|| replace(manager));
+    };
+    assert_eq!(while_the_cleaner_waits(&["/a"], on_hang), 1);
 }

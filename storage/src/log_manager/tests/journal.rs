@@ -365,7 +365,7 @@ fn flush_ms_timer_covers_acks_1() {
     log.update_config(LogConfig { flush_ms: 50, ..LogConfig::default() });
     log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 1000).unwrap();
     let fire = |now_ms| {
-        manager.flush_timer.fire(now_ms);
+        log.context().sync_queue.timer().fire(now_ms);
         run(&log);
         log.durable_end()
     };
