@@ -20,6 +20,7 @@ pub mod format_version;
 pub mod log_dir;
 pub(crate) mod meta_copy;
 mod opened;
+pub(crate) mod purge;
 pub(crate) mod reserve;
 mod reserved_id;
 mod retired_files;

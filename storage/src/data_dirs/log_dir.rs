@@ -14,9 +14,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
-use protocol_codec::{Offset, Uuid};
+use protocol_codec::Offset;
 
 use crate::TopicPartition;
+use crate::data_dirs::purge::{PostponedPurge, PostponedRename};
 use crate::data_dirs::retired_files::RetiredFiles;
 use crate::data_dirs::space_budget::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, Offsets, RECOVERY_POINT_CHECKPOINT};
@@ -53,8 +54,8 @@ pub struct LogDir {
     retired: RetiredFiles,
     /// The current contents of the checkpoint files, by file name.
     checkpoints: IoMutex<HashMap<&'static str, Offsets>, rank::Checkpoints>,
-    /// The new logs whose names the checkpoints or the journal still use for an earlier log, with their topic IDs.
-    unpurged: Mutex<BTreeMap<TopicPartition, Uuid>>,
+    /// The partitions whose earlier log could not be removed for lack of space.
+    unpurged: Mutex<BTreeMap<TopicPartition, PostponedPurge>>,
     /// The logs that the next tick must visit. A flag in each log prevents duplicates.
     changed_logs: Mutex<Vec<TopicPartition>>,
     /// The logs that may be damaged, and the task that inspects them.
@@ -99,13 +100,18 @@ impl LogDir {
         &self.changed_logs
     }
 
-    pub(crate) fn unpurged(&self) -> &Mutex<BTreeMap<TopicPartition, Uuid>> {
+    pub(crate) fn unpurged(&self) -> &Mutex<BTreeMap<TopicPartition, PostponedPurge>> {
         &self.unpurged
     }
 
     /// Returns whether the log of `partition` must not create files yet; see `log_manager/purge.rs`.
     pub(crate) fn awaits_purge(&self, partition: &TopicPartition) -> bool {
         self.unpurged.lock().contains_key(partition)
+    }
+
+    /// Returns the directory of an earlier log of `partition` that waits for space to be renamed.
+    pub(crate) fn postponed_rename(&self, partition: &TopicPartition) -> Option<PostponedRename> {
+        self.unpurged.lock().get(partition)?.rename.clone()
     }
 
     pub(crate) fn report_suspect(&self, partition: TopicPartition) {
@@ -240,6 +246,19 @@ impl LogDir {
             tracing::error!(dir = %self.path.display(), reason, "Log directory is taken offline");
             reason.to_owned()
         });
+    }
+
+    /// Takes the directory offline because `error` has stopped its recovery.
+    pub(crate) fn fail_recovery(&self, error: &io::Error, reason: &str) {
+        if is_out_of_space(error) {
+            self.set_full(true);
+        }
+        self.take_offline(reason);
+    }
+
+    /// Returns whether the startup has failed for lack of space, and may be repeated.
+    pub(crate) fn awaits_space_for_recovery(&self) -> bool {
+        self.is_offline() && self.is_full() && !self.io.has_failed_fsync()
     }
 
     pub(crate) fn note_dir_created(&self) {

@@ -107,6 +107,13 @@ pub(crate) fn retry_with_reserve<T>(
     }
 }
 
+/// Returns the delay before work is repeated that has run out of space after `attempt_ms`, if the free space does not show
+/// when it can succeed. The file system does not report a user's quota. Failed attempts take at most a fifth of the time,
+/// unless each takes minutes.
+pub(crate) fn retry_delay_ms(attempt_ms: i64) -> i64 {
+    attempt_ms.saturating_mul(4).clamp(1_000, 300_000)
+}
+
 /// Releases the reserve at startup if little space is left, because recovery writes files. The disk can also fill up
 /// later, so the writes that recovery cannot skip use [`retry_with_reserve`].
 pub(crate) fn release_for_recovery(fs: &dyn Fs, dir: &LogDir) {

@@ -20,15 +20,17 @@ use crate::cleaner::{
     CleanerStatus, SPACE_RESERVE_BYTES, log_summary, thread_limits, usable_cleaner_threads,
 };
 use crate::clock_reading::ClockReading;
+use crate::data_dirs::reserve::retry_delay_ms;
 use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::journal::CommitError;
 use crate::lock::{Mutex, rank};
 use crate::log::Log;
+use crate::segment::SegmentError;
 use crate::threads::StopSignal;
 use crate::{RateLimiter, TopicPartition, repair};
 
-/// Delay before compaction of a log is retried after the disk was full, unless space is freed.
+/// Delay before a postponed compaction is retried, unless space is freed or a write has failed for lack of space.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
 
 /// A smaller gain of free space does not end that delay, because each attempt reads the dirty segments.
@@ -364,31 +366,44 @@ impl LogManager {
         if let Some((journal, _)) = log.journal().filter(|_| has_deadline(log)) {
             journal.request_erasure();
         }
-        let stats = cleaned.inspect_err(|it| self.handle_clean_error(log, it, now.wall_ms)).ok()?;
         let took_ms = clock.monotonic_ms().saturating_sub(started_ms);
+        let failed = |error: &CleanError| self.handle_clean_error(log, error, now.wall_ms, took_ms);
+        let stats = cleaned.inspect_err(failed).ok()?;
         self.update_first_dirty_offset(log, stats.end_offset);
         log_stats(log, &stats, took_ms);
         Some(LastCleaning { stats, took_ms, delay_ms: selected.delay_ms })
     }
 
-    fn handle_clean_error(&self, log: &Arc<Log>, error: &CleanError, now_ms: i64) {
+    fn handle_clean_error(
+        &self,
+        log: &Arc<Log>,
+        error: &CleanError,
+        started_ms: i64,
+        took_ms: i64,
+    ) {
         let partition = log.topic_partition();
+        let mut delay_ms = NO_SPACE_BACKOFF_MS;
         match error {
             CleanError::Aborted | CleanError::Offline => {
                 tracing::debug!(%partition, %error, "Log cleaning was aborted");
                 return;
             }
-            CleanError::Io(source) if !is_out_of_space(source) => {
+            CleanError::Io(source) | CleanError::Segment(SegmentError::Io { source, .. })
+                if is_out_of_space(source) =>
+            {
+                delay_ms = took_ms.saturating_add(retry_delay_ms(took_ms));
+            }
+            CleanError::Io(source) => {
                 log.dir().handle_write_error(source, &format!("cleaning of {partition}"));
             }
-            CleanError::Io(_) | CleanError::NoSpace { .. } => {}
+            CleanError::NoSpace { .. } => {}
             CleanError::Segment(_) if repair::is_under_repair(log) => {}
             CleanError::NoFilter | CleanError::Segment(_) | CleanError::Invariant(_) => {
                 return self.mark_uncleanable(log, &error.to_string());
             }
         }
         tracing::warn!(%partition, %error, "Postponed log cleaning");
-        let until_ms = now_ms.saturating_add(NO_SPACE_BACKOFF_MS);
+        let until_ms = started_ms.saturating_add(delay_ms);
         let sufficient_bytes = match error {
             CleanError::NoSpace { needed } => Some(needed.saturating_add(SPACE_RESERVE_BYTES)),
             _ => usable_bytes(log).map(|bytes| bytes.saturating_add(FREED_BYTES_MIN)),

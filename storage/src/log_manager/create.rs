@@ -188,6 +188,10 @@ impl LogManager {
         if let Some(index) = logs.deleting.get(partition) {
             return Ok(*index);
         }
+        let has_name = |dir: &&ManagedDir| dir.log_dir().postponed_rename(partition).is_some();
+        if let Some(dir) = online.clone().find(has_name) {
+            return Ok(dir.index);
+        }
         let candidate = |dir: &ManagedDir| Candidate {
             index: dir.index,
             is_cordoned: dir.log_dir().is_cordoned(),

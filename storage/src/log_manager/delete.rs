@@ -2,7 +2,7 @@
 //!
 //! A deleted partition's directory is renamed immediately to free its name. It is removed after `file.delete.delay.ms`,
 //! because fetches may still be reading its files, or immediately if the disk is full. Removals that a shutdown
-//! interrupts resume at the next startup.
+//! interrupts resume at the next startup. A rename that finds no space is repeated by the tick, as a part of the purge.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,6 +15,7 @@ use thiserror::Error;
 use super::dir_names::{deleted_name, stray_name};
 use super::{LogManager, LogTable, ManagedDir, duplicates};
 use crate::TopicPartition;
+use crate::data_dirs::purge::PostponedRename;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
@@ -48,7 +49,7 @@ pub struct DeleteLogError {
 
 /// The treatment of a log's files after its name is freed.
 #[derive(Clone, Copy, Debug)]
-enum Disposal {
+pub(super) enum Disposal {
     /// They are removed `file.delete.delay.ms` after `now_ms`.
     Delete { now_ms: i64 },
     /// They are kept in a directory with the suffix `-stray`.
@@ -57,8 +58,8 @@ enum Disposal {
 
 impl LogManager {
     /// Deletes the log of `partition`, even if it failed to open, and returns whether it existed. The files are removed
-    /// `file.delete.delay.ms` after `now_ms`. The partition's name is free when this returns. A hung log directory
-    /// renames the partition directory before it accepts appends again.
+    /// `file.delete.delay.ms` after `now_ms`. The partition's name is free when this returns. A hung or full log directory
+    /// renames the partition directory before it accepts appends to a new log with that name.
     ///
     /// # Errors
     /// Fails if the partition directory cannot be renamed. The error is also logged, because it may occur after a hang.
@@ -77,8 +78,8 @@ impl LogManager {
         locations.into_iter().map(dispose).fold(Ok(None), Result::and).map(|_| true)
     }
 
-    /// Frees the name of a log, and renames its directory in a job. Returns the new path, unless the log directory is
-    /// hung or the partition directory does not exist.
+    /// Frees the name of a log, and renames its directory in a job. Returns the new path, unless the rename is
+    /// postponed or the partition directory does not exist.
     fn dispose(
         self: &Arc<Self>,
         partition: &TopicPartition,
@@ -124,10 +125,7 @@ impl LogManager {
             is_unsynced |= log.snapshot().has_unsynced_dir;
             delay_ms = log.config().file_delete_delay_ms;
         }
-        let renamed = match disposal {
-            Disposal::Delete { .. } => dir.rename_to_deleted(path, partition),
-            Disposal::Stray => dir.rename(path, |id| stray_name(partition, id)),
-        };
+        let renamed = dir.rename_or_postpone(partition, path, disposal);
         let mut logs = self.logs.write();
         logs.deleting.remove(partition);
         // After a hang, the name may belong to a new log already.
@@ -174,8 +172,8 @@ impl LogManager {
     }
 
     /// Closes the log of `partition` and gives its directory Kafka's `-stray` suffix, which frees the name and keeps
-    /// the data. Returns the new path, or `None` if there was no directory. A hung log directory also returns `None`, and
-    /// renames the partition directory before it accepts appends again.
+    /// the data. Returns the new path, or `None` if there was no directory. A hung or full log directory may also
+    /// return `None`, and renames the partition directory before it accepts appends to a new log with that name.
     ///
     /// # Errors
     /// Fails if the partition directory cannot be renamed. The error is also logged, because it may occur after a hang.
@@ -280,8 +278,10 @@ impl ManagedDir {
         let has_records = self.has_records(path);
         let has_records =
             has_records.map_err(|source| DeleteLogError { path: path.to_owned(), source })?;
-        let name = if has_records { stray_name } else { deleted_name };
-        let Some(renamed) = self.rename(path, |id| name(partition, id))? else { return Ok(()) };
+        let disposal = if has_records { Disposal::Stray } else { Disposal::Delete { now_ms } };
+        let Some(renamed) = self.rename_or_postpone(partition, path, disposal)? else {
+            return Ok(());
+        };
         if has_records {
             tracing::warn!(
                 %partition, path = %renamed.display(),
@@ -330,16 +330,62 @@ impl ManagedDir {
         })
     }
 
-    /// Renames the directory of a deleted partition. If the longer name needs space that the disk does not have, the
-    /// files are removed first.
-    fn rename_to_deleted(
+    /// Renames the directory of a closed log. Returns `None` if it was never created, or if a full disk leaves the rename to
+    /// [`Self::retry_rename`].
+    pub(super) fn rename_or_postpone(
         &self,
-        path: &Path,
         partition: &TopicPartition,
+        path: &Path,
+        disposal: Disposal,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
-        let rename = || self.rename(path, |id| deleted_name(partition, id));
-        match rename() {
+        // This log has no files. The directory belongs to an earlier one, whose records may have to be kept.
+        if self.log_dir().postponed_rename(partition).is_some_and(|it| it.path == path) {
+            return Ok(None);
+        }
+        let is_stray = matches!(disposal, Disposal::Stray);
+        match self.rename_closed(partition, path, is_stray) {
             Err(error) if is_out_of_space(&error.source) => {
+                tracing::warn!(%partition, %error, "The directory of a closed log is renamed once there is space");
+                let mut unpurged = self.log_dir().unpurged().lock();
+                let purge = unpurged.entry(partition.clone()).or_default();
+                purge.rename.get_or_insert(PostponedRename { path: path.to_owned(), is_stray });
+                Ok(None)
+            }
+            renamed => renamed,
+        }
+    }
+
+    /// Repeats a postponed rename, and returns whether the name is durably free.
+    pub(super) fn retry_rename(
+        &self,
+        partition: &TopicPartition,
+        rename: &PostponedRename,
+    ) -> bool {
+        let Ok(renamed) = self.rename_closed(partition, &rename.path, rename.is_stray) else {
+            return false;
+        };
+        if let Some(path) = renamed {
+            tracing::info!(%partition, path = %path.display(), "Renamed the directory of a closed log");
+            self.sync_entries();
+            if !rename.is_stray {
+                self.schedule_removal(path, 0, 0);
+            }
+        }
+        self.is_online()
+    }
+
+    /// Renames the directory of a stray or deleted log. If the longer name needs space that the disk does not have, the
+    /// files of a deleted log are removed first.
+    fn rename_closed(
+        &self,
+        partition: &TopicPartition,
+        path: &Path,
+        is_stray: bool,
+    ) -> Result<Option<PathBuf>, DeleteLogError> {
+        let name = if is_stray { stray_name } else { deleted_name };
+        let rename = || self.rename(path, |id| name(partition, id));
+        match rename() {
+            Err(error) if is_out_of_space(&error.source) && !is_stray => {
                 // With the topic ID, a startup still recognizes the partition as deleted.
                 self.remove_files(path, Some(PARTITION_METADATA_FILE));
                 rename()
@@ -349,7 +395,7 @@ impl ManagedDir {
     }
 
     /// Removes the files of a deleted partition directory, except `kept`. Any that remain are removed with the directory.
-    fn remove_files(&self, path: &Path, kept: Option<&str>) {
+    pub(super) fn remove_files(&self, path: &Path, kept: Option<&str>) {
         let entries = self.fs().list(path).unwrap_or_default();
         for entry in entries.iter().filter(|entry| Some(&*entry.name) != kept) {
             let file = path.join(&entry.name);

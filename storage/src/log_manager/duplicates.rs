@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use protocol_codec::{Offset, Uuid};
 
-use super::dir_names::stray_name;
+use super::delete::Disposal;
 use super::{FailedLog, LogEntry, LogManager, Placement};
 use crate::TopicPartition;
 use crate::log::Log;
@@ -49,16 +49,19 @@ impl LogManager {
         self.logs.read().duplicates.contains_key(partition)
     }
 
-    /// Renames `other` as a stray, and registers `kept` if that succeeds.
+    /// Renames `other` as a stray, and registers `kept` if that succeeds or only waits for space.
     fn discard_duplicate(&self, topic_id: Uuid, [kept, other]: [LogEntry; 2]) {
         let partition = other.log.topic_partition();
-        let renamed = self.dirs[other.dir].rename(other.log.path(), |id| stray_name(partition, id));
-        let renamed = renamed.inspect_err(|error| tracing::error!(%partition, "{error}"));
-        let Ok(Some(path)) = renamed else { return };
-        tracing::warn!(
-            %partition, path = %path.display(),
-            "Renamed the older of two logs as a stray, which is deleted after seven days"
-        );
+        let dir = &self.dirs[other.dir];
+        let renamed = dir.rename_or_postpone(partition, other.log.path(), Disposal::Stray);
+        match renamed.inspect_err(|error| tracing::error!(%partition, "{error}")) {
+            Ok(Some(path)) => tracing::warn!(
+                %partition, path = %path.display(),
+                "Renamed the older of two logs as a stray, which is deleted after seven days"
+            ),
+            Ok(None) if dir.log_dir().postponed_rename(partition).is_some() => {}
+            Ok(None) | Err(_) => return,
+        }
         other.log.mark_deleted();
         let mut logs = self.logs.write();
         // The topic may have been deleted during a hang.
@@ -70,7 +73,7 @@ impl LogManager {
         }
         drop(logs);
         // The creation of a later log repeats this.
-        if !self.dirs[other.dir].purge_earlier_log(partition, topic_id) {
+        if !dir.purge_earlier_log(partition, topic_id) {
             tracing::warn!(%partition, "Cannot remove the entries of a stray log");
         }
     }

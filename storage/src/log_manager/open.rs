@@ -2,7 +2,7 @@
 //!
 //! After a clean shutdown no log is scanned. Otherwise each log is scanned from its recovery point, by several threads
 //! per log directory. A log that cannot be opened is kept as failed. Only an I/O error takes its log directory offline,
-//! and the other directories are unaffected.
+//! and the other directories are unaffected. If none remains and one has only lacked space, the caller may start over.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,9 @@ use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
 use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir, SharedState};
 use crate::commit::{SyncQueue, SyncThreads};
+use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::{DataDir, DataDirs, reserve};
+use crate::files::clean_shutdown;
 use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, JournalError, JournalStartup, ROUND_PARTITIONS};
 use crate::lock::{Mutex, RwLock, rank};
@@ -33,6 +35,10 @@ use crate::threads::for_each;
 pub enum OpenError {
     #[error("All log directories are offline: {reasons}")]
     AllOffline { reasons: String },
+    /// No log directory is usable, and at least one has lacked the space for its recovery. Passing `data_dirs` to
+    /// [`LogManager::open`] repeats that recovery, as a restart would. Its report omits what this attempt has truncated.
+    #[error("No log directory is usable until space is freed: {reasons}")]
+    NoSpace { reasons: String, data_dirs: Box<DataDirs> },
     #[error("Cannot start a thread: {0}")]
     Thread(io::Error),
 }
@@ -83,7 +89,7 @@ impl LogManager {
         };
         let resources = DirResources::new(config, data_dirs.log_dirs.len());
         let mut dirs = Vec::new();
-        for (index, dir) in data_dirs.log_dirs.into_iter().enumerate() {
+        for (index, dir) in data_dirs.log_dirs.iter().enumerate() {
             dirs.push(ManagedDir::new(index, dir, &fs, &resources).map_err(OpenError::Thread)?);
         }
         let DirResources { shared, logs: table, open_files, producer_count, .. } = resources;
@@ -117,7 +123,7 @@ impl LogManager {
         // A node without log directories is only a controller.
         if !dirs.is_empty() && !dirs.iter().any(ManagedDir::is_online) {
             let reasons: Vec<_> = report.offline.into_iter().map(|(_, reason)| reason).collect();
-            return Err(OpenError::AllOffline { reasons: reasons.join("; ") });
+            return Err(all_offline(data_dirs, &*fs, reasons.join("; ")));
         }
         *table.write() = logs;
         for dir in &dirs {
@@ -146,7 +152,7 @@ impl ManagedDir {
     /// is removed.
     fn new(
         index: usize,
-        dir: DataDir,
+        dir: &DataDir,
         fs: &Arc<dyn Fs>,
         resources: &DirResources,
     ) -> io::Result<Self> {
@@ -159,12 +165,12 @@ impl ManagedDir {
         });
         let mut started = JournalStartup::default();
         let mut has_lost_journal = false;
-        let is_live_copy = config.is_restored && !is_clean(&dir);
-        let is_journal_needed = !is_clean(&dir) && !is_live_copy;
+        let is_live_copy = config.is_restored && !is_clean(dir);
+        let is_journal_needed = !is_clean(dir) && !is_live_copy;
         if !dir.log_dir.is_offline() {
             reserve::release_for_recovery(&**fs, &dir.log_dir);
             let capacity = config.journal_bytes_max;
-            let start = || Journal::start(fs, &dir.log_dir, is_clean(&dir), capacity);
+            let start = || Journal::start(fs, &dir.log_dir, is_clean(dir), capacity);
             let mut result = start();
             if let Err(JournalError::Corrupt { path, position }) = &result
                 && (config.has_peers || !is_journal_needed)
@@ -178,6 +184,9 @@ impl ManagedDir {
             }
             match result {
                 Ok(journal) => started = journal,
+                Err(ref error @ JournalError::Io { ref source, .. }) => {
+                    dir.log_dir.fail_recovery(source, &error.to_string());
+                }
                 Err(error) => dir.log_dir.take_offline(&error.to_string()),
             }
         }
@@ -196,10 +205,10 @@ impl ManagedDir {
             index,
             shared: Arc::clone(shared),
             logs: Arc::clone(logs),
-            is_clean: is_clean(&dir),
+            is_clean: is_clean(dir),
             context: Arc::new(LogContext {
                 fs: Arc::clone(fs),
-                dir: dir.log_dir,
+                dir: Arc::clone(&dir.log_dir),
                 open_files: open_files.clone(),
                 read_ahead: ReadAhead::default(),
                 sync_queue,
@@ -229,6 +238,22 @@ impl ManagedDir {
             self.context.open_files.enable_sync_all(self.log_dir(), sync_all);
         }
     }
+}
+
+/// Returns the error for a node without a usable log directory. The directories that have only lacked space are reset for
+/// another attempt, and the others stay offline.
+fn all_offline(mut data_dirs: DataDirs, fs: &dyn Fs, reasons: String) -> OpenError {
+    for dir in data_dirs.log_dirs.iter_mut().filter(|it| it.log_dir.awaits_space_for_recovery()) {
+        // This attempt may have removed the marker, and then changed the logs.
+        if let Ok(marker) = clean_shutdown::read(fs, dir.log_dir.path()) {
+            dir.clean_shutdown = marker;
+            dir.log_dir = Arc::new(LogDir::new(dir.log_dir.path()));
+        }
+    }
+    if data_dirs.log_dirs.iter().all(|dir| dir.log_dir.is_offline()) {
+        return OpenError::AllOffline { reasons };
+    }
+    OpenError::NoSpace { reasons, data_dirs: Box::new(data_dirs) }
 }
 
 /// Returns whether the directory needs no recovery.

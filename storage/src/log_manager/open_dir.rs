@@ -44,7 +44,7 @@ impl ManagedDir {
     ) -> Option<DirLoader<'_>> {
         let path = self.path();
         let fail = |error: &io::Error, action: &str| {
-            self.log_dir().take_offline(&format!("{action} {}: {error}", path.display()));
+            self.log_dir().fail_recovery(error, &format!("{action} {}: {error}", path.display()));
         };
         let entries = self.fs().list(path).inspect_err(|e| fail(e, "cannot list")).ok()?;
         let mut partitions = Vec::new();
@@ -146,7 +146,7 @@ impl DirLoader<'_> {
         let unusable = |error: io::Error| {
             let reason =
                 format!("cannot use the partition.metadata in {}: {error}", path.display());
-            self.fail(&reason);
+            self.dir.log_dir().fail_recovery(&error, &reason);
             failed(reason)
         };
         let topic_id = match partition_metadata::read(self.dir.fs(), path) {
@@ -177,8 +177,8 @@ impl DirLoader<'_> {
             }
         };
         self.recover(partition, topic_id, config, now_ms).map(Some).map_err(|error| {
-            if io_error(&error).is_some() {
-                self.fail(&error.to_string());
+            if let Some(source) = io_error(&error) {
+                self.dir.log_dir().fail_recovery(source, &error.to_string());
             }
             FailedLog { topic_id, is_damaged: error.is_damage(), ..failed(error.to_string()) }
         })

@@ -3,7 +3,8 @@
 //!
 //! A full disk postpones the purge, but not the creation of the log, which needs no space. The replica therefore takes
 //! part in elections like any other empty one, and must prove in the same way that it is new. It cannot create its
-//! partition directory until a tick has completed the purge.
+//! partition directory until a tick has completed the purge. The same applies if the directory of the earlier log could not
+//! be renamed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,20 +24,23 @@ impl ManagedDir {
                 %partition, dir = %self.path().display(),
                 "A new log rejects appends until there is space to remove the offsets of an earlier log with its name"
             );
-            self.log_dir().unpurged().lock().insert(partition, topic_id);
+            self.log_dir().unpurged().lock().entry(partition).or_default().topic_id =
+                Some(topic_id);
         }
     }
 
     /// Repeats the postponed purges, until one of them fails.
     pub(super) fn retry_purges(&self) {
         let postponed = self.log_dir().unpurged().lock().clone();
-        for (partition, topic_id) in postponed {
-            if !self.purge_earlier_log(&partition, topic_id) {
+        for (partition, purge) in postponed {
+            let is_done = purge.rename.as_ref().is_none_or(|it| self.retry_rename(&partition, it))
+                && purge.topic_id.is_none_or(|id| self.purge_earlier_log(&partition, id));
+            if !is_done {
                 return;
             }
             let mut unpurged = self.log_dir().unpurged().lock();
             // The name may have been reused once more.
-            if unpurged.get(&partition) == Some(&topic_id) {
+            if unpurged.get(&partition) == Some(&purge) {
                 unpurged.remove(&partition);
             }
         }

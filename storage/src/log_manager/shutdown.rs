@@ -65,11 +65,12 @@ impl LogManager {
 
 impl ManagedDir {
     /// Writes the checkpoints and then the clean shutdown marker, and returns whether that succeeded. A directory with
-    /// a failed log gets no marker, so that the log is recovered again.
+    /// a failed log gets no marker, so that the log is recovered again. That includes a closed log that still has its name.
     fn mark_clean(&self, broker_epoch: i64) -> bool {
         let path = self.path();
         let any_failed = self.logs.read().failed.values().any(|log| log.dir == self.index);
-        if any_failed || !self.write_checkpoints() || !self.close_journal() {
+        let awaits_rename = self.log_dir().unpurged().lock().values().any(|it| it.rename.is_some());
+        if any_failed || awaits_rename || !self.write_checkpoints() || !self.close_journal() {
             return false;
         }
         self.store_arrival_limits();

@@ -237,6 +237,39 @@ fn starts_on_a_full_disk_after_repeated_power_failures() {
     broker.stop();
 }
 
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_node_without_space_for_its_recovery_starts_once_there_is_space() {
+    let disk = LoopDisk::new(64);
+    let node = Node::new().on(&disk.path());
+    let metadata = node.scratch().join("metadata").display().to_string();
+    let node = node.with("metadata.log.dir", &metadata);
+    let broker = node.start();
+    let mut client = Client::connect(&node.bootstrap());
+    create_topic(&mut client, "kept", 1, &[]);
+    let segment = node.data().join("kept-0/00000000000000000000.log");
+    append_until_accepted(&mut client, "kept");
+    let fsynced_bytes = fs::metadata(&segment).unwrap().len();
+    (0..20).for_each(|_| append_until_accepted(&mut client, "kept"));
+    broker.kill();
+    // A power failure loses the records that are durable only in the journal. With the link, the reserve frees no space.
+    File::options().write(true).open(&segment).unwrap().set_len(fsynced_bytes).unwrap();
+    fs::hard_link(node.data().join("barnabas-reserve"), disk.path().join("reserve")).unwrap();
+    let ballast = disk.fill();
+
+    let launch = || {
+        let mut broker = node.launch();
+        let _ = broker.process().wait_for_line("starts once its disk has space");
+        broker
+    };
+    launch().stop();
+    let mut broker = launch();
+    fs::remove_file(ballast).unwrap();
+    let _ = broker.process().wait_for_line("Kafka Server started");
+    assert_eq!(read_all(&node.bootstrap(), "kept").len(), 21);
+    broker.stop();
+}
+
 /// Appends one record and returns the error code.
 fn append(client: &mut Client, topic: &str) -> i16 {
     let mut batch = BatchBuilder::new();

@@ -12,6 +12,7 @@ use node_common::systemd;
 use storage::data_dirs::format_version::FORMAT_FILE;
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::Fs;
+use storage::log_manager::{OpenError, RecoveryProgress};
 use storage::{
     DataDirs, DataDirsError, LockedDirs, LogManager, MetadataLocation, RecoveryReport,
     TopicPartition,
@@ -24,6 +25,9 @@ use broker_data_plane::broker::Broker;
 
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause before a recovery is repeated that has run out of space.
+const NO_SPACE_BACKOFF: Duration = Duration::from_secs(2);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
     check_former_default(config, fs)?;
@@ -118,6 +122,7 @@ pub(super) fn format_dirs(
     Ok(data_dirs)
 }
 
+/// Opens and recovers the logs. If a lack of space leaves no usable log directory, this waits for space.
 pub(super) fn open_logs(
     config: &BrokerConfig,
     data_dirs: DataDirs,
@@ -125,11 +130,10 @@ pub(super) fn open_logs(
     fs: Arc<dyn Fs>,
     clock: Clock,
 ) -> Result<(Arc<LogManager>, RecoveryReport), StartError> {
-    let now_ms = clock.read().earliest_ms;
-    let data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
+    let mut data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
     let last_logged = parking_lot::Mutex::new(Instant::now());
     let manager = storage::LogManagerConfig { is_restored, ..settings::log_manager(config) };
-    let opened = LogManager::open(manager, data_dirs, fs, now_ms, &|progress| {
+    let log_progress = |progress: RecoveryProgress<'_>| {
         let mut last_logged = last_logged.lock();
         let is_last = progress.done == progress.total;
         if progress.recovering && (is_last || last_logged.elapsed() >= PROGRESS_INTERVAL) {
@@ -140,8 +144,26 @@ pub(super) fn open_logs(
             );
             systemd::status(&format!("Recovered log {} of {}", progress.done, progress.total));
         }
-    });
-    let (logs, report) = opened?;
+    };
+    let mut has_waited = false;
+    let (logs, mut report) = loop {
+        let now_ms = clock.read().earliest_ms;
+        match LogManager::open(manager.clone(), data_dirs, fs.clone(), now_ms, &log_progress) {
+            Err(OpenError::NoSpace { reasons, data_dirs: reset }) => {
+                if !std::mem::replace(&mut has_waited, true) {
+                    tracing::error!(
+                        "The node starts once its disk has space for the recovery: {reasons}"
+                    );
+                }
+                systemd::status("Waiting for disk space to recover the logs");
+                data_dirs = *reset;
+                std::thread::sleep(NO_SPACE_BACKOFF);
+            }
+            opened => break opened?,
+        }
+    };
+    // An earlier attempt may have truncated a log.
+    report.has_lost_writes |= has_waited;
     for (dir, reason) in &report.offline {
         tracing::error!(dir = %dir.display(), "Log directory is offline: {reason}");
     }

@@ -72,6 +72,7 @@ pub struct IoWatch {
     /// The generation that new calls join.
     generation: AtomicBool,
     is_hung: AtomicBool,
+    has_failed_fsync: AtomicBool,
     stall_ms: AtomicU32,
     pub(super) step: StepSize,
     monitor: OnceLock<Thread>,
@@ -90,6 +91,15 @@ impl Drop for InFlight<'_> {
 }
 
 impl IoWatch {
+    /// Returns whether any fsync in the directory has failed.
+    pub fn has_failed_fsync(&self) -> bool {
+        self.has_failed_fsync.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn note_failed_fsync(&self) {
+        self.has_failed_fsync.store(true, Ordering::SeqCst);
+    }
+
     /// Runs one system call that accesses the directory's disk.
     pub fn call<T>(&self, latency: Latency, call: impl FnOnce() -> T) -> T {
         let count = self.count(self.generation.load(Ordering::Relaxed));

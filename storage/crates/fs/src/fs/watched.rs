@@ -88,7 +88,8 @@ impl Fs for WatchedFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.watch.call(Long, || self.dir_syncs.run(path, || self.inner.sync_dir(path)))
+        let sync = || self.dir_syncs.run(path, || self.inner.sync_dir(path));
+        self.watch.call(Long, sync).inspect_err(|_| self.watch.note_failed_fsync())
     }
 
     fn can_sync_all(&self, path: &Path) -> bool {
@@ -100,7 +101,8 @@ impl Fs for WatchedFs {
             Some(root) => platform::sync_file_system(root.as_fd()),
             None => self.inner.sync_all(path),
         };
-        self.watch.call(Long, || self.root_syncs.run(path, sync))
+        let synced = self.watch.call(Long, || self.root_syncs.run(path, sync));
+        synced.inspect_err(|_| self.watch.note_failed_fsync())
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
@@ -137,9 +139,10 @@ impl File for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.write_back()?;
+        let failed = |_: &io::Error| self.watch.note_failed_fsync();
+        self.write_back().inspect_err(failed)?;
         self.unwritten.clear();
-        self.watch.call(Long, || self.inner.sync_data())
+        self.watch.call(Long, || self.inner.sync_data()).inspect_err(failed)
     }
 
     fn write_back_range(
