@@ -1,4 +1,4 @@
-//! Writes the files of a log's copy. A full disk only fails the copy. Any other failed write takes the destination
+//! Writes the files of a log's copy. A full disk only ends this copy. Any other failed write takes the destination
 //! offline, like a failed append.
 
 use std::collections::HashMap;

@@ -8,7 +8,8 @@
 //! | 4 | the copy is renamed to `<partition>` | nothing to do |
 //! | 5 | the `-moved` directory is deleted, after the metadata has named the destination | the same |
 //!
-//! Appends are blocked from the end of step 2 until step 4 is durable.
+//! Appends are blocked from the end of step 2 until step 4 is durable. A move that runs out of space before step 3 is done
+//! empties its copy, because producers need the space more, and returns to its queue.
 //!
 //! Invariants:
 //!
@@ -72,6 +73,8 @@ pub(super) struct LogMove {
     /// The source may have been renamed, so the move can no longer be cancelled and its copy must not be deleted. It is
     /// set under the lock of the map and the log's writer lock.
     is_committing: AtomicBool,
+    /// The move has found no space, and has not started another copy since.
+    awaits_space: AtomicBool,
 }
 
 /// The moves of a node. It is part of the map of logs, and shares its lock.
@@ -98,10 +101,26 @@ struct MoveQueue {
     waiting_bytes: u64,
     /// The move that started last. It may have ended.
     started: Weak<LogMove>,
+    /// The sequence number after that move. The moves take turns from here on, so one that awaits space delays no other.
+    next_sequence: u64,
     has_thread: bool,
 }
 
 impl MoveQueue {
+    fn insert(&mut self, log_move: Arc<LogMove>) {
+        self.waiting_bytes += log_move.requested_bytes;
+        self.waiting.insert(log_move.sequence, log_move);
+    }
+
+    fn start_next(&mut self) -> Option<Arc<LogMove>> {
+        let (&sequence, _) =
+            self.waiting.range(self.next_sequence..).chain(&self.waiting).next()?;
+        let next = self.remove(sequence)?;
+        self.next_sequence = sequence + 1;
+        self.started = Arc::downgrade(&next);
+        Some(next)
+    }
+
     fn remove(&mut self, sequence: u64) -> Option<Arc<LogMove>> {
         let removed = self.waiting.remove(&sequence)?;
         self.waiting_bytes -= removed.requested_bytes;

@@ -13,6 +13,7 @@ use super::{LogMove, MoveTable};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::{clean_shutdown, partition_metadata};
+use crate::fs::is_out_of_space;
 use crate::log_manager::dir_names::{MoveDirKind, deleted_name, future_name, parse_move_dir};
 use crate::log_manager::lost::LostLog;
 use crate::log_manager::{FailedLog, LogManager, LogTable, ManagedDir};
@@ -237,6 +238,10 @@ impl ManagedDir {
             match self.rename(&path, |id| deleted_name(&partition, id)) {
                 Ok(Some(path)) => self.schedule_removal(path, 0, 0),
                 Ok(None) => {}
+                // The next tick repeats the rename.
+                Err(error) if is_out_of_space(&error.source) => {
+                    self.logs.write().moves.discarded.push((partition, self.index, path));
+                }
                 Err(error) => tracing::warn!(%partition, %error, "Cannot delete a copy of a log"),
             }
         }

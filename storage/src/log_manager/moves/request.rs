@@ -174,6 +174,7 @@ impl LogMove {
             copied_bytes: AtomicU64::new(0),
             end_offset: AtomicI64::new(entry.log.stored_start_offset().0),
             is_committing: AtomicBool::new(false),
+            awaits_space: AtomicBool::new(false),
         }
     }
 }
@@ -183,9 +184,7 @@ impl MoveTable {
         let log_move = Arc::new(LogMove { sequence: self.next_sequence, ..log_move });
         self.next_sequence += 1;
         self.by_partition.insert(log_move.partition().clone(), Arc::clone(&log_move));
-        let queue = self.queue(log_move.dirs());
-        queue.waiting_bytes += log_move.requested_bytes;
-        queue.waiting.insert(log_move.sequence, log_move);
+        self.queue(log_move.dirs()).insert(log_move);
     }
 
     fn prefer(&mut self, partition: &TopicPartition, dir: usize) {

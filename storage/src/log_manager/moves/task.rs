@@ -1,8 +1,8 @@
 //! Runs one move in small steps, and commits it. The parent module describes the steps on disk.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use thiserror::Error;
 
@@ -12,6 +12,8 @@ use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetEntry, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
 };
+use crate::files::partition_metadata::PARTITION_METADATA_FILE;
+use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::journal::{CommitError, PartitionKey};
 use crate::log_copy::{CopyError, LogCopy, PreparedSwitch};
@@ -23,7 +25,8 @@ use crate::log_manager::{DeleteLogError, LogManager, ManagedDir};
 pub(in crate::log_manager) struct MoveTask {
     pub(super) log_move: Arc<LogMove>,
     copy: Option<LogCopy>,
-    has_ended: bool,
+    /// The result of the last step, once the move has ended or is postponed.
+    outcome: Option<MoveStep>,
 }
 
 /// The result of one step of a move.
@@ -33,6 +36,9 @@ pub(in crate::log_manager) enum MoveStep {
     Copied(u64),
     /// A directory is hung, or the log changed just before the switch. The next step follows after a backoff.
     Blocked,
+    /// The move has run out of space, and is back in its queue. If the destination `reports_space` nevertheless, only
+    /// another copy can show whether the move succeeds.
+    Postponed { reports_space: bool },
     /// The move is complete, cancelled or has failed.
     Ended,
 }
@@ -56,13 +62,27 @@ enum MoveFailure {
     Panic(#[from] Panic),
 }
 
+impl MoveFailure {
+    fn is_out_of_space(&self) -> bool {
+        match self {
+            Self::Copy(CopyError::Write { source, .. })
+            | Self::Rename(DeleteLogError { source, .. }) => is_out_of_space(source),
+            // Any permanent failure of a checkpoint has taken the destination offline.
+            Self::Destination(MoveLogError::NoSpace { .. })
+            | Self::Checkpoint(_)
+            | Self::Journal(CommitError::Full) => true,
+            _ => false,
+        }
+    }
+}
+
 fn unavailable(dir: &ManagedDir) -> MoveFailure {
     MoveLogError::DirUnavailable(dir.path().to_owned()).into()
 }
 
 impl MoveTask {
     pub(super) fn new(log_move: Arc<LogMove>) -> Self {
-        Self { log_move, copy: None, has_ended: false }
+        Self { log_move, copy: None, outcome: None }
     }
 }
 
@@ -73,15 +93,17 @@ impl LogManager {
         task: &mut MoveTask,
         max_bytes: u64,
     ) -> MoveStep {
-        let mut step = MoveStep::Ended;
-        if !task.has_ended {
+        let step = task.outcome.unwrap_or_else(|| {
             let result = isolated(|| self.try_step(task, max_bytes));
-            match result.unwrap_or_else(|panic| Err(panic.into())) {
-                Ok(MoveStep::Ended) => self.end_move(task, None),
-                Ok(next) => step = next,
-                Err(failure) => self.end_move(task, Some(&failure)),
-            }
-        }
+            let outcome = match result.unwrap_or_else(|panic| Err(panic.into())) {
+                Ok(MoveStep::Ended) => self.end_move(&task.log_move, None),
+                Ok(next) => return next,
+                Err(failure) => self
+                    .postpone_move(&task.log_move, &failure)
+                    .unwrap_or_else(|| self.end_move(&task.log_move, Some(&failure))),
+            };
+            *task.outcome.insert(outcome)
+        });
         let is_released = task.copy.as_mut().is_none_or(LogCopy::release_peer);
         if is_released { step } else { MoveStep::Blocked }
     }
@@ -99,11 +121,13 @@ impl LogManager {
         if max_bytes == 0 || source.log_dir().is_hung() || destination.log_dir().is_hung() {
             return Ok(MoveStep::Blocked);
         }
+        let copied_bytes = task.copy.as_ref().map_or(0, LogCopy::copied_bytes);
+        destination.check_space_for(log_move.log.size().saturating_sub(copied_bytes))?;
         let copy = match &mut task.copy {
             Some(copy) => copy,
             copy => copy.insert(self.begin_copy(&log_move)?),
         };
-        destination.check_space_for(log_move.log.size().saturating_sub(copy.copied_bytes()))?;
+        log_move.awaits_space.store(false, Ordering::Relaxed);
         let (bytes, has_caught_up) = copy.advance(max_bytes)?;
         log_move.copied_bytes.store(copy.copied_bytes(), Ordering::Relaxed);
         log_move.end_offset.store(copy.end_offset().0, Ordering::Relaxed);
@@ -227,10 +251,37 @@ impl LogManager {
         }
     }
 
+    /// Empties the copy of a move that has run out of space, and queues the move again. Returns `None` if it must end instead.
+    ///
+    /// The next attempt writes new files, so it does not repeat an fsync that has failed.
+    fn postpone_move(&self, log_move: &Arc<LogMove>, failure: &MoveFailure) -> Option<MoveStep> {
+        let destination = &self.dirs[log_move.destination];
+        if !failure.is_out_of_space() || log_move.is_committing() || !destination.is_online() {
+            return None;
+        }
+        let is_predicted = matches!(failure, MoveFailure::Destination(_));
+        let reports_space = !is_predicted && destination.check_space_for(0).is_ok();
+        // A restart resumes the move from the directory, and its topic ID accounts for the checkpoint entries.
+        destination.remove_files(&log_move.future_path, Some(PARTITION_METADATA_FILE));
+        log_move.copied_bytes.store(0, Ordering::Relaxed);
+        log_move.end_offset.store(log_move.log.stored_start_offset().0, Ordering::Relaxed);
+        let mut logs = self.logs.write();
+        if !logs.moves.is_current(log_move) {
+            return None;
+        }
+        let queue = logs.moves.queue(log_move.dirs());
+        queue.started = Weak::new();
+        queue.insert(Arc::clone(log_move));
+        drop(logs);
+        if !log_move.awaits_space.swap(true, Ordering::Relaxed) {
+            let partition = log_move.partition();
+            tracing::warn!(%partition, error = %failure, "A move to another log directory waits for space");
+        }
+        Some(MoveStep::Postponed { reports_space })
+    }
+
     /// Deletes the copy, unless the move is or may be committed.
-    fn end_move(&self, task: &mut MoveTask, failure: Option<&MoveFailure>) {
-        task.has_ended = true;
-        let log_move = &task.log_move;
+    fn end_move(&self, log_move: &Arc<LogMove>, failure: Option<&MoveFailure>) -> MoveStep {
         let mut logs = self.logs.write();
         let partition = log_move.partition();
         let is_current = logs.moves.is_current(log_move);
@@ -250,5 +301,6 @@ impl LogManager {
             tracing::error!(%partition, %error, "Failed to move a log to another log directory");
         }
         self.dirs.iter().for_each(ManagedDir::delete_discarded);
+        MoveStep::Ended
     }
 }

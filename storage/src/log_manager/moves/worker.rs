@@ -13,6 +13,7 @@ use protocol_codec::Uuid;
 
 use super::LogMove;
 use super::task::{MoveStep, MoveTask};
+use crate::data_dirs::reserve::retry_delay_ms;
 use crate::lock::{Mutex, rank};
 use crate::log_copy::CHUNK_BYTES;
 use crate::log_manager::{CleanerClock, LogManager};
@@ -105,7 +106,9 @@ impl LogManager {
             let clock = Arc::clone(clock);
             let run = move || {
                 while let Some(task) = manager.next_move(dirs) {
-                    manager.run_move(task, &*clock);
+                    if let Some(pause) = manager.run_move(task, &*clock) {
+                        manager.mover.stop.wait(pause);
+                    }
                 }
             };
             match thread::Builder::new().name("log-move".to_owned()).spawn(run) {
@@ -123,16 +126,14 @@ impl LogManager {
     pub(in crate::log_manager) fn next_move(&self, dirs: (usize, usize)) -> Option<MoveTask> {
         let mut logs = self.logs.write();
         let queue = logs.moves.queue(dirs);
-        let first = queue.waiting.keys().next().copied().filter(|_| !self.mover.stop.is_set());
-        let next = first.and_then(|sequence| queue.remove(sequence));
-        match &next {
-            Some(next) => queue.started = Arc::downgrade(next),
-            None => queue.has_thread = false,
-        }
+        let next = if self.mover.stop.is_set() { None } else { queue.start_next() };
+        queue.has_thread &= next.is_some();
         next.map(MoveTask::new)
     }
 
-    fn run_move(&self, mut task: MoveTask, clock: &dyn CleanerClock) {
+    /// Runs a move until it ends or is postponed. In the second case, it returns the pause before the next move.
+    fn run_move(&self, mut task: MoveTask, clock: &dyn CleanerClock) -> Option<Duration> {
+        let started_ms = clock.monotonic_ms();
         let log = Arc::clone(&task.log_move.log);
         // The bytes that were appended during the move and have not been offset against the throttle yet.
         let mut appended = 0;
@@ -151,13 +152,19 @@ impl LogManager {
                 MoveStep::Blocked => {
                     self.mover.stop.wait(BACKOFF);
                 }
-                MoveStep::Ended => return,
+                MoveStep::Postponed { reports_space: false } => return Some(BACKOFF),
+                MoveStep::Postponed { reports_space: true } => {
+                    let delay_ms = retry_delay_ms(clock.monotonic_ms().saturating_sub(started_ms));
+                    return Some(Duration::from_millis(delay_ms.unsigned_abs()));
+                }
+                MoveStep::Ended => return None,
             }
         }
         if !self.logs.read().moves.is_current(&task.log_move) {
             // This deletes the copy of a cancelled move, which the next startup would otherwise resume.
             self.step_move(&mut task, 0);
         }
+        None
     }
 
     /// Stops the threads. The next startup resumes their moves.

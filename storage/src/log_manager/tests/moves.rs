@@ -1,5 +1,6 @@
 //! Tests of moves between log directories. They run the steps of a move and all fsyncs on the test's thread.
 
+mod full_disk;
 mod histories;
 mod recreated;
 
@@ -124,6 +125,12 @@ fn start_move(manager: &Arc<LogManager>, from: usize, to: usize) -> MoveTask {
 
 fn finish(manager: &LogManager, task: &mut MoveTask) {
     assert!((0..1000).any(|_| manager.step_move(task, u64::MAX) == MoveStep::Ended));
+}
+
+/// Runs a move until it ends or waits for space, and returns its last step.
+fn attempt(manager: &LogManager, task: &mut MoveTask) -> MoveStep {
+    let mut steps = (0..1000).map(|_| manager.step_move(task, u64::MAX));
+    steps.find(|step| matches!(step, MoveStep::Ended | MoveStep::Postponed { .. })).unwrap()
 }
 
 fn move_now(manager: &Arc<LogManager>, from: usize, to: usize) {
@@ -410,15 +417,15 @@ fn requests_check_the_destination_and_apply_to_later_replicas() {
     manager.dirs[B].log_dir().set_full(true);
     assert!(matches!(request(0, "/b"), Err(MoveLogError::NoSpace { .. })));
 
-    // A hung destination blocks the move, and one that fills up fails it.
+    // A hung destination blocks the move, and one that fills up postpones it.
     let mut task = start_move(&manager, A, C);
     let step = manager.dirs[C].log_dir().io().while_hung(|| manager.step_move(&mut task, 100));
     assert_eq!(step, MoveStep::Blocked);
     assert_eq!(manager.step_move(&mut task, 100), MoveStep::Copied(100));
     manager.dirs[C].log_dir().set_full(true);
-    assert_eq!(manager.step_move(&mut task, 100), MoveStep::Ended);
+    assert_eq!(manager.step_move(&mut task, 100), MoveStep::Postponed { reports_space: false });
     let status = manager.move_status();
-    assert_eq!((status.moves, status.failures), (0, 1));
+    assert_eq!((status.moves, status.failures), (1, 0));
 }
 
 #[test]
@@ -431,10 +438,10 @@ fn disk_error_at_any_operation_of_a_move_loses_no_record() {
             let mut task = start_move(&manager, A, B);
             let before = machine.faulty.count(op);
             machine.faulty.add(FaultRule { skip, ..FaultRule::next(op, 1, fault) });
-            finish(&manager, &mut task);
-            // With `NoSpace`, the check of the free space can end the move before the write fails.
-            let has_failed = fault == Fault::NoSpace && manager.move_status().failures > 0;
-            if machine.faulty.count(op) - before <= skip && !has_failed {
+            // With `NoSpace`, the check of the free space can postpone the move before the write fails.
+            let is_postponed = attempt(&manager, &mut task) != MoveStep::Ended;
+            assert!(fault == Fault::NoSpace || !is_postponed, "{op:?} {skip}");
+            if machine.faulty.count(op) - before <= skip && !is_postponed {
                 assert!(skip > 0, "a move performs {op:?}");
                 assert_eq!(log.dir().path(), Path::new("/b"), "{op:?} {fault:?} {skip}");
                 break;
