@@ -15,6 +15,9 @@ use super::header::{
 use super::record::Header;
 use super::varint::{varint_len, varlong_len, write_varint, write_varlong};
 
+/// The most room for compressed records that is allocated in advance. It holds a batch of the default `max.message.bytes`.
+const PACKED_CAPACITY_MAX: usize = 1 << 20;
+
 /// An error while building a batch.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum BuildError {
@@ -24,6 +27,11 @@ pub enum BuildError {
     /// A timestamp's delta from the first one overflows.
     #[error("timestamp {0} cannot be expressed relative to the first one")]
     Timestamp(i64),
+    /// The allocation for a record failed.
+    #[error(
+        "the record does not fit in the memory of this process; raise the memory limit, or split the record"
+    )]
+    OutOfMemory,
     /// The records could not be compressed.
     #[error(transparent)]
     Compress(#[from] CompressError),
@@ -148,7 +156,7 @@ impl BatchBuilder {
     /// Appends a record with the next offset.
     ///
     /// # Errors
-    /// `TooLarge` or `Timestamp`. The builder is then unchanged.
+    /// `TooLarge`, `Timestamp` or `OutOfMemory`. The builder is then unchanged.
     pub fn append(
         &mut self,
         timestamp_ms: i64,
@@ -181,7 +189,7 @@ impl BatchBuilder {
         }
 
         let out = &mut self.bytes;
-        out.reserve(varint_len(length) + size);
+        out.try_reserve(varint_len(length) + size).map_err(|_| BuildError::OutOfMemory)?;
         write_varint(out, length);
         out.push(0);
         write_varlong(out, timestamp_delta);
@@ -213,8 +221,10 @@ impl BatchBuilder {
         let mut bytes = self.bytes;
         let (kind, level) = self.compression;
         if kind != Compression::None {
-            let plain = bytes.split_off(BATCH_OVERHEAD);
-            compress(kind, level, &plain, &mut bytes)?;
+            let mut packed = Vec::with_capacity(bytes.len().min(PACKED_CAPACITY_MAX));
+            packed.resize(BATCH_OVERHEAD, 0);
+            compress(kind, level, bytes.get(BATCH_OVERHEAD..).unwrap_or_default(), &mut packed)?;
+            bytes = packed;
         }
         let length = i32::try_from(bytes.len() - LOG_OVERHEAD);
         let mut header = BatchHeader {

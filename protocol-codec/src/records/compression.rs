@@ -68,8 +68,11 @@ pub enum CompressError {
         /// The requested level.
         level: i32,
     },
-    /// The codec failed, which in practice means that it ran out of memory.
-    #[error("failed to compress with {}", kind.name())]
+    /// The codec failed, which in practice means that there was no memory for its state or its output.
+    #[error(
+        "failed to compress with {}, probably for lack of memory; raise the memory limit, or use smaller records",
+        kind.name()
+    )]
     Failed {
         /// The codec.
         kind: Compression,

@@ -10,6 +10,9 @@ use bytes::BytesMut;
 use super::{EncodeError, Records, varint};
 use crate::Uuid;
 
+/// Room for the length of the last records of a message, and for the fields that follow them.
+const TRAILING_BYTES: usize = 64;
+
 /// Writes one frame, or one message without framing.
 #[derive(Debug)]
 pub struct Writer {
@@ -238,7 +241,13 @@ impl Writer {
     #[inline(never)]
     pub fn records(&mut self, value: &Records, flexible: bool) -> Result<(), EncodeError> {
         match value {
-            Records::Memory(bytes) => self.bytes(bytes, flexible)?,
+            Records::Memory(bytes) => {
+                // If the records filled the buffer exactly, the next field would make it copy them again.
+                if bytes.len() > self.buf.capacity() - self.buf.len() {
+                    self.buf.reserve(bytes.len() + TRAILING_BYTES);
+                }
+                self.bytes(bytes, flexible)?;
+            }
             Records::External(external) => {
                 self.length(external.len, flexible)?;
                 let at = self.buf.len();

@@ -3,7 +3,7 @@
 //! Headers and trailers are parsed here so that the inflate context can be reused. A context in gzip mode cannot be
 //! reset.
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use bytes::Buf;
 use flate2::{Crc, Decompress, FlushDecompress, Status};
@@ -127,8 +127,22 @@ pub(super) fn compress(
         .and_then(|level| u32::try_from(level).ok())
         .map_or_else(flate2::Compression::default, flate2::Compression::new);
     let failed = |_| CompressError::Failed { kind: Compression::Gzip };
-    let mut encoder = flate2::write::GzEncoder::new(output, level);
+    let mut encoder = flate2::write::GzEncoder::new(FallibleOutput(output), level);
     encoder.write_all(input).map_err(failed)?;
     encoder.finish().map_err(failed)?;
     Ok(())
+}
+
+/// Reports a failed allocation as an error, where the `Write` of a `Vec` would abort the process.
+struct FallibleOutput<'a>(&'a mut Vec<u8>);
+
+impl Write for FallibleOutput<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.try_reserve(bytes.len())?;
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }

@@ -181,6 +181,8 @@ pub(super) fn compress(input: &[u8], output: &mut Vec<u8>) -> Result<(), Compres
         } else {
             (piece.len() as u32 | STORED, piece)
         };
+        // The block's length precedes it, and the end mark may follow.
+        output.try_reserve(4 + data.len() + 4).map_err(|_| failed)?;
         output.extend_from_slice(&field.to_le_bytes());
         output.extend_from_slice(data);
     }

@@ -114,6 +114,7 @@ pub(super) fn compress(input: &[u8], output: &mut Vec<u8>) -> Result<(), Compres
     for piece in input.chunks(FRAME) {
         let len = encoder.compress(piece, &mut frame).map_err(|_| failed)?;
         let length = i32::try_from(len).map_err(|_| failed)?;
+        output.try_reserve(4 + len).map_err(|_| failed)?;
         output.extend_from_slice(&length.to_be_bytes());
         output.extend_from_slice(frame.get(..len).ok_or(failed)?);
     }

@@ -31,6 +31,26 @@ fn every_codec_round_trips_at_every_size() {
 }
 
 #[test]
+fn the_output_of_zstd_grows_on_demand() {
+    let zeros = vec![0; 20 << 20];
+    let packed = compressed(Compression::Zstd, &zeros);
+    assert!(packed.capacity() < zeros.len() / 2);
+    assert!(decompress(Compression::Zstd, &packed, zeros.len()) == Ok(zeros));
+
+    let mut seed = 7_u64;
+    let noise = (0..9 << 17).flat_map(|_| {
+        seed ^= seed << 13;
+        seed ^= seed >> 7;
+        seed ^= seed << 17;
+        seed.to_le_bytes()
+    });
+    let noise: Vec<u8> = noise.collect();
+    let packed = compressed(Compression::Zstd, &noise);
+    assert!(packed.len() > noise.len());
+    assert!(decompress(Compression::Zstd, &packed, noise.len()) == Ok(noise));
+}
+
+#[test]
 fn rejects_one_byte_over_the_limit() {
     for kind in Compression::ALL {
         let input = sample(100_000);

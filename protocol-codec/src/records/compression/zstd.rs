@@ -13,6 +13,8 @@ use crate::records::Compression;
 const MAX_WINDOW_LOG: u32 = 27;
 /// The default of Kafka's `compression.zstd.level`.
 const DEFAULT_LEVEL: i32 = 3;
+/// With room for the largest possible output, zstd bypasses its own buffers. For larger input, the output grows on demand.
+const SINGLE_PASS_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Stream<'a> {
     input: &'a [u8],
@@ -74,21 +76,26 @@ pub(super) fn compress(
 ) -> Result<(), CompressError> {
     let mut scratch = super::scratch::take();
     let context = scratch.zstd_compress.get_or_insert_with(CCtx::create);
-    let start = output.len();
-    output.reserve(compress_bound(input.len()));
+    let level = CParameter::CompressionLevel(level.unwrap_or(DEFAULT_LEVEL));
     let done = context
         .reset(ResetDirective::SessionAndParameters)
-        .and_then(|_| {
-            let level = CParameter::CompressionLevel(level.unwrap_or(DEFAULT_LEVEL));
-            context.set_parameter(level)
-        })
-        .and_then(|_| {
-            let mut to = OutBuffer::around_pos(output, start);
-            let mut from = InBuffer::around(input);
-            let end = zstd::zstd_safe::zstd_sys::ZSTD_EndDirective::ZSTD_e_end;
-            context.compress_stream2(&mut to, &mut from, end)
-        });
+        .and_then(|_| context.set_parameter(level))
+        .ok()
+        .and_then(|_| write_frame(context, input, output));
     super::scratch::release(scratch);
-    // A non-zero result would mean that the output exceeded `compress_bound`.
-    if done == Ok(0) { Ok(()) } else { Err(CompressError::Failed { kind: Compression::Zstd }) }
+    done.ok_or(CompressError::Failed { kind: Compression::Zstd })
+}
+
+fn write_frame(context: &mut CCtx<'_>, input: &[u8], output: &mut Vec<u8>) -> Option<()> {
+    let room = compress_bound(input.len().min(SINGLE_PASS_BYTES_MAX));
+    let end = zstd::zstd_safe::zstd_sys::ZSTD_EndDirective::ZSTD_e_end;
+    let mut from = InBuffer::around(input);
+    loop {
+        output.try_reserve(room).ok()?;
+        let start = output.len();
+        let mut to = OutBuffer::around_pos(output, start);
+        if context.compress_stream2(&mut to, &mut from, end).ok()? == 0 {
+            return Some(());
+        }
+    }
 }
