@@ -262,7 +262,8 @@ async fn send_all(
                 value: line.value,
                 headers: &line.headers,
             };
-            within(tuning.memory_wait_max, "buffer memory", producer.send(&record)).await??;
+            let sent = within(tuning.memory_wait_max, "buffer memory", producer.send(&record));
+            sent.await?.map_err(|error| block.unsent(number, error))?;
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod filter;
 pub mod formats;
 pub mod json;
 pub mod lines;
+mod memory;
 pub mod offsets;
 pub mod print;
 pub mod producer;

@@ -136,7 +136,7 @@ impl<'a> LineSender<'a> {
             {
                 warn(HASHED_TOMBSTONE);
             }
-            producer.send(&record).await?;
+            producer.send(&record).await.map_err(|error| block.unsent(line, error))?;
         }
         Ok(())
     }

@@ -77,6 +77,28 @@ fn an_endless_record_is_refused_at_once() {
     assert!(cli("consume missing").failed().contains("there is no topic"));
 }
 
+/// The layout of the address space decides which allocation fails, and whether any does.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_record_that_exceeds_the_memory_is_refused_without_an_abort() {
+    let node = Node::new();
+    let broker = node.start();
+    let _ = run_cli(&broker.bootstrap(), "topic create t --partitions 1").ok();
+    let file = node.scratch().join("input");
+    let large = "x".repeat(50_000_000);
+    std::fs::write(&file, format!("{{\"value\":\"a\"}}\n{{\"value\":\"{large}\\n\"}}\n")).unwrap();
+    for line in ["produce t -z zstd", "produce t -z lz4 --from-json"] {
+        let plain = command(&node, line);
+        let mut limited = Command::new("sh");
+        limited.args(["-c", "ulimit -v 400000 && exec \"$@\"", "sh"]);
+        limited.arg(plain.get_program()).args(plain.get_args()).arg(&file);
+        let output = output_of(&mut limited, "");
+        let is_refused = output.stderr.contains("; raise the memory limit, or ")
+            && output.stderr.contains("(1 record written)");
+        assert!(output.success || is_refused, "{line}: {output:?}");
+    }
+}
+
 #[test]
 fn a_large_record_that_the_topic_accepts_is_written() {
     let node = Node::new();
@@ -84,6 +106,7 @@ fn a_large_record_that_the_topic_accepts_is_written() {
     let cli = |args: &str| run_cli(&broker.bootstrap(), args).ok();
     cli("topic create raised --partitions 1 --set max.message.bytes=5000100");
     cli("topic create default --partitions 1");
+    cli("topic create several --partitions 1");
     let large = "x".repeat(5_000_000);
     for line in [
         "produce raised",
@@ -94,6 +117,8 @@ fn a_large_record_that_the_topic_accepts_is_written() {
     ] {
         let _ = run(&node, line, &large).ok();
     }
+    let _ = run(&node, "produce several -z zstd", &format!("{large}\na\n{large}{large}\nb")).ok();
+    assert_eq!(cli("consume several --format %V;"), "5000000;1;10000000;1;");
     let escaped = format!("{{\"value\":\"{}\"}}\n", "\\u0000".repeat(1_000_000));
     let _ = run(&node, "produce default --from-json", &escaped).ok();
     assert_eq!(cli("consume raised --format %V;"), "5000000;".repeat(3));

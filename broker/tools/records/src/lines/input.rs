@@ -1,18 +1,21 @@
 //! Reads files or stdin on a separate thread, in blocks of whole lines, so that records are sent while waiting for more
-//! input. Reading stops as soon as a record is too large for its topic.
+//! input. Reading stops as soon as a record is too large for its topic or for the memory.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use node_common::memory::memory_limit;
 use node_common::text_file;
+use protocol_codec::records::BuildError;
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::LineError;
 pub use super::limit::Destination;
 use super::limit::RecordLimit;
+use crate::producer::ProduceError;
 
 /// The capacity of a pipe.
 const BLOCK_BYTES: usize = 64 << 10;
@@ -25,6 +28,9 @@ const UNCHECKED_BYTES_MAX: usize = 1 << 20;
 
 /// The most input for one record, whatever the topic allows.
 const INPUT_BYTES_MAX: usize = 1 << 30;
+
+/// How often a record can be in memory at once: as input, in its batch, and compressed or in a request.
+const COPIES: u64 = 3;
 
 /// The byte order mark of little-endian UTF-32, which the decoder would take for that of UTF-16.
 const UTF32_MARK: &[u8] = b"\xff\xfe\0\0";
@@ -42,6 +48,8 @@ pub struct InputBlock {
     /// The topic's limit, if a long record has made it known.
     pub(super) limit: Option<RecordLimit>,
     bytes: Vec<u8>,
+    /// The reader waits until this is dropped, so that long records do not accumulate.
+    in_use: Option<oneshot::Sender<()>>,
 }
 
 impl InputBlock {
@@ -63,6 +71,18 @@ impl InputBlock {
             (None, true) => format!("stdin: {reason}"),
             (None, false) => format!("line {line}: {reason}"),
         })
+    }
+
+    /// Returns the error for a record that the producer did not accept. It names `line` if that may be the cause.
+    pub fn unsent(&self, line: u64, error: ProduceError) -> LineError {
+        match error {
+            ProduceError::Build(BuildError::OutOfMemory) => self.out_of_memory(line),
+            other => other.into(),
+        }
+    }
+
+    fn out_of_memory(&self, line: u64) -> LineError {
+        self.invalid(line, &BuildError::OutOfMemory.to_string())
     }
 
     /// Returns whether the block is all of a text whose lines end with CR. Other control characters mean binary data.
@@ -109,10 +129,20 @@ impl Input {
                 let task = runtime.spawn(destination.clone().limit());
                 runtime.block_on(task).unwrap_or(RecordLimit::ASSUMED)
             };
-            let send = |block| blocks.blocking_send(Ok(block)).is_ok();
+            let send = |mut block: InputBlock| {
+                let is_long = block.bytes.len() > UNCHECKED_BYTES_MAX;
+                let (in_use, dropped) = is_long.then(oneshot::channel).unzip();
+                block.in_use = in_use;
+                let is_sent = blocks.blocking_send(Ok(block)).is_ok();
+                if let Some(dropped) = dropped {
+                    let _ = dropped.blocking_recv();
+                }
+                is_sent
+            };
             let mut reader = Reader {
                 framing,
                 expansion,
+                fitting_bytes_max: usize::try_from(memory_limit() / COPIES).unwrap_or(usize::MAX),
                 limit: None,
                 looked_up: false,
                 look_up: &look_up,
@@ -125,7 +155,7 @@ impl Input {
         Self(waiting)
     }
 
-    /// Returns the next block, or `None` at the end of the input.
+    /// Returns the next block, or `None` at the end of the input. Drop the previous block first.
     pub async fn next(&mut self) -> Option<Result<InputBlock, LineError>> {
         self.0.recv().await
     }
@@ -135,6 +165,9 @@ impl Input {
 struct Reader<'a> {
     framing: Framing,
     expansion: usize,
+    /// The most input for one record that the memory can hold. Beyond the limit of a container, allocations succeed and
+    /// the kernel kills the process.
+    fitting_bytes_max: usize,
     /// The last result of `look_up`.
     limit: Option<RecordLimit>,
     /// Whether `limit` was read for the unfinished record.
@@ -160,7 +193,14 @@ impl Reader<'_> {
     /// Reads one file, or stdin, to its end.
     fn read(&mut self, file: Option<Arc<Path>>, input: &mut dyn Read) -> Result<bool, LineError> {
         let is_whole = matches!(self.framing, Framing::WholeText | Framing::WholeBytes);
-        let block = InputBlock { file, first_line: 1, is_whole, limit: None, bytes: Vec::new() };
+        let block = InputBlock {
+            file,
+            first_line: 1,
+            is_whole,
+            limit: None,
+            bytes: Vec::new(),
+            in_use: None,
+        };
         if self.framing == Framing::WholeBytes {
             return self.read_blocks(block, input);
         }
@@ -186,8 +226,10 @@ impl Reader<'_> {
         let mut follows_cr = false;
         loop {
             let carried = block.bytes.len();
-            let read =
-                self.reserve(&mut block.bytes).and_then(|()| append(&mut block.bytes, input));
+            if carried > self.fitting_bytes_max || self.reserve(&mut block.bytes).is_err() {
+                return Err(block.out_of_memory(block.first_line));
+            }
+            let read = append(&mut block.bytes, input);
             if read.map_err(|error| unreadable(block.file.as_deref(), &error))? == 0 {
                 break;
             }
@@ -202,6 +244,7 @@ impl Reader<'_> {
                     file: block.file.clone(),
                     first_line: block.first_line + count_newlines(new),
                     bytes: block.bytes.split_off(carried + last + 1),
+                    in_use: None,
                     ..block
                 };
                 if !(self.send)(std::mem::replace(&mut block, rest)) {
@@ -248,7 +291,7 @@ impl Reader<'_> {
         if bytes.capacity() - length >= BLOCK_BYTES {
             return Ok(());
         }
-        let remaining = self.input_bytes_max().saturating_sub(length);
+        let remaining = self.input_bytes_max().min(self.fitting_bytes_max).saturating_sub(length);
         let growth = if remaining / 3 < length { remaining } else { length };
         Ok(bytes.try_reserve_exact(growth + BLOCK_BYTES)?)
     }
@@ -330,6 +373,7 @@ mod tests {
         let mut reader = Reader {
             framing,
             expansion: 1,
+            fitting_bytes_max: usize::MAX,
             limit: None,
             looked_up: false,
             look_up: &look_up,
@@ -362,5 +406,22 @@ mod tests {
     fn a_crlf_that_spans_two_reads_ends_one_line() {
         let pieces = ["ab\r", "\n", "c\r\rd\r\n", "\ne"];
         assert_eq!(blocks(Framing::KafkaLines, &pieces), ["1=ab", "2=c 3= 4=d", "5=", "6=e"]);
+    }
+
+    #[test]
+    fn refuses_only_a_record_that_the_memory_cannot_hold() {
+        let mut reader = Reader {
+            framing: Framing::Lines,
+            expansion: 1,
+            fitting_bytes_max: 2 << 20,
+            limit: None,
+            looked_up: false,
+            look_up: &|| RecordLimit::ASSUMED,
+            send: &|_| true,
+        };
+        let lines = ("x".repeat(2 << 20) + "\n").repeat(2);
+        assert!(reader.read(None, &mut lines.as_bytes()).unwrap());
+        let error = reader.read(None, &mut lines.as_bytes().chain(io::repeat(b'x'))).unwrap_err();
+        assert!(error.to_string().starts_with("line 3: the record does not fit"), "{error}");
     }
 }

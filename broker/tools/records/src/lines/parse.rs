@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::json::{JsonBytes, JsonHeader, JsonRecord};
+use crate::memory;
 use broker_schema::SchemaRef;
 use protocol_codec::records::Header;
 use serde::{Deserialize, Deserializer};
@@ -123,6 +124,10 @@ impl LineParser {
 
     /// Parses a line, or a whole file.
     pub(super) fn record<'a>(&'a self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
+        if self.expansion_max() > 1 {
+            // The JSON parser unescapes a string in a buffer that doubles, and then copies it.
+            memory::check_available(3 * line.len()).map_err(|error| error.to_string())?;
+        }
         let (key, value) = match &self.format {
             InputFormat::Json => {
                 let parse = if self.has_schemas { Self::json_with_schemas } else { Self::json };

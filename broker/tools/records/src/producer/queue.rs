@@ -68,7 +68,11 @@ impl Queue {
         }
         if let Some(last) = state.batches.back_mut() {
             let ProducerRecord { timestamp_ms, key, value, headers, .. } = *record;
-            last.builder.append(timestamp_ms, key, value, headers)?;
+            if let Err(error) = last.builder.append(timestamp_ms, key, value, headers) {
+                // The leader would reject an empty batch.
+                state.batches.pop_back_if(|_| is_new_batch);
+                return Err(error);
+            }
             last.charged += charged as usize;
             last.since.extend(since);
         }

@@ -30,6 +30,7 @@ use super::split::split;
 use super::{
     Acks, Latencies, PartitionSummary, ProduceError, Producer, ProducerConfig, ProducerLimits,
 };
+use crate::memory;
 
 /// The maximum number of in-flight batches. A leader deduplicates this many per producer.
 const IN_FLIGHT_MAX: usize = 5;
@@ -207,6 +208,8 @@ impl Sender {
         };
         let ProducerConfig { compression, compression_level, .. } = self.config;
         let bytes = numbered.compression(compression, compression_level).build()?;
+        // The client copies the batch into its request.
+        memory::check_available(bytes.len())?;
         self.next_sequence = increment_sequence(self.next_sequence, records);
         Ok(ProducerBatch { bytes, records, charged, sends: 0, since, response: None })
     }
