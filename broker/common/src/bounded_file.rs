@@ -1,4 +1,4 @@
-//! Reads the files that configs name, such as keystores and password files, with bounded memory.
+//! Reads the files that configs and commands name, such as keystores and password files, with bounded memory.
 //!
 //! A client with the AlterConfigs permission chooses some of these paths. `/dev/zero` must not exhaust the memory, and a
 //! FIFO must not block the thread that applies configs.
@@ -10,9 +10,13 @@ use std::path::Path;
 use rustix::fs::{Mode, OFlags};
 
 use crate::text_file::{Text, decoded};
+use crate::units;
 
 /// The maximum size of a file, in bytes.
 pub const BYTES_MAX: u64 = 16 << 20;
+
+/// The maximum size of a file with an entry for each partition or offset of a cluster. A million entries fit.
+pub const PLAN_BYTES_MAX: u64 = 256 << 20;
 
 /// Returns the contents of a regular file. Symbolic links are followed.
 ///
@@ -46,12 +50,22 @@ pub fn read_argument(path: impl AsRef<Path>) -> io::Result<Text> {
     read_stream(File::open(path)?)
 }
 
+/// Like [`read_argument`], for a format that is defined as UTF-8, and with a limit of `bytes_max`.
+///
+/// # Errors
+/// The file cannot be read or is larger than `bytes_max`, or [`Text::into_utf8`] fails. The message omits the path.
+pub fn read_utf8_argument(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
+    let mut file = File::open(path)?;
+    check_size(file.metadata()?.len(), bytes_max)?;
+    read_limited_text(&mut file, bytes_max)?.into_utf8()
+}
+
 /// Returns the text of a stream, such as stdin.
 ///
 /// # Errors
 /// The stream cannot be read, or is larger than [`BYTES_MAX`].
 pub fn read_stream(mut input: impl Read) -> io::Result<Text> {
-    Text::read(read_limited(&mut input)?.as_slice())
+    read_limited_text(&mut input, BYTES_MAX)
 }
 
 /// Returns the first line of a stream without its line break. It does not wait for the end of the stream.
@@ -61,7 +75,7 @@ pub fn read_stream(mut input: impl Read) -> io::Result<Text> {
 pub fn read_first_line(input: impl Read) -> io::Result<String> {
     let mut line = Vec::new();
     BufReader::new(decoded(input).take(BYTES_MAX + 1)).read_until(b'\n', &mut line)?;
-    check_size(line.len() as u64)?;
+    check_size(line.len() as u64, BYTES_MAX)?;
     let line = Text::read(line.as_slice())?.into_utf8()?;
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
@@ -89,12 +103,15 @@ fn check_metadata(metadata: &Metadata) -> io::Result<()> {
         let message = format!("expected a regular file, but found {found}");
         return Err(io::Error::new(ErrorKind::InvalidInput, message));
     }
-    check_size(metadata.len())
+    check_size(metadata.len(), BYTES_MAX)
 }
 
-fn check_size(bytes: u64) -> io::Result<()> {
-    if bytes > BYTES_MAX {
-        let message = format!("the file is larger than the limit of {} MiB", BYTES_MAX >> 20);
+fn check_size(bytes: u64, bytes_max: u64) -> io::Result<()> {
+    if bytes > bytes_max {
+        let limit = units::size(bytes_max).replace(".0 ", " ");
+        let message = format!(
+            "the file is larger than the limit of {limit}; check that it is the right file, or make it smaller"
+        );
         return Err(io::Error::new(ErrorKind::FileTooLarge, message));
     }
     Ok(())
@@ -104,8 +121,15 @@ fn read_limited(file: &mut dyn Read) -> io::Result<Vec<u8>> {
     // The size in the metadata is not a bound, because the files in /proc report 0.
     let mut bytes = Vec::new();
     file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    check_size(bytes.len() as u64)?;
+    check_size(bytes.len() as u64, BYTES_MAX)?;
     Ok(bytes)
+}
+
+fn read_limited_text(input: &mut dyn Read, bytes_max: u64) -> io::Result<Text> {
+    let mut input = input.take(bytes_max + 1);
+    let text = Text::read(&mut input)?;
+    check_size(bytes_max + 1 - input.limit(), bytes_max)?;
+    Ok(text)
 }
 
 #[cfg(test)]
@@ -125,5 +149,12 @@ mod tests {
         let endless = || File::open("/dev/zero").unwrap();
         assert_eq!(read_first_line(b"secret\r\n".chain(endless())).unwrap(), "secret");
         assert_eq!(read_first_line(endless()).unwrap_err().kind(), ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn the_limit_counts_the_bytes_before_decoding() {
+        let read = |bytes_max| read_limited_text(&mut &b"\xff\xfea\0b\0"[..], bytes_max);
+        assert_eq!(read(6).unwrap().into_bytes(), b"ab");
+        assert_eq!(read(5).unwrap_err().kind(), ErrorKind::FileTooLarge);
     }
 }

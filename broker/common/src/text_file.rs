@@ -1,23 +1,13 @@
 //! Reads text as editors save it. Every text file that a user supplies passes through [`decoded`].
 
 use std::borrow::Cow;
-use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::path::Path;
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
 /// Removes a byte order mark, and converts the UTF-16 text after one to UTF-8. All other bytes pass unchanged.
 pub fn decoded(input: impl Read) -> impl Read {
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input)
-}
-
-/// Returns the UTF-8 text of a file that the command line names. It has no size limit, and may be a pipe.
-///
-/// # Errors
-/// The file cannot be read, or [`Text::into_utf8`] fails. The message omits the path.
-pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
-    Text::read(File::open(path)?)?.into_utf8()
 }
 
 /// The [`decoded`] contents of a file, whose format decides what its non-ASCII bytes mean.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use node_common::bounded_file;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
@@ -82,7 +83,12 @@ fn load_or_create_ca(
 ) -> Result<(PathBuf, Issuer<'static, KeyPair>), String> {
     let file = directory.join(CA_FILE);
     let key_file = directory.join(CA_KEY_FILE);
-    let invalid = |file: &Path, error: rcgen::Error| format!("{}: {error}", file.display());
+    let invalid = |file: &Path, error: rcgen::Error| {
+        format!(
+            "{} is not a valid PEM file of a CA ({error}); restore it, or use another directory to create a new CA",
+            file.display()
+        )
+    };
     if file.exists() || key_file.exists() {
         let key = KeyPair::from_pem(&read(&key_file)?).map_err(|e| invalid(&key_file, e))?;
         let issuer = Issuer::from_ca_cert_pem(&read(&file)?, key).map_err(|e| invalid(&file, e))?;
@@ -135,7 +141,7 @@ fn certificate_params(
 }
 
 fn read(file: &Path) -> Result<String, String> {
-    node_common::text_file::read_to_string(file)
+    bounded_file::read_utf8_argument(file, bounded_file::BYTES_MAX)
         .map_err(|error| format!("cannot read {}: {error}", file.display()))
 }
 

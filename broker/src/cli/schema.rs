@@ -9,6 +9,7 @@ use broker_client::cluster::Cluster;
 use broker_config::registry::VALIDATION_KEYS;
 use broker_schema::source::{HttpSource, Source, escape};
 use clap::{Args, Subcommand};
+use node_common::bounded_file;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -231,8 +232,17 @@ impl FileArgs {
                 )));
             }
         };
-        let schema = node_common::text_file::read_to_string(&self.file)
+        let mut schema = bounded_file::read_utf8_argument(&self.file, bounded_file::BYTES_MAX)
             .map_err(|error| Failure::new(format!("cannot read {file}: {error}")))?;
+        if schema.trim().is_empty() {
+            return Err(Failure::new(format!(
+                "{file} is empty; name a file that contains a schema"
+            )));
+        }
+        if format == "protobuf" {
+            // Only LF ends a comment, so with CR line ends a comment would hide the rest of the schema.
+            schema = schema.replace("\r\n", "\n").replace('\r', "\n");
+        }
         Ok(
             json!({"schema": schema, "schemaType": format.to_uppercase(), "references": self.reference}),
         )

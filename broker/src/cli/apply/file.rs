@@ -1,7 +1,6 @@
 //! The format of the file, and the checks that need no cluster.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::io::{self, Read as _};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -11,6 +10,7 @@ use broker_admin::quotas::{DEFAULT_NAME, Entity, Quota, parse_name};
 use broker_admin::topics::protect_internal;
 use broker_security::CLUSTER_NAME;
 use controller::acl::{AclBinding, HostPattern, WILDCARD};
+use node_common::bounded_file;
 use node_common::principal::Principal;
 use node_common::scram::ScramMechanism;
 use node_common::sort::CollectBTree as _;
@@ -230,25 +230,15 @@ impl TopicEntry {
     }
 }
 
-/// Reads a limited amount, because the path may name an endless device.
-fn read_password_file(path: &Path) -> io::Result<String> {
-    const BYTES_MAX: u64 = 64 << 10;
-    let mut file = std::fs::File::open(path)?.take(BYTES_MAX);
-    let text = node_common::text_file::Text::read(&mut file)?;
-    if file.limit() == 0 {
-        return Err(io::Error::other(format!(
-            "a password file must be smaller than {BYTES_MAX} bytes"
-        )));
-    }
-    text.into_utf8()
-}
+/// The maximum size of a file in `password_file`.
+const PASSWORD_BYTES_MAX: u64 = 64 << 10;
 
 impl UserEntry {
     fn read_password(&self, directory: &Path) -> Result<Option<String>, String> {
         let password = match (&self.password_file, &self.password_env) {
             (Some(file), _) => {
                 let file = directory.join(file);
-                let text = read_password_file(&file)
+                let text = bounded_file::read_utf8_argument(&file, PASSWORD_BYTES_MAX)
                     .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
                 Some(text.lines().next().unwrap_or_default().to_owned())
             }

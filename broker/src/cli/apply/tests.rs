@@ -31,7 +31,7 @@ fn rejects_an_endless_password_file() {
     let mut problems = Vec::new();
     let file = ResourceFile::parse("users: [{name: a, password_file: /dev/zero}]").unwrap();
     file.resolve(Path::new(""), Passwords::All, &mut problems);
-    assert!(problems[0].message.contains("must be smaller than"));
+    assert!(problems[0].message.contains("larger than the limit of 64 KiB"));
 }
 
 #[test]

@@ -12,6 +12,7 @@ use broker_admin::balancer::{
 use broker_admin::placement;
 use broker_client::cluster::Cluster;
 use clap::{ArgGroup, Args};
+use node_common::bounded_file;
 use serde::Deserialize;
 
 use super::moves::{self, Pending};
@@ -259,8 +260,8 @@ struct ReassignmentEntry {
 
 fn read_assignments(path: &Path) -> Result<Vec<Assignment>, Failure> {
     let invalid = |reason: String| Failure::usage(format!("{}: {reason}", path.display()));
-    let text =
-        node_common::text_file::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
+    let text = bounded_file::read_utf8_argument(path, bounded_file::PLAN_BYTES_MAX)
+        .map_err(|error| invalid(error.to_string()))?;
     let file: ReassignmentFile = serde_json::from_str(&text).map_err(|error| {
         let example = r#"{"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}"#;
         invalid(format!("{error}; expected JSON such as {example}"))

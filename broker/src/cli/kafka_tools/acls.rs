@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::io;
+use std::io::{self, BufRead as _, Read as _};
 
 use broker_admin::acls;
 use broker_client::cluster::{Cluster, ClusterError};
@@ -14,6 +14,9 @@ use super::{ToolOptions, print};
 use crate::cli::acl::entries::{AclEntries, AclResources, entry, pattern};
 use crate::cli::failure::Failure;
 use crate::cli::style::escape_cell;
+
+/// The most that is read of the reply to a prompt, because stdin may be a file without a line end.
+const REPLY_BYTES_MAX: u64 = 4096;
 
 /// Manage ACLs (compatible with kafka-acls.sh).
 #[derive(Debug, Parser)]
@@ -80,7 +83,7 @@ fn is_confirmed(acls: &BTreeSet<AclBinding>) -> Result<bool, Failure> {
     let subject = if acls.is_empty() { "all ACLs of these resources" } else { "these ACLs" };
     print(&format!("{lines}Are you sure you want to delete {subject}? (y/n)\n"))?;
     let mut reply = String::new();
-    io::stdin().read_line(&mut reply)?;
+    io::stdin().lock().take(REPLY_BYTES_MAX).read_line(&mut reply)?;
     Ok(reply.trim().eq_ignore_ascii_case("y"))
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use broker_records::offsets::Offsets;
 use csv::{ReaderBuilder, Trim};
-use node_common::text_file;
+use node_common::bounded_file;
 use storage::TopicPartition;
 
 /// The new offsets of each group.
@@ -16,8 +16,8 @@ pub(super) type Plan = BTreeMap<String, Offsets>;
 /// Reads a plan. Rows without a group belong to `only_group`.
 pub(super) fn read(file: &Path, only_group: Option<&str>) -> Result<Plan, String> {
     let path = file.display();
-    let text =
-        text_file::read_to_string(file).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let text = bounded_file::read_utf8_argument(file, bounded_file::PLAN_BYTES_MAX)
+        .map_err(|error| format!("cannot read {path}: {error}"))?;
     parse(&text, only_group).map_err(|reason| format!("{path}, {reason}"))
 }
 
@@ -34,7 +34,8 @@ fn parse(text: &str, only_group: Option<&str>) -> Result<Plan, String> {
         let invalid = || {
             format!(
                 "row {number}: expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET \
-                 with exactly one --group, but found {}",
+                 with exactly one --group, with commas as separators and only digits in the \
+                 numbers, but found {}",
                 fields.join(",")
             )
         };

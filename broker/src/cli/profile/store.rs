@@ -77,7 +77,7 @@ impl ProfileStore {
         if !file.exists() {
             return Ok(None);
         }
-        let name = node_common::text_file::read_to_string(&file)
+        let name = node_common::bounded_file::read_to_string(&file)
             .map_err(|error| failed("read", &file, &error))?;
         Ok(Some(name.trim().to_owned()))
     }

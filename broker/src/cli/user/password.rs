@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 use node_common::bounded_file;
-use node_common::text_file::Text;
 
 use crate::cli::failure::Failure;
 use crate::cli::prompt::HiddenInput;
@@ -21,7 +20,7 @@ impl PasswordArgs {
     pub(super) fn read(&self, user: &str) -> Result<String, Failure> {
         let password = match &self.password_file {
             Some(file) => {
-                let text = bounded_file::read_argument(file).and_then(Text::into_utf8);
+                let text = bounded_file::read_utf8_argument(file, bounded_file::BYTES_MAX);
                 let text = text.map_err(|error| {
                     Failure::new(format!("cannot read {}: {error}", file.display()))
                 })?;

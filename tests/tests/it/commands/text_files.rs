@@ -5,6 +5,7 @@ use std::process::Command;
 
 use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
+use tests::registry::Registry;
 use tests::tool::output_of;
 
 use super::run_cli;
@@ -147,4 +148,52 @@ fn apply_and_user_refuse_oversized_input() {
         let error = output_of(&mut command, input).failed();
         assert!(error.contains("larger than the limit of 16 MiB"), "{args}: {error}");
     }
+}
+
+#[test]
+fn a_huge_file_is_refused_with_its_name_and_the_limit() {
+    let node = Node::new();
+    let at = node.bootstrap();
+    let _broker = node.start();
+    let directory = node.scratch().display();
+    let huge = node.scratch().join("ca.key");
+    std::fs::File::create(&huge).unwrap().set_len((256 << 20) + 1).unwrap();
+    let huge = huge.display().to_string();
+    let reset = format!("kafka-consumer-groups --bootstrap-server {at} --reset-offsets --group g");
+    for (line, file, limit) in [
+        (format!("schema register s /dev/zero --type avro -b {at}"), "/dev/zero", "16 MiB"),
+        (format!("certificate {directory}/alice.pem"), &huge, "16 MiB"),
+        (format!("cluster reassign --file {huge} --yes -b {at}"), &huge, "256 MiB"),
+        (format!("{reset} --execute --from-file {huge}"), &huge, "256 MiB"),
+    ] {
+        let error = output_of(Command::new(barnabas_binary()).args(line.split(' ')), "").failed();
+        let expected = format!("{file}: the file is larger than the limit of {limit}; check that");
+        assert!(error.contains(&expected), "{line}: {error}");
+    }
+    let padding = " ".repeat(17 << 20);
+    let plan = r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#;
+    let file = save(node.scratch(), "plan.json", format!("{plan}{padding}").as_bytes());
+    let _ = run_cli(&at, "topic create t --partitions 1").ok();
+    let _ = run_cli(&at, &format!("cluster reassign --file {file} --yes")).ok();
+
+    let mut remove = Command::new(barnabas_binary());
+    remove.args(["kafka-acls", "--bootstrap-server", &at, "--remove", "--topic", "t"]);
+    let output = remove.stdin(std::fs::File::open("/dev/zero").unwrap()).output().unwrap();
+    assert!(output.status.code().is_some(), "an endless reply must not abort: {output:?}");
+}
+
+#[test]
+fn a_schema_file_may_have_any_line_ends() {
+    let mut node = Node::new();
+    let _registry = Registry::on(&mut node);
+    let _broker = node.start();
+    let register = |bytes: &[u8]| {
+        let file = save(node.scratch(), "m.proto", bytes);
+        run_cli(&node.bootstrap(), &format!("schema register s {file}"))
+    };
+    let schema = "syntax = \"proto3\";\n// A comment\nmessage M {\n  string a = 1;\n}\n";
+    for bytes in as_saved(schema).into_iter().chain([schema.replace('\n', "\r").into_bytes()]) {
+        assert!(register(&bytes).ok().contains("version 1 of s"));
+    }
+    assert!(register(b"\n").failed().contains("m.proto is empty"));
 }
