@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use broker_config::{Sources, validate_sources};
+use broker_config::{BrokerConfig, Sources, validate_sources};
+use broker_security::kerberos;
+use broker_security::tls::NodeTls;
 use clap::Args;
 use serde::Serialize;
 
@@ -28,7 +30,15 @@ impl CheckArgs {
     pub(super) fn run(self, environment: Vec<(String, String)>) -> Result<(), Failure> {
         let sources = Sources { file: self.file, environment, ..Sources::default() };
         let validation = validate_sources(&sources);
-        let errors: Vec<String> = validation.errors.iter().map(ToString::to_string).collect();
+        let mut errors: Vec<String> = validation.errors.iter().map(ToString::to_string).collect();
+        if errors.is_empty()
+            && let Ok(loaded) = BrokerConfig::load(&sources)
+        {
+            // A node reads its keystores, truststores and keytabs first when it starts.
+            errors.extend(NodeTls::open(&loaded.config).err().map(|error| error.to_string()));
+            errors
+                .extend(kerberos::check(&loaded.config.sasl).err().map(|error| error.to_string()));
+        }
         let report = CheckReport { errors, warnings: validation.warnings };
         self.output.show(&report)?;
         if report.errors.is_empty() {

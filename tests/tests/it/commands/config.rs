@@ -65,6 +65,25 @@ fn checks_and_explains_configs_without_a_cluster() {
 }
 
 #[test]
+fn check_reports_a_missing_keystore() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("server.properties");
+    let keystore = directory.path().join("node.pem").display().to_string();
+    let text = format!(
+        "listeners=SSL://localhost:9093\ninter.broker.listener.name=SSL\nlog.dirs=/tmp/x\n\
+         ssl.keystore.type=PEM\nssl.keystore.location={keystore}\n\
+         ssl.truststore.type=PEM\nssl.truststore.location={}/ca.pem\n",
+        directory.path().display()
+    );
+    std::fs::write(&file, text).unwrap();
+    let check = || run_offline(&["config", "check", file.to_str().unwrap()]);
+    let output = check().failed();
+    assert!(output.contains(&format!("listener SSL: cannot read {keystore}")), "{output}");
+    let _ = run_offline(&["certificate", &keystore, "localhost"]).ok();
+    assert_eq!(check().ok(), "No problems found.\n");
+}
+
+#[test]
 fn warns_about_unknown_broker_key() {
     let node = Node::new();
     let broker = node.start();
