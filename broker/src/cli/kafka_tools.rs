@@ -23,6 +23,7 @@ mod group_reset;
 mod group_tables;
 mod groups;
 mod lines;
+mod metadata_quorum;
 mod nodes;
 mod quotas;
 mod storage;
@@ -75,6 +76,11 @@ const TOOLS: &[Tool] = &[
         name: "kafka-get-offsets",
         native: "topic offsets",
         run: parse_and_run::<get_offsets::GetOffsets>,
+    },
+    Tool {
+        name: "kafka-metadata-quorum",
+        native: "cluster",
+        run: parse_and_run::<metadata_quorum::MetadataQuorum>,
     },
     Tool { name: "kafka-storage", native: "storage", run: parse_and_run::<storage::Storage> },
     Tool { name: "kafka-topics", native: "topic", run: parse_and_run::<topics::Topics> },
@@ -267,6 +273,7 @@ mod tests {
         cub::Cub::command().debug_assert();
         get_offsets::GetOffsets::command().debug_assert();
         groups::Groups::command().debug_assert();
+        metadata_quorum::MetadataQuorum::command().debug_assert();
         storage::Storage::command().debug_assert();
         topics::Topics::command().debug_assert();
     }

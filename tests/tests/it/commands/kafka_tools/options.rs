@@ -216,3 +216,26 @@ fn shows_the_features_of_a_release_and_their_dependencies() {
          eligible.leader.replicas.version=1 requires:\n    metadata.version=23 (4.0-IV1)\n"
     );
 }
+
+#[test]
+fn metadata_quorum_describes_the_status() {
+    let node = node();
+    let _broker = node.start();
+    let describe = |option: &str| {
+        let mut command = command(&node, "kafka-metadata-quorum");
+        output_of(command.args(["describe", option]), "")
+    };
+    let status = describe("--status").ok();
+    let labels: Vec<&str> = status.lines().map(|line| line[..24].trim_end()).collect();
+    assert_eq!(
+        labels.join(" "),
+        "ClusterId: LeaderId: LeaderEpoch: HighWatermark: MaxFollowerLag: MaxFollowerLagTimeMs: \
+         CurrentVoters: CurrentObservers:"
+    );
+    assert!(status.contains("LeaderId:               1\n"), "{status}");
+    assert!(status.contains("MaxFollowerLag:         0\n"), "{status}");
+    assert!(status.contains("CurrentVoters:          [{\"id\": 1, "), "{status}");
+    assert!(status.ends_with("\"]}]\nCurrentObservers:       []\n"), "{status}");
+    let error = describe("--replication").failed();
+    assert!(error.contains("does not support --replication"), "{error}");
+}
