@@ -184,10 +184,7 @@ impl ManagedDir {
             }
             match result {
                 Ok(journal) => started = journal,
-                Err(ref error @ JournalError::Io { ref source, .. }) => {
-                    dir.log_dir.fail_recovery(source, &error.to_string());
-                }
-                Err(error) => dir.log_dir.take_offline(&error.to_string()),
+                Err(error) => fail_replay(&dir.log_dir, &error),
             }
         }
         if started.segments > 0 {
@@ -237,6 +234,13 @@ impl ManagedDir {
             let sync_all = Box::new(move || fs.sync_all(&path));
             self.context.open_files.enable_sync_all(self.log_dir(), sync_all);
         }
+    }
+}
+
+fn fail_replay(dir: &LogDir, error: &JournalError) {
+    match error {
+        JournalError::Io { source, .. } => dir.fail_recovery(source, &error.to_string()),
+        _ => dir.take_offline(&error.to_string()),
     }
 }
 
