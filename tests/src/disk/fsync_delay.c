@@ -7,6 +7,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+constexpr uint64_t STEP_MICROS = 50'000;
+
 static struct {
     _Atomic uint64_t micros, calls;
 } *shared;
@@ -24,7 +26,10 @@ static int delayed(long call, int file) {
     int result = (int)syscall(call, file);
     if (result == 0 && shared->micros > 0) {
         shared->calls++;
-        usleep(shared->micros);
+        /* Sleeps in steps, so that a shorter delay also applies to the calls in progress. */
+        for (uint64_t slept = 0, micros; slept < (micros = shared->micros); slept += STEP_MICROS) {
+            usleep(micros - slept < STEP_MICROS ? micros - slept : STEP_MICROS);
+        }
     }
     return result;
 }

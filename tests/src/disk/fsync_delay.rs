@@ -23,7 +23,7 @@ impl Default for FsyncDelay {
 }
 
 impl FsyncDelay {
-    /// Sets the delay, and resets [`FsyncDelay::calls`].
+    /// Sets the delay, also for the fsyncs in progress, and resets [`FsyncDelay::calls`].
     pub fn set(&self, delay: Duration) {
         let fields = [delay.as_micros() as u64, 0].map(u64::to_ne_bytes);
         self.0.as_file().write_all_at(fields.as_flattened(), 0).expect("the file is writable");
