@@ -26,7 +26,8 @@ const PERMIT_WAIT: Duration = Duration::from_millis(1);
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
 
 /// The limit on spare threads, which is Tokio's default. Once long calls occupy them all, no thread can take over a worker's
-/// tasks. Consumers occupy about [`READERS_MAX`](storage_fs::fs::watch::READERS_MAX) for each slow log directory.
+/// tasks. Consumers occupy about [`READERS_MAX`](storage_fs::fs::watch::READERS_MAX) for each slow log directory, and
+/// producers about half of the threads for all directories (see docs/internals/storage.md#slow-appends).
 const SPARE_THREADS_MAX: usize = 512;
 
 /// The permits that the threads of one node share. A simulation runs several nodes in one process.

@@ -38,6 +38,7 @@ use protocol_codec::{ApiKey, BrokerId, StrBytes};
 use storage::LogManager;
 
 use crate::api::check::declares;
+use crate::append_turns::AppendTurns;
 use crate::auto_topics::AutoTopicCreator;
 use crate::controller_authorizer::{self, ControllerAuthorizer};
 use crate::lag::LagMeter;
@@ -59,6 +60,7 @@ pub type Handler = for<'a> fn(&'a Broker, RequestContext, Reader, usize) -> Requ
 #[derive(Debug)]
 pub struct Broker {
     parts: BrokerParts,
+    append_turns: AppendTurns,
     controller_authorizer: ControllerAuthorizer,
     fetch_sessions: FetchSessionCache,
     node: Arc<NodeContext>,
@@ -174,6 +176,7 @@ impl Broker {
         Self {
             restore_gate: parts.tier.clone().map(RestoreGate::new),
             lag: LagMeter::new(transaction_context.clone(), parts.tier.clone()),
+            append_turns: AppendTurns::new(parts.replicas.logs()),
             parts,
             controller_authorizer,
             fetch_sessions,
@@ -304,6 +307,11 @@ impl Broker {
     /// Returns the manager of the partition logs.
     pub fn log_manager(&self) -> &LogManager {
         self.parts.replicas.logs()
+    }
+
+    /// Returns the turns that producers take in a slow log directory.
+    pub(crate) fn append_turns(&self) -> &AppendTurns {
+        &self.append_turns
     }
 
     /// Returns the tiered storage, or `None` if this broker has no bucket.

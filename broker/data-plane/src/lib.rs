@@ -11,6 +11,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod api;
+mod append_turns;
 pub mod auto_topics;
 pub mod broker;
 mod cold_reads;

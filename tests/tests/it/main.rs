@@ -42,6 +42,7 @@ mod rollback;
 mod schedule;
 mod security;
 mod share_groups;
+mod slow_appends;
 mod slow_readers;
 mod startup;
 mod static_members;

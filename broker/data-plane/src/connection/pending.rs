@@ -140,8 +140,8 @@ impl<'a> InFlightRequests<'a> {
         is_released || matches!(self.slots.front(), Some(Slot::Finished(_)))
     }
 
-    /// Polls the requests if one waits for a turn at the CPU, and always returns `Pending`. A client that does not read its
-    /// responses could otherwise keep the turn from other connections.
+    /// Polls the requests if one waits for a turn at the CPU or at a disk, and always returns `Pending`. A client that
+    /// does not read its responses could otherwise keep the turn from other connections.
     pub(crate) fn poll_queued(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.running > 0 && cpu::is_queued(self.connection) {
             self.poll(cx);

@@ -2,7 +2,7 @@
 //!
 //! Everything up to the append runs inline, without switching tasks. Only `acks=all` waits, until the batch is
 //! committed. The first batch of a transaction is appended after verification ([`transactions`]), and a batch that is
-//! slow to validate or whose disk hangs may have to wait ([`queue`]).
+//! slow to validate or whose disk is slow or hung may have to wait ([`queue`]).
 
 mod acks;
 mod admission;
@@ -29,7 +29,6 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
 use node_common::blocking;
-use node_common::fair_semaphore::FairPermit;
 use node_common::internal_topics::is_coordinator_topic;
 use protocol_codec::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, Request, Response, TopicProduceData,
@@ -45,7 +44,7 @@ use storage::{
 
 use self::check::{BatchValidator, is_early_error};
 use self::leaders::{add_leader_hints, find_topic};
-use self::queue::{GaveWay, Placement, QueuedBatch, Turn};
+use self::queue::{GaveWay, Permits, Placement, QueuedBatch, Turn};
 use self::rejection::{BatchRejection, append_rejection, empty_response, set_error};
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
@@ -379,7 +378,7 @@ impl<'a> ProduceContext<'a> {
             leader_epoch: leadership.epoch,
             verification: self.first_in_transaction,
         };
-        self.append_records((partition, log), records, placement, None)
+        self.append_records((partition, log), records, placement, Permits::default())
     }
 
     #[cold]
@@ -415,19 +414,18 @@ impl<'a> ProduceContext<'a> {
         BatchRejection::from(code).with_message(message.to_owned())
     }
 
-    /// Validates and appends one batch. `permit` is the turn at the CPU that the request has waited for, if any.
+    /// Validates and appends one batch. `permits` has the turns that the request has waited for.
     fn append_records(
         &mut self,
         (partition, log): (&Arc<Partition>, &Arc<Log>),
         records: &Bytes,
         placement: Placement,
-        permit: Option<FairPermit>,
+        mut permits: Permits,
     ) -> Result<Option<AppendInfo>, BatchRejection> {
-        if !self.queued.is_empty() || log.is_hung() {
-            self.enqueue(partition, records, placement);
+        if !self.admit_or_enqueue((partition, log), records, placement, &mut permits.disk) {
             return Ok(None);
         }
-        let mut turn = Turn { broker: self.broker, context: self.context, permit };
+        let mut turn = Turn { broker: self.broker, context: self.context, permit: permits.cpu };
         let config = log.config();
         if config.barnabas_read_only {
             return Err(self.reject_by_config(partition, log, records));
@@ -501,6 +499,7 @@ impl<'a> ProduceContext<'a> {
         verification: Verification,
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {
+        let _active = self.broker.append_turns().start_append(log);
         self.check_connection(partition, log, batch)?;
         let config = log.config();
         let acks = acks::for_log(self.acks, config.durability);

@@ -44,6 +44,12 @@ pub fn is_queued(connection: &ConnectionInfo) -> bool {
     connection.extensions.get::<Queued>().0.load(Relaxed) > 0
 }
 
+/// Makes [`is_queued`] true until the result is dropped. Waits for other kinds of turns call this too.
+#[must_use]
+pub fn mark_queued(connection: &ConnectionInfo) -> impl Send + '_ {
+    WaiterGuard::new(&connection.extensions.get::<Queued>().0)
+}
+
 impl CpuTurns {
     /// Creates the turns for a node with this many cores.
     pub fn new(cores: usize) -> Self {
@@ -115,7 +121,7 @@ impl CpuTurns {
             return turn;
         }
         self.waits.fetch_add(1, Relaxed);
-        let _queued = WaiterGuard::new(&connection.extensions.get::<Queued>().0);
+        let _queued = mark_queued(connection);
         // Boxed, so that the future of a request that does not wait stays small.
         Box::pin(turns.acquire(owner(connection))).await
     }

@@ -1,5 +1,6 @@
 //! Queues the batches whose validation has to wait for a turn at the CPU (see `broker_transport::cpu`), or for the
-//! refresh of a produce check, and the batches for a hung log directory (see docs/internals/storage.md#hung-disks).
+//! refresh of a produce check, and the batches for a log directory that is [busy](crate::append_turns) or hung (see
+//! docs/internals/storage.md#hung-disks).
 //!
 //! The later batches of the request queue too, and no other request on the connection starts, so batches are appended in
 //! arrival order.
@@ -12,6 +13,7 @@ use std::time::Duration;
 use broker_replication::Partition;
 use broker_security::context::RequestContext;
 use broker_transport::budget::OVERCOMMIT_TIME_MAX;
+use broker_transport::cpu;
 use bytes::Bytes;
 use node_common::fair_semaphore::FairPermit;
 use protocol_codec::messages::produce::Response;
@@ -21,9 +23,10 @@ use tokio::time::Instant;
 
 use super::ProduceContext;
 use super::rejection::BatchRejection;
+use crate::append_turns::DirTurns;
 use crate::broker::Broker;
 
-/// How often a queued request checks whether another principal needs its memory.
+/// How often a queued request checks whether another principal needs its memory, or whether it still needs a turn at a disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a request that waits for a hung disk checks the disk and the leadership.
@@ -57,9 +60,24 @@ pub(super) struct QueuedBatch {
     partition: Arc<Partition>,
     records: Bytes,
     placement: Placement,
+    /// The batch was queued because its log directory was busy, so it may need no turn at the CPU.
+    awaits_disk_turn: bool,
+}
+
+/// The turns with which one batch is validated and appended.
+#[derive(Default)]
+pub(super) struct Permits {
+    pub(super) cpu: Option<FairPermit>,
+    pub(super) disk: Option<FairPermit>,
 }
 
 impl QueuedBatch {
+    #[cold]
+    fn new(partition: &Arc<Partition>, records: &Bytes, placement: Placement) -> Self {
+        let partition = partition.clone();
+        Self { partition, records: records.clone(), placement, awaits_disk_turn: false }
+    }
+
     /// Returns the log, unless this broker has stopped serving it in the batch's leader epoch.
     fn log(&self) -> Result<&Arc<Log>, BatchRejection> {
         let (log, leadership) = self.partition.producer_log()?;
@@ -107,6 +125,52 @@ async fn wait_for_turn(broker: &Broker, context: &RequestContext) -> Result<Fair
 }
 
 impl ProduceContext<'_> {
+    /// Returns whether a batch may be appended now, and queues it otherwise. In a busy log directory, the caller must keep
+    /// `disk_turn` until the append has ended.
+    #[inline]
+    pub(super) fn admit_or_enqueue(
+        &mut self,
+        (partition, log): (&Arc<Partition>, &Arc<Log>),
+        records: &Bytes,
+        placement: Placement,
+        disk_turn: &mut Option<FairPermit>,
+    ) -> bool {
+        if !self.queued.is_empty() || log.is_hung() {
+            self.enqueue(partition, records, placement);
+            return false;
+        }
+        let Some(turns) = self.busy_dir(log) else { return true };
+        if disk_turn.is_none() {
+            *disk_turn = turns.try_turn(partition);
+        }
+        if disk_turn.is_none() {
+            let batch = QueuedBatch::new(partition, records, placement);
+            self.queued.push(QueuedBatch { awaits_disk_turn: true, ..batch });
+        }
+        disk_turn.is_some()
+    }
+
+    /// Returns the turns of the log's directory if this request needs one. The brokers' own writes do not wait, because
+    /// they are few and share connections.
+    #[inline]
+    fn busy_dir(&self, log: &Log) -> Option<&DirTurns> {
+        self.broker.append_turns().if_busy(log).filter(|_| !self.validator.is_own_write)
+    }
+
+    /// Waits for a turn in the log directory of `batch`. Returns `None` if it needs none, or no longer does.
+    async fn wait_for_disk_turn(&self, batch: &QueuedBatch) -> Option<FairPermit> {
+        let busy_dir = || self.busy_dir(batch.log().ok().filter(|log| !log.is_hung())?);
+        let mut turn = pin!(busy_dir()?.turn(&batch.partition));
+        let _queued = cpu::mark_queued(&self.context.connection);
+        // If the disk hangs, no holder of a turn may return.
+        while busy_dir().is_some() {
+            if let Ok(permit) = tokio::time::timeout(CHECK_INTERVAL, &mut turn).await {
+                return Some(permit);
+            }
+        }
+        None
+    }
+
     #[cold]
     pub(super) fn enqueue(
         &mut self,
@@ -114,11 +178,7 @@ impl ProduceContext<'_> {
         records: &Bytes,
         placement: Placement,
     ) {
-        self.queued.push(QueuedBatch {
-            partition: partition.clone(),
-            records: records.clone(),
-            placement,
-        });
+        self.queued.push(QueuedBatch::new(partition, records, placement));
     }
 
     /// Validates and appends all queued batches. `timeout` limits each wait for a hung disk.
@@ -129,17 +189,21 @@ impl ProduceContext<'_> {
     ) -> Result<(), GaveWay> {
         let mut queue = VecDeque::from(std::mem::take(&mut self.queued));
         let mut results = Vec::with_capacity(queue.len());
-        while !queue.is_empty() {
+        while let Some(first) = queue.front() {
             if self.awaits_disk(&queue) {
                 self.set_results(response, std::mem::take(&mut results));
                 self.wait_for_disk(&queue, timeout, response).await?;
             }
             self.validator.refresh_check().await;
-            let mut permit = Some(wait_for_turn(self.broker, self.context).await?);
+            // A turn at the CPU must not be held during a wait, so it comes last.
+            let mut permits = Permits { disk: self.wait_for_disk_turn(first).await, cpu: None };
+            if !first.awaits_disk_turn {
+                permits.cpu = Some(wait_for_turn(self.broker, self.context).await?);
+            }
             self.validator.now_ms = self.broker.clock().wall_ms();
             with_group_commit(|| {
                 while let Some(batch) = queue.pop_front() {
-                    let appended = self.resume(&batch, permit.take());
+                    let appended = self.resume(&batch, std::mem::take(&mut permits));
                     if let Some(again) = self.queued.pop() {
                         queue.push_front(again);
                         break;
@@ -192,12 +256,12 @@ impl ProduceContext<'_> {
     fn resume(
         &mut self,
         batch: &QueuedBatch,
-        permit: Option<FairPermit>,
+        permits: Permits,
     ) -> Result<Option<AppendInfo>, BatchRejection> {
         let log = batch.log()?;
         if log.is_hung() && !self.may_wait_for_disk() {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
-        self.append_records((&batch.partition, log), &batch.records, batch.placement, permit)
+        self.append_records((&batch.partition, log), &batch.records, batch.placement, permits)
     }
 }

@@ -175,7 +175,16 @@ impl ProduceContext<'_> {
         if log.config().barnabas_read_only {
             return Err(self.reject_by_config(&pending.partition, log, &pending.records));
         }
-        if let Some(batch) = pending.batch.as_ref().filter(|_| self.queued.is_empty()) {
+        let placement = Placement {
+            number: pending.number,
+            leader_epoch: pending.leader_epoch,
+            verification: verified,
+        };
+        let mut disk_turn = None;
+        if !self.admit_or_enqueue(target, &pending.records, placement, &mut disk_turn) {
+            return Ok(None);
+        }
+        if let Some(batch) = &pending.batch {
             match self.write(target, batch, pending.leader_epoch, verified, pending.number)? {
                 WriteOutcome::Appended(appended) => return Ok(Some(appended)),
                 WriteOutcome::NeedsVerification(guard) => {
@@ -185,11 +194,6 @@ impl ProduceContext<'_> {
                 WriteOutcome::Hung => {}
             }
         }
-        let placement = Placement {
-            number: pending.number,
-            leader_epoch: pending.leader_epoch,
-            verification: verified,
-        };
         self.enqueue(&pending.partition, &pending.records, placement);
         Ok(None)
     }
