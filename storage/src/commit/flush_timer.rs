@@ -16,7 +16,7 @@ const CHECK_INTERVAL_MS: i64 = 1000;
 
 /// A handle to the `flush.ms` timer. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct FlushTimer {
+pub(crate) struct FlushTimer {
     shared: Arc<TimerShared>,
 }
 
@@ -36,7 +36,7 @@ struct TimerState {
 
 /// The timer's thread. Dropping this stops and joins it.
 #[derive(Debug)]
-pub struct FlushTimerThread {
+pub(crate) struct FlushTimerThread {
     timer: FlushTimer,
     thread: Option<JoinHandle<()>>,
 }
@@ -54,7 +54,7 @@ impl FlushTimer {
     }
 
     /// Queues an fsync for the logs that are due at `now_ms`.
-    pub fn fire(&self, now_ms: i64) {
+    pub(crate) fn fire(&self, now_ms: i64) {
         while let Some(log) = self.pop_due(now_ms) {
             let next = log.isolated("checked for flush.ms", || log.flush_if_due(now_ms));
             if let Some(due_ms) = next.flatten() {
@@ -78,7 +78,10 @@ impl FlushTimer {
     ///
     /// # Errors
     /// Fails if the thread cannot be spawned.
-    pub fn start(&self, clock: impl Fn() -> i64 + Send + 'static) -> io::Result<FlushTimerThread> {
+    pub(crate) fn start(
+        &self,
+        clock: impl Fn() -> i64 + Send + 'static,
+    ) -> io::Result<FlushTimerThread> {
         let timer = self.clone();
         let run = move || {
             while timer.wait(&clock) {

@@ -21,11 +21,13 @@ const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// The body of the thread with the given number. It must return soon after the signal is set.
 pub(super) type CleanerLoop = Arc<dyn Fn(usize, &StopSignal) + Send + Sync>;
 
+/// The log on which a thread works, and the directory in which that work began.
+type Visit = (Arc<Log>, Arc<LogDir>);
+
 #[derive(Debug, Default)]
 pub(super) struct CleanerThreads {
     pool: Mutex<Pool, rank::Threads>,
-    /// The log on which each thread works, and the directory in which that work began.
-    visits: Mutex<HashMap<ThreadId, (Arc<Log>, Arc<LogDir>)>>,
+    visits: Mutex<HashMap<ThreadId, Visit>>,
 }
 
 /// Each group has one thread, which can thus be stopped alone.
