@@ -16,6 +16,8 @@ pub fn memory_limit() -> u64 {
             );
             1 << 30
         });
+        // The kernels of equal machines report slightly different sizes, which would show as different configs.
+        let machine = machine - machine % (16 << 20);
         cgroup_limit(&cgroup::read).map_or(machine, |limit| limit.min(machine))
     });
     *LIMIT

@@ -62,7 +62,7 @@ impl CoordinatorsConfig {
         let state_max_bytes = u64::try_from(read.number(STATE_MAX_BYTES)).ok();
         if state_max_bytes == Some(0) {
             let reason =
-                "no producer or group would fit; use a positive size, or -1 for half of the memory";
+                "no producer or group would fit; use a positive size, or -1 for the default";
             return Err(read.rejected(STATE_MAX_BYTES, reason));
         }
         Ok(Self {

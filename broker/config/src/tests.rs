@@ -101,7 +101,7 @@ fn errors_name_origin_key_value_and_allowed_values() {
         (
             "barnabas.state.max.bytes=0",
             "server.properties:1: barnabas.state.max.bytes=0: no producer or group would fit; use a \
-             positive size, or -1 for half of the memory",
+             positive size, or -1 for the default",
         ),
         (
             "listeners=9092",

@@ -7,9 +7,6 @@ use super::memory_limit;
 
 const MIB: u64 = 1 << 20;
 
-/// A node with at least this much memory gets the full size of each budget that has a fixed one.
-const LARGE_NODE_BYTES: u64 = 8 << 30;
-
 /// The shares of the budgets are multiples of this fraction of the memory.
 const SHARES: u64 = 256;
 
@@ -19,8 +16,6 @@ pub struct MemoryDefault {
     /// The part of the memory, out of [`SHARES`].
     shares: u64,
     full: FullSize,
-    /// Whether the budget has its full size from [`LARGE_NODE_BYTES`], even if that exceeds its shares.
-    is_full_on_large_nodes: bool,
     /// The bytes that the largest item needs.
     min: u64,
 }
@@ -35,7 +30,7 @@ enum FullSize {
 use FullSize::{Mib, OneIn};
 
 const fn row(shares: u64, full: FullSize) -> MemoryDefault {
-    MemoryDefault { shares, full, is_full_on_large_nodes: matches!(full, Mib(_)), min: 0 }
+    MemoryDefault { shares, full, min: 0 }
 }
 
 /// `queued.max.request.bytes`. The budgets for processing, responses and sockets derive from it.
@@ -112,8 +107,7 @@ pub const TIER_CHUNK: MemoryDefault = row(1, Mib(8));
 /// The parts of schedule partitions that are being copied to the bucket.
 pub const SCHEDULE_BACKUP: MemoryDefault = row(1, Mib(32));
 /// The responses that are being replicated through the bucket.
-pub const TRANSIT: MemoryDefault =
-    MemoryDefault { is_full_on_large_nodes: true, ..row(10, OneIn(8)) };
+pub const TRANSIT: MemoryDefault = row(10, OneIn(25));
 
 const BUCKET: Budgets = &[
     (TIER_CACHE, 1),
@@ -206,8 +200,7 @@ impl MemoryDefault {
 
     /// Returns the size in bytes on a node with `memory` bytes.
     pub fn bytes_in(self, memory: u64) -> usize {
-        let is_full = memory >= LARGE_NODE_BYTES && self.is_full_on_large_nodes;
-        let share = if is_full { u64::MAX } else { memory / SHARES * self.shares };
+        let share = memory / SHARES * self.shares;
         usize::try_from(share.max(self.min)).unwrap_or(usize::MAX).min(self.full_bytes_in(memory))
     }
 
@@ -247,18 +240,25 @@ mod tests {
     fn the_state_gets_what_the_features_leave() {
         let state =
             |features| [512, 2048, 8192, 65_536].map(|mib| state_bytes(mib * MIB, features) >> 20);
-        assert_eq!(state(DEFAULT), [190, 886, 3920, 32_768]);
-        assert_eq!(state(ALL), [26, 326, 1400, 32_768]);
+        assert_eq!(state(DEFAULT), [190, 886, 4096, 32_768]);
+        assert_eq!(state(ALL), [26, 326, 2616, 32_768]);
+    }
+
+    #[test]
+    fn more_memory_never_lowers_the_state() {
+        for features in [DEFAULT, ALL] {
+            assert!((512..32_768).map(|mib| state_bytes(mib * MIB, features)).is_sorted());
+        }
     }
 
     #[test]
     fn a_large_node_has_the_full_sizes() {
-        let mib = |budget: MemoryDefault| budget.bytes_in(LARGE_NODE_BYTES) >> 20;
+        let mib = |budget: MemoryDefault| budget.bytes_in(32 << 30) >> 20;
         let core = [REQUESTS, REPLICAS, SESSION_CACHE, CLEANER, CONFIGS];
-        assert_eq!(core.map(mib), [512, 672, 256, 128, 32]);
+        assert_eq!(core.map(mib), [2048, 2688, 256, 128, 32]);
         assert_eq!([DEAD_LETTERS, SCHEDULE_INDEX, MIRROR_RESPONSES].map(mib), [128, 32, 16]);
         let sizes = |budgets: Budgets| budgets.iter().map(|it| mib(it.0)).collect::<Vec<_>>();
-        assert_eq!(sizes(BUCKET), [256, 256, 64, 32, 8, 128, 32, 1024]);
+        assert_eq!(sizes(BUCKET), [256, 256, 64, 32, 8, 128, 32, 1280]);
         assert_eq!(sizes(REGISTRY), [512, 128, 64]);
         assert_eq!(sizes(CONSOLE), [128, 64, 32, 64, 64]);
     }

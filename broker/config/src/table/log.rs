@@ -25,7 +25,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long the log cleaner sleeps when there is nothing to compact."),
     long("log.cleaner.dedupe.buffer.size").default("134217728").cluster_wide().implemented(
         "The total memory of all cleaner threads for deduplication. \
-         The default is lower on a node with less than 8 GiB of memory."),
+         The default is lower on a node with little memory."),
     long("log.cleaner.delete.retention.ms").default("86400000").min(0).cluster_wide().relieves_disks().implemented(
         "How long a compacted topic retains tombstones. They are retained longer while a replica \
          is out of sync."),

@@ -65,7 +65,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
          https://host:port uses ssl.keystore.location or listener.name.metrics.ssl.keystore.location."),
     long("barnabas.http.metrics.max.bytes").default("67108864").min(1_048_576).implemented(
         "The maximum size of a response of /metrics. To stay below it, the node replaces the series of \
-         partitions with totals. The default is lower on a node with less than 8 GiB of memory."),
+         partitions with totals. The default is lower on a node with little memory."),
     boolean("barnabas.http.metrics.public").default("false").implemented(
         "Whether everyone can read /metrics, which names topics, groups and clients. If false, a \
          node with authentication or ACLs requires a user with Describe on the cluster."),
@@ -121,12 +121,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.metadata.max.config.bytes").default("33554432").min(1).implemented(
         "The maximum size of all topic configs, and separately of all group configs. A config counts as its \
          resource name, key and value plus 96 bytes. Set it on the controllers. \
-         The default is lower if they are also brokers and have less than 8 GiB of memory."),
+         The default is lower if they are also brokers and have little memory."),
     // The maximum keeps the removal of all tokens of a deleted user within one metadata log entry (16 MiB).
     long("barnabas.metadata.max.delegation.token.bytes").default("16777216").range(1, 67_108_864).implemented(
         "The maximum size of all delegation tokens. A typical token counts as 400 bytes, and one requester can \
          use three quarters of the space that the others leave. Set it on the controllers. \
-         The default is lower if they are also brokers and have less than 8 GiB of memory."),
+         The default is lower if they are also brokers and have little memory."),
     long("barnabas.metadata.max.partitions.per.broker").default("-1").min(-1).implemented(
         "The maximum number of partition replicas on a broker, checked for new partitions. -1 allows 21,504 \
          per GiB of the active controller's memory, or 65,536 if it is a dedicated controller. Internal topics are always created. Set it on the controllers."),
@@ -177,7 +177,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.session.cache.max.bytes").default("268435456").min(1).implemented(
         "The maximum memory for each of these: the fetch sessions of consumers (about 300 bytes per partition), \
          share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly. \
-         The default is lower on a node with less than 8 GiB of memory."),
+         The default is lower on a node with little memory."),
     long("barnabas.shutdown.redirect.ms").default("3000").min(0).implemented(
         "How long a broker in controlled shutdown stays in the metadata and redirects its clients to the \
          new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),

@@ -9,7 +9,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How often the metadata and the committed offsets are copied to the bucket, if they have changed."),
     long("barnabas.tier.cache.bytes").default("268435456").min(4_194_304).implemented(
         "The memory for reading remote segments, including read-ahead. It is used only while clients \
-         read them. The default is lower on a node with less than 8 GiB of memory."),
+         read them. The default is lower on a node with little memory."),
     long("barnabas.tier.gc.grace.ms").default("3600000").min(0).implemented(
         "How long an object stays in the bucket after it is no longer referenced, so that running reads \
          can finish."),

@@ -37,8 +37,11 @@ impl RecordMemory {
         let responses = FairPool::new(defaults::CONSOLE_RESPONSES.bytes());
         let requests = defaults::CONSOLE_PAGES.bytes() / PAGE_BYTES;
         // One user may have only one of the reserved requests, so that another user does not have to wait.
-        let reserved = requests.div_ceil(2);
-        Self { requests: FairSemaphore::new(reserved, requests - reserved), responses }
+        let reserved = requests.div_ceil(2).max(2);
+        Self {
+            requests: FairSemaphore::new(reserved, requests.saturating_sub(reserved)),
+            responses,
+        }
     }
 
     /// Waits until a request of `user` may read records.

@@ -1,6 +1,7 @@
 //! The input of `barnabas produce` and the emulated console producer: oversized records, line ends and encodings.
 
 use std::io::Write as _;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use tests::barnabas::Node;
@@ -87,15 +88,20 @@ fn a_record_that_exceeds_the_memory_is_refused_without_an_abort() {
     let file = node.scratch().join("input");
     let large = "x".repeat(50_000_000);
     std::fs::write(&file, format!("{{\"value\":\"a\"}}\n{{\"value\":\"{large}\\n\"}}\n")).unwrap();
-    for line in ["produce t -z zstd", "produce t -z lz4 --from-json"] {
+    let endless = Path::new("/dev/zero");
+    for (line, file) in [
+        ("produce t -z zstd", &*file),
+        ("produce t -z lz4 --from-json", &*file),
+        ("produce t -z zstd", endless),
+    ] {
         let plain = command(&node, line);
         let mut limited = Command::new("sh");
         limited.args(["-c", "ulimit -v 400000 && exec \"$@\"", "sh"]);
-        limited.arg(plain.get_program()).args(plain.get_args()).arg(&file);
+        limited.arg(plain.get_program()).args(plain.get_args()).arg(file);
         let output = output_of(&mut limited, "");
         let is_refused = output.stderr.contains("; raise the memory limit, or ")
-            && output.stderr.contains("(1 record written)");
-        assert!(output.success || is_refused, "{line}: {output:?}");
+            && (file == endless || output.stderr.contains("(1 record written)"));
+        assert!(is_refused || output.success && file != endless, "{line}: {output:?}");
     }
 }
 
