@@ -71,11 +71,6 @@ impl LogManager {
         self.dir_of_damaged(partition).is_some_and(|dir| dir.log_dir().rejects_appends())
     }
 
-    /// Returns whether a damaged log is on a hung disk.
-    pub fn is_damaged_on_hung_disk(&self, partition: &TopicPartition) -> bool {
-        self.dir_of_damaged(partition).is_some_and(|dir| dir.log_dir().is_hung())
-    }
-
     /// Returns the checkpointed high watermark of a log for which [`LogManager::is_damaged`] is true. It is `None` for
     /// other logs, and while a checkpoint is being written.
     pub fn damaged_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {

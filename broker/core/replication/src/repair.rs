@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use protocol_codec::BrokerId;
 use storage::{Hole, LogConfig, TopicPartition};
 use tokio::sync::Notify;
 
@@ -41,9 +40,6 @@ pub(crate) struct UnopenedLog {
     pub(crate) step: PatchStep,
     /// A full or hung disk has prevented the attempts to open the log as it is.
     pub(crate) is_postponed: bool,
-    /// Set while this broker keeps the leadership from an unclean election until its disk has space to truncate the log. It
-    /// lists the replicas that were active at the election.
-    pub(crate) elected_among: Option<Vec<BrokerId>>,
 }
 
 /// The progress of patching an [`UnopenedLog`].
@@ -159,8 +155,7 @@ mod tests {
         let state = || (repairs.is_patching(&partition), repairs.damaged_replicas());
         assert_eq!(state(), (false, 0));
         let step = PatchStep::Searching { is_patched: false };
-        let log =
-            UnopenedLog { config: Arc::default(), step, is_postponed: false, elected_among: None };
+        let log = UnopenedLog { config: Arc::default(), step, is_postponed: false };
         repairs.unopened.lock().insert(partition.clone(), log);
         assert_eq!(state(), (true, 1));
         repairs.set_step(&partition, PatchStep::Exhausted(None));

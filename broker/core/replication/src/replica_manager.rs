@@ -396,8 +396,7 @@ impl ReplicaManager {
         };
         let open = || self.open_log(&topic_partition, topic.id, placement, config, context.image);
         let opened = not_lost.and_then(|()| open()).or_else(|error| {
-            self.open_damaged_log(&topic_partition, context.image, config, accepts_loss, open)
-                .ok_or(error)
+            self.open_damaged_log(&topic_partition, topic, config, accepts_loss, open).ok_or(error)
         });
         let found = match &opened {
             Ok(_) => self.logs.directory_id(&topic_partition),

@@ -43,11 +43,6 @@ impl LogReporter {
         }
     }
 
-    /// Wakes the task, because a leader without a log no longer waits for space.
-    pub(crate) fn note_resignation(&self) {
-        self.wake.notify_one();
-    }
-
     /// Sends reports until the controller stops.
     pub async fn run(
         &self,
@@ -95,9 +90,6 @@ impl ReplicaManager {
         let all_dirs_online = self.logs().all_online();
         let report = |replica: &Arc<Partition>| {
             let mut report = log_report(replica, all_dirs_online)?;
-            if replica.is_leader() && self.awaits_space_to_lead(replica.topic_partition()) {
-                return None;
-            }
             // A log that may still open can have records that all others lack, so an election must wait for it.
             if replica.log().is_none()
                 && !self.shared.repairs.is_patching(replica.topic_partition())

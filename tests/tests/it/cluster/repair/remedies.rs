@@ -1,10 +1,9 @@
 //! Restores and mistakes that leave no intact replica, and the remedies that the node prints for them.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use protocol_codec::messages::elect_leaders;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
@@ -43,7 +42,7 @@ fn an_unclean_election_restarts_a_sole_replica_with_what_remains() {
     start_with(&node, &["deleted", "short"], &[]).stop();
     fs::remove_dir_all(node.data().join("deleted-0")).unwrap();
     let segment = node.data().join("short-0").join(FIRST);
-    let shorten = || cut_last_byte(&segment);
+    let shorten = || open(&segment).set_len(fs::metadata(&segment).unwrap().len() - 1).unwrap();
     shorten();
     let broker = node.start();
     let command = "cluster elect --unclean";
@@ -122,7 +121,11 @@ fn a_file_backup_on_a_full_disk_is_served_once_there_is_space() {
         fs::remove_file(backup.join("barnabas-journal")).unwrap();
         copy(backup, data);
     });
-    let ballast = use_headroom(&disk.path());
+    // The file system keeps some free space, but less than the broker's headroom.
+    let space = rustix::fs::statvfs(disk.path()).unwrap();
+    let ballast = disk.path().join("ballast");
+    let bytes = space.f_bavail * space.f_frsize - (3 << 20);
+    fs::write(&ballast, vec![0; usize::try_from(bytes).unwrap()]).unwrap();
     let mut broker = node.start();
     let _ = broker.process().wait_for_line("Partition is offline");
 
@@ -130,80 +133,6 @@ fn a_file_backup_on_a_full_disk_is_served_once_there_is_space() {
     let _ = broker.process().wait_for_line("Opened a log that has waited for its disk");
     assert!(read_all(&broker.bootstrap(), "orders").len() >= 10);
     broker.stop();
-}
-
-/// Leaves the file system some free space, but less than the broker's headroom. Returns the file that takes the rest.
-fn use_headroom(disk: &Path) -> PathBuf {
-    let space = rustix::fs::statvfs(disk).unwrap();
-    let ballast = disk.join("ballast");
-    let bytes = space.f_bavail * space.f_frsize - (3 << 20);
-    fs::write(&ballast, vec![0; usize::try_from(bytes).unwrap()]).unwrap();
-    ballast
-}
-
-fn unclean_election() -> elect_leaders::Request {
-    elect_leaders::Request { election_type: 1, topic_partitions: None, timeout_ms: 30_000 }
-}
-
-/// Requests unclean elections only until `broker` has won one on its full disk. The CLI would go on repeating them.
-fn elect_on_full_disk(broker: &mut Barnabas) {
-    let bootstrap = broker.bootstrap();
-    wait_until("the damaged log is elected", || {
-        let _ = Client::connect(&bootstrap).call(2, &unclean_election());
-        broker.process().output().contains("takes effect once the disk has space").then_some(())
-    });
-}
-
-fn cut_last_byte(segment: &Path) {
-    open(segment).set_len(fs::metadata(segment).unwrap().len() - 1).unwrap();
-}
-
-#[test]
-#[ignore = "needs root; run ./test full"]
-fn an_unclean_election_on_a_full_disk_takes_effect_once_there_is_space() {
-    let disk = tests::disk::LoopDisk::new(64);
-    let node = Node::new().on(&disk.path());
-    let metadata = node.scratch().join("metadata").display().to_string();
-    let node = node.with("metadata.log.dir", &metadata);
-    start_with(&node, &["orders"], &[]).stop();
-    cut_last_byte(&node.data().join("orders-0").join(FIRST));
-    let ballast = use_headroom(&disk.path());
-    let mut broker = node.start();
-    elect_on_full_disk(&mut broker);
-
-    fs::remove_file(ballast).unwrap();
-    let _ = broker.process().wait_for_line("Opened a log that has waited for its disk");
-    append(&broker, "orders", 1);
-    assert_eq!(read_all(&broker.bootstrap(), "orders").len(), 10);
-    broker.stop();
-}
-
-#[test]
-#[ignore = "needs root; run ./test full"]
-fn a_leader_that_awaits_space_yields_to_an_intact_replica_that_returns() {
-    let disk = tests::disk::LoopDisk::new(64);
-    let metadata = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::new(&[]);
-    cluster.move_to(1, &disk.path());
-    cluster.configure(1, "metadata.log.dir", &metadata.path().display().to_string());
-    cluster.start_all();
-    create(&cluster, &[("orders".to_owned(), &[1, 2])], &[]);
-    write(&cluster, "orders", 0..3);
-    cluster.stop(2);
-    cluster.stop(1);
-    cut_last_byte(&dir_of(&cluster, 1, "orders").join(FIRST));
-    let _ballast = use_headroom(&disk.path());
-    cluster.launch(1);
-    cluster.wait_until_serving(1);
-    elect_on_full_disk(cluster.broker(1));
-
-    cluster.start_all();
-    wait_until("the intact replica leads", || {
-        let _ = Client::connect(&cluster.bootstrap_of(3)).call(2, &unclean_election());
-        let partitions = tests::runbook::partitions(&cluster.bootstrap_of(2), "orders")?;
-        (partitions[0].leader_id == 2).then_some(())
-    });
-    assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), 3);
 }
 
 /// Restores a backup whose checkpoint is newer than its segment, and returns the stopped node. `restore` gets the backup,

@@ -4,17 +4,14 @@
 //! Invariant: except in an unclean election, a log loses durable records only while another broker leads its partition,
 //! and while metadata that includes the registration of this process shows the replica outside the ISR and the ELR.
 //! Without a log, the replica does not fetch, so it cannot rejoin either of them in the meantime.
-//!
-//! A leader without a log resigns, which ends the consent of an unclean election. If only a full disk prevents the truncation,
-//! the leader therefore waits for space instead, unless another replica returns that may have a better log.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use controller::MetadataImage;
-use controller::image::topics::PartitionRegistration;
+use controller::image::topics::TopicImage;
 use node_common::blocking;
-use protocol_codec::{BrokerId, Uuid};
+use protocol_codec::Uuid;
 use storage::{
     AllowedLoss, CreateLogError, Log, LogConfig, Placement, Reopening, TopicPartition, catch_panic,
 };
@@ -40,7 +37,7 @@ impl ReplicaManager {
     pub(in crate::replica_manager) fn open_damaged_log(
         &self,
         partition: &TopicPartition,
-        image: &MetadataImage,
+        topic: &TopicImage,
         config: &Arc<LogConfig>,
         accepts_loss: bool,
         open: impl FnOnce() -> Result<Arc<Log>, CreateLogError>,
@@ -48,9 +45,7 @@ impl ReplicaManager {
         if !self.logs.is_damaged(partition) && !self.logs.has_duplicates(partition) {
             return None;
         }
-        let topic = image.topics.by_name(&partition.topic)?;
-        let registration = topic.partition(partition.partition)?;
-        let is_replicated = registration.replicas.len() > 1;
+        let is_replicated = topic.partition(partition.partition)?.replicas.len() > 1;
         let is_last_copy = accepts_loss || !is_replicated;
         let reopen = |loss| {
             let request = self.reopening(partition, topic.id, config, loss);
@@ -69,49 +64,11 @@ impl ReplicaManager {
             PatchStep::Exhausted(None)
         };
         let is_postponed = was_postponed || self.logs.postpones_reopening(partition);
-        let new = UnopenedLog { config: config.clone(), step, is_postponed, elected_among: None };
-        let awaits_space =
-            accepts_loss && is_postponed && !self.logs.is_damaged_on_hung_disk(partition);
+        let new = UnopenedLog { config: config.clone(), step, is_postponed };
         let repairs = &self.shared.repairs;
-        let mut unopened = repairs.unopened.lock();
-        let log = unopened.entry(partition.clone()).or_insert(new);
-        log.is_postponed = is_postponed;
-        log.elected_among = awaits_space.then(|| active_replicas(image, registration).collect());
-        drop(unopened);
-        if awaits_space {
-            tracing::warn!(%partition, "The unclean election takes effect once the disk has space to open the damaged log");
-        }
+        repairs.unopened.lock().entry(partition.clone()).or_insert(new).is_postponed = is_postponed;
         repairs.wake.notify_one();
         None
-    }
-
-    /// Returns whether this broker has won an unclean election with a damaged log, and waits for space to truncate it.
-    pub(in crate::replica_manager) fn awaits_space_to_lead(&self, name: &TopicPartition) -> bool {
-        self.shared.repairs.unopened.lock().get(name).is_some_and(|log| log.elected_among.is_some())
-    }
-
-    /// Ends the wait of an elected log if it has lost the leadership, or another replica has become active.
-    fn check_election(&self, image: &MetadataImage, name: &TopicPartition) {
-        if !self.is_current(image) {
-            return;
-        }
-        let topic = image.topics.by_name(&name.topic);
-        let registration = topic.and_then(|topic| topic.partition(name.partition));
-        let is_damaged = self.logs.is_damaged(name);
-        let is_outdated = |among: &mut Vec<BrokerId>| {
-            let is_known = |id| id == self.shared.node_id || among.contains(&id);
-            let led = registration.filter(|it| it.leader == Some(self.shared.node_id));
-            !is_damaged || led.is_none_or(|it| !active_replicas(image, it).all(is_known))
-        };
-        let mut unopened = self.shared.repairs.unopened.lock();
-        if unopened.get_mut(name).and_then(|log| log.elected_among.take_if(is_outdated)).is_some() {
-            self.log_reporter.note_resignation();
-        }
-    }
-
-    /// Returns whether the replicas have applied no later image. An image is published only after they have applied it.
-    fn is_current(&self, image: &MetadataImage) -> bool {
-        image.last_applied.index >= self.applied_index.load(Ordering::Acquire)
     }
 
     pub(super) fn reopening(
@@ -139,12 +96,6 @@ impl ReplicaManager {
         let unopened = &self.shared.repairs.unopened;
         let partitions: Vec<TopicPartition> = unopened.lock().keys().cloned().collect();
         for partition in partitions.iter().take_while(|_| !node.is_draining()) {
-            if self.awaits_space_to_lead(partition) {
-                blocking::allow(|| {
-                    let _roles = node.connectivity.lock_roles();
-                    self.check_election(&node.image(), partition);
-                });
-            }
             if self.is_gone(partition) {
                 unopened.lock().remove(partition);
             } else if self.next_attempt(&node.image(), partition).is_some() {
@@ -172,10 +123,8 @@ impl ReplicaManager {
         let id = self.shared.node_id;
         image.brokers.get(id).filter(|own| own.epoch == self.shared.epoch.get())?;
         let registration = image.topics.by_name(&name.topic)?.partition(name.partition)?;
-        if registration.leader == Some(id) {
-            return self.awaits_space_to_lead(name).then_some(Attempt::Repeat);
-        }
-        registration.has_replica(id).then_some(())?;
+        // A leader without a log resigns.
+        (registration.has_replica(id) && registration.leader != Some(id)).then_some(())?;
         let is_expendable = registration.leader.is_some() && !registration.is_in_isr_or_elr(id);
         let unopened = self.shared.repairs.unopened.lock();
         let log = unopened.get(name)?;
@@ -187,9 +136,11 @@ impl ReplicaManager {
         }
     }
 
-    /// Opens a damaged log, and replaces its offline replica. The caller holds the lock of the roles.
+    /// Opens a damaged log, and replaces its offline replica with a follower. The caller holds the lock of the roles.
     fn reopen(&self, image: &MetadataImage, name: &TopicPartition) -> Option<()> {
-        let topic = image.topics.by_name(&name.topic).filter(|_| self.is_current(image))?;
+        // An image is published only after the replicas have applied it.
+        let is_current = image.last_applied.index >= self.applied_index.load(Ordering::Acquire);
+        let topic = image.topics.by_name(&name.topic).filter(|_| is_current)?;
         let mut topics = LocalTopics::clone(&self.topics.load());
         let mut replicas = TopicReplicas::clone(topics.by_id(&topic.id)?);
         let offline = replicas.partitions.get_mut(usize::try_from(name.partition).ok()?)?.take()?;
@@ -216,9 +167,6 @@ impl ReplicaManager {
         self.topics.store(Arc::new(topics));
         self.generation.fetch_add(1, Ordering::AcqRel);
         offline.wake_waiters();
-        // The components learn of a new leader's log from the metadata change that assigns its directory.
-        self.reset_leaders(&changes.updated, image, None);
-        self.log_reporter.note_changed(&changes.updated);
         let partition = changes.updated.first()?;
         let end = partition.log()?.log_end_offset();
         match attempt {
@@ -260,12 +208,4 @@ impl ReplicaManager {
         }
         is_open.then_some(())
     }
-}
-
-/// Returns the replicas whose brokers are unfenced and not shutting down.
-fn active_replicas(
-    image: &MetadataImage,
-    registration: &PartitionRegistration,
-) -> impl Iterator<Item = BrokerId> {
-    registration.replicas.iter().copied().filter(|id| image.brokers.is_active(*id))
 }
