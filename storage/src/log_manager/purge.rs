@@ -32,10 +32,17 @@ impl ManagedDir {
     /// Repeats the postponed purges, until one of them fails.
     pub(super) fn retry_purges(&self) {
         let postponed = self.log_dir().unpurged().lock().clone();
-        for (partition, purge) in postponed {
-            let is_done = purge.rename.as_ref().is_none_or(|it| self.retry_rename(&partition, it))
-                && purge.topic_id.is_none_or(|id| self.purge_earlier_log(&partition, id));
-            if !is_done {
+        for (partition, mut purge) in postponed {
+            if let Some(rename) = purge.rename.take() {
+                if !self.retry_rename(&partition, &rename) {
+                    return;
+                }
+                // The path is free now, so a later tick would rename a log that has been moved there.
+                if let Some(entry) = self.log_dir().unpurged().lock().get_mut(&partition) {
+                    entry.rename = None;
+                }
+            }
+            if purge.topic_id.is_some_and(|id| !self.purge_earlier_log(&partition, id)) {
                 return;
             }
             let mut unpurged = self.log_dir().unpurged().lock();

@@ -147,6 +147,30 @@ fn a_closed_log_is_renamed_once_there_is_space() {
 }
 
 #[test]
+fn a_rename_is_not_repeated_while_the_rest_of_its_purge_waits() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let dir = &manager.dirs[0];
+    let old = create(&manager, 0);
+    append_durably(&old, 9);
+    append_durably(&old, 1);
+    old.delete_records_before(Offset(4)).unwrap();
+    old.set_committed(CommitLimit::UpTo(Offset(10)));
+    assert!(dir.write_checkpoints());
+    let rule = FaultRule::next(Op::Rename, usize::MAX, Fault::NoSpace);
+    machine.faulty.add(FaultRule { path_contains: "orders-0".to_owned(), ..rule });
+    assert!(manager.delete(&partition(0), 0).unwrap());
+    assert!(dir.log_dir().postponed_rename(&partition(0)).is_some());
+
+    machine.faulty.heal();
+    fill(&machine, "offset-checkpoint");
+    dir.purge_or_postpone(partition(0), topic_id(9));
+    dir.retry_purges();
+    assert!(dir.log_dir().unpurged().lock().contains_key(&partition(0)));
+    assert!(dir.log_dir().postponed_rename(&partition(0)).is_none());
+}
+
+#[test]
 fn deleting_a_new_log_keeps_the_stray_that_still_has_its_name() {
     let machine = Machine::new(&["/a"]);
     let (manager, _log) = recreate_without_rename(&machine, true);
