@@ -75,6 +75,8 @@ pub(super) struct LogMove {
     is_committing: AtomicBool,
     /// The move has found no space, and has not started another copy since.
     awaits_space: AtomicBool,
+    /// The monotonic time before which a postponed move does not start again.
+    not_before_ms: AtomicI64,
 }
 
 /// The moves of a node. It is part of the map of logs, and shares its lock.
@@ -92,7 +94,7 @@ pub(super) struct MoveTable {
     pub(super) preferred: HashMap<TopicPartition, usize>,
 }
 
-/// The moves from one log directory to another. No operation scans it, because one request can queue every log.
+/// The moves from one log directory to another. One request can queue every log, so only postponed moves are ever scanned.
 #[derive(Debug, Default)]
 struct MoveQueue {
     /// The moves that have not started, by sequence number.
@@ -112,9 +114,12 @@ impl MoveQueue {
         self.waiting.insert(log_move.sequence, log_move);
     }
 
-    fn start_next(&mut self) -> Option<Arc<LogMove>> {
+    /// Takes the next move that is due at the monotonic time `now_ms`.
+    fn start_next(&mut self, now_ms: i64) -> Option<Arc<LogMove>> {
+        let earlier = self.waiting.range(..self.next_sequence);
+        let mut in_turn = self.waiting.range(self.next_sequence..).chain(earlier);
         let (&sequence, _) =
-            self.waiting.range(self.next_sequence..).chain(&self.waiting).next()?;
+            in_turn.find(|(_, it)| it.not_before_ms.load(Ordering::Relaxed) <= now_ms)?;
         let next = self.remove(sequence)?;
         self.next_sequence = sequence + 1;
         self.started = Arc::downgrade(&next);

@@ -175,6 +175,7 @@ impl LogMove {
             end_offset: AtomicI64::new(entry.log.stored_start_offset().0),
             is_committing: AtomicBool::new(false),
             awaits_space: AtomicBool::new(false),
+            not_before_ms: AtomicI64::new(i64::MIN),
         }
     }
 }

@@ -84,6 +84,11 @@ impl MoveTask {
     pub(super) fn new(log_move: Arc<LogMove>) -> Self {
         Self { log_move, copy: None, outcome: None }
     }
+
+    /// Makes the queue skip this postponed move until the monotonic time `due_ms`.
+    pub(in crate::log_manager) fn defer_until(&self, due_ms: i64) {
+        self.log_move.not_before_ms.store(due_ms, Ordering::Relaxed);
+    }
 }
 
 impl LogManager {

@@ -20,8 +20,10 @@ use crate::log_manager::{CleanerClock, LogManager};
 use crate::threads::StopSignal;
 use crate::{RateLimiter, TopicPartition};
 
-/// The wait of a move that is throttled or blocked.
+/// The wait of a move that is throttled or blocked. It also limits the rate of attempts if many moves await space.
 const BACKOFF: Duration = Duration::from_millis(50);
+/// The wait of a thread whose moves are all postponed. A new move starts at most this late.
+const IDLE_WAIT: Duration = Duration::from_secs(1);
 /// The throttle saves unused capacity for at most this long.
 const BURST: Duration = Duration::from_millis(200);
 
@@ -105,8 +107,12 @@ impl LogManager {
             let manager = Arc::clone(self);
             let clock = Arc::clone(clock);
             let run = move || {
-                while let Some(task) = manager.next_move(dirs) {
-                    if let Some(pause) = manager.run_move(task, &*clock) {
+                while manager.keeps_thread(dirs) {
+                    let pause = match manager.next_move(dirs, clock.monotonic_ms()) {
+                        Some(task) => manager.run_move(task, &*clock),
+                        None => Some(IDLE_WAIT),
+                    };
+                    if let Some(pause) = pause {
                         manager.mover.stop.wait(pause);
                     }
                 }
@@ -122,12 +128,21 @@ impl LogManager {
         }
     }
 
-    /// Takes the next move between `dirs` from the queue. If there is none, the pair no longer has a thread.
-    pub(in crate::log_manager) fn next_move(&self, dirs: (usize, usize)) -> Option<MoveTask> {
+    /// Returns whether the thread of `dirs` has moves left. Otherwise the pair no longer has a thread.
+    fn keeps_thread(&self, dirs: (usize, usize)) -> bool {
         let mut logs = self.logs.write();
         let queue = logs.moves.queue(dirs);
-        let next = if self.mover.stop.is_set() { None } else { queue.start_next() };
-        queue.has_thread &= next.is_some();
+        queue.has_thread = !self.mover.stop.is_set() && !queue.waiting.is_empty();
+        queue.has_thread
+    }
+
+    /// Takes the next move between `dirs` that is due at the monotonic time `now_ms`.
+    pub(in crate::log_manager) fn next_move(
+        &self,
+        dirs: (usize, usize),
+        now_ms: i64,
+    ) -> Option<MoveTask> {
+        let next = self.logs.write().moves.queue(dirs).start_next(now_ms);
         next.map(MoveTask::new)
     }
 
@@ -152,10 +167,13 @@ impl LogManager {
                 MoveStep::Blocked => {
                     self.mover.stop.wait(BACKOFF);
                 }
-                MoveStep::Postponed { reports_space: false } => return Some(BACKOFF),
-                MoveStep::Postponed { reports_space: true } => {
-                    let delay_ms = retry_delay_ms(clock.monotonic_ms().saturating_sub(started_ms));
-                    return Some(Duration::from_millis(delay_ms.unsigned_abs()));
+                MoveStep::Postponed { reports_space } => {
+                    let ended_ms = clock.monotonic_ms();
+                    // If the free space shows the shortage, the next attempt only checks it, which is cheap.
+                    let cost_ms =
+                        if reports_space { ended_ms.saturating_sub(started_ms) } else { 0 };
+                    task.defer_until(ended_ms.saturating_add(retry_delay_ms(cost_ms)));
+                    return Some(BACKOFF);
                 }
                 MoveStep::Ended => return None,
             }

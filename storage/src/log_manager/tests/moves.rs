@@ -120,7 +120,7 @@ fn records(log: &Log) -> Records {
 
 fn start_move(manager: &Arc<LogManager>, from: usize, to: usize) -> MoveTask {
     manager.move_log(&partition(0), Path::new(DIRS[to])).unwrap();
-    manager.next_move((from, to)).unwrap()
+    manager.next_move((from, to), 0).unwrap()
 }
 
 fn finish(manager: &LogManager, task: &mut MoveTask) {
@@ -292,14 +292,14 @@ fn moves_start_in_request_order_and_reserve_their_remaining_bytes() {
     let idle = needed();
     [0, 2, 1].into_iter().for_each(|number| request(number, "/b").unwrap());
     assert_eq!(needed() - idle, sizes[0] + sizes[1] + sizes[2]);
-    let mut task = manager.next_move((A, B)).unwrap();
+    let mut task = manager.next_move((A, B), 0).unwrap();
     assert_eq!(manager.step_move(&mut task, 100), MoveStep::Copied(100));
     request(2, "/a").unwrap();
     assert_eq!(needed() - idle, sizes[0] - 100 + sizes[1]);
     finish(&manager, &mut task);
     assert_eq!((log.dir().path(), needed() - idle), (Path::new("/b"), sizes[1]));
-    finish(&manager, &mut manager.next_move((A, B)).unwrap());
-    assert!(manager.next_move((A, B)).is_none());
+    finish(&manager, &mut manager.next_move((A, B), 0).unwrap());
+    assert!(manager.next_move((A, B), 0).is_none());
 }
 
 #[test]
@@ -396,7 +396,7 @@ fn cancelled_redirected_and_deleted_moves_leave_no_copy() {
     drop(manager);
     let (manager, _) = machine.start();
     open_log(&manager, A).unwrap();
-    let mut resumed = manager.next_move((A, B)).unwrap();
+    let mut resumed = manager.next_move((A, B), 0).unwrap();
     manager.step_move(&mut resumed, 100);
     manager.delete(&partition(0), 0).unwrap();
     assert_eq!(manager.step_move(&mut resumed, 100), MoveStep::Ended);

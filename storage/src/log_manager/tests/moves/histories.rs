@@ -108,7 +108,7 @@ impl History {
             let to = A + (from + self.random.index(2)) % 3;
             self.manager.move_log(&partition(0), Path::new(DIRS[to])).unwrap();
         }
-        self.tasks.extend((A..=C).filter_map(|to| self.manager.next_move((from, to))));
+        self.tasks.extend((A..=C).filter_map(|to| self.manager.next_move((from, to), 0)));
         for _ in 0..=self.random.below(4) {
             let max_bytes = 1 + self.random.below(1500);
             self.tasks
