@@ -1,5 +1,5 @@
 //! Writes the files of a log's copy. A full disk only ends this copy. Any other failed write takes the destination
-//! offline, like a failed append.
+//! offline, like a failed append, and so does a failed fsync of a directory.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,7 +16,8 @@ use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::files::sealed_checksums::{FileChecksum, checksum_file};
 use crate::files::{if_exists, names, partition_metadata};
 use crate::fs::{
-    File, Fs, OpenMode, ensure_len, read_exact_at, remove_if_exists, write_all_at, write_whole,
+    File, Fs, OpenMode, ensure_len, is_out_of_space, read_exact_at, remove_if_exists, write_all_at,
+    write_whole,
 };
 use crate::partition_dir::location::LogContext;
 use crate::segment::SegmentError;
@@ -198,6 +199,13 @@ impl FutureDir {
     }
 
     fn sync_dir(&self, path: &Path) -> Result<(), CopyError> {
-        self.check(path, self.context.open_files.with_descriptor(|| self.context.fs.sync_dir(path)))
+        let synced = self.context.open_files.with_descriptor(|| self.context.fs.sync_dir(path));
+        // The next copy uses the same directories, and a repeated fsync can succeed without writing anything.
+        if let Err(error) = &synced
+            && is_out_of_space(error)
+        {
+            self.context.dir.take_offline(&format!("cannot sync {}: {error}", path.display()));
+        }
+        self.check(path, synced)
     }
 }
