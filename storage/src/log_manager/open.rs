@@ -287,7 +287,10 @@ fn add_opened(logs: &mut LogTable, (partition, result): OpenedLog, dirs: &[Manag
             failed
         }
     };
-    tracing::error!(%partition, path = %failed.path.display(), reason = failed.reason, "Log could not be opened");
+    // An offline directory is reported once, and a startup that waits for space would repeat this for all of its logs.
+    if dirs[failed.dir].is_online() {
+        tracing::error!(%partition, path = %failed.path.display(), reason = failed.reason, "Log could not be opened");
+    }
     logs.failed.insert(partition, failed);
 }
 

@@ -26,8 +26,9 @@ use broker_data_plane::broker::Broker;
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause before a recovery is repeated that has run out of space.
-const NO_SPACE_BACKOFF: Duration = Duration::from_secs(2);
+/// The shortest pause before a recovery is repeated that has run out of space. After a longer attempt, the pause is as long as
+/// that attempt.
+const NO_SPACE_BACKOFF_MIN: Duration = Duration::from_secs(2);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
     check_former_default(config, fs)?;
@@ -147,6 +148,7 @@ pub(super) fn open_logs(
     };
     let mut has_waited = false;
     let (logs, mut report) = loop {
+        let started = Instant::now();
         let now_ms = clock.read().earliest_ms;
         match LogManager::open(manager.clone(), data_dirs, fs.clone(), now_ms, &log_progress) {
             Err(OpenError::NoSpace { reasons, data_dirs: reset }) => {
@@ -157,7 +159,7 @@ pub(super) fn open_logs(
                 }
                 systemd::status("Waiting for disk space to recover the logs");
                 data_dirs = *reset;
-                std::thread::sleep(NO_SPACE_BACKOFF);
+                std::thread::sleep(started.elapsed().max(NO_SPACE_BACKOFF_MIN));
             }
             opened => break opened?,
         }
