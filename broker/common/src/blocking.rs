@@ -75,7 +75,12 @@ pub fn parallelism() -> usize {
     configured.map_or_else(cores, usize::from)
 }
 
-/// Builds the runtime of a node. It has one worker per core, or `TOKIO_WORKER_THREADS`, plus one.
+/// Returns the number of workers of a node: one per core, or `TOKIO_WORKER_THREADS`, plus one.
+pub fn workers() -> usize {
+    parallelism() + 1
+}
+
+/// Builds the runtime of a node, which has [`workers`] workers.
 ///
 /// # Errors
 /// Returns an error if the runtime's threads or descriptors cannot be created.
@@ -84,7 +89,7 @@ pub fn runtime() -> io::Result<Runtime> {
     let shared: &'static Permits = Box::leak(Box::new(Permits::new(permits)));
     Builder::new_multi_thread()
         .enable_all()
-        .worker_threads(permits + 1)
+        .worker_threads(workers())
         .max_blocking_threads(SPARE_THREADS_MAX)
         .thread_name("worker")
         .thread_keep_alive(THREAD_KEEP_ALIVE)

@@ -6,17 +6,22 @@
 //!
 //! Only threads make a directory busy, and waiting requests do not. A healthy disk therefore ends the queueing at once. On a
 //! slow one, the holders of the shared turns keep the directory busy, so new requests queue behind the waiting ones.
+//!
+//! Appends that do not block are counted too, so the threshold exceeds the number of workers. The number of turns does not grow
+//! with it. On a large server, new requests may therefore pass the waiting ones, which still get every turn.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use broker_replication::Partition;
+use node_common::blocking;
 use node_common::fair_semaphore::{FairPermit, FairSemaphore};
 use protocol_codec::Uuid;
 use storage::{Log, LogDir, LogManager};
 
-/// The appends that make a directory busy. As many turns are shared, and twice as many partitions can use their own, so its
-/// producers occupy about four times as many threads. The limit can be exceeded by the appends that check at once.
+/// The appends that make a directory busy, unless the node has as many workers. As many turns are shared, and twice as many
+/// partitions can use their own, so its producers occupy about four times as many threads. The limit can be exceeded by the
+/// appends that check at once.
 const BUSY_APPENDS: usize = 32;
 
 /// The sum of that number over all directories, which can be slow together. It leaves half of the 512 spare threads free.
@@ -46,7 +51,9 @@ pub(crate) struct ActiveAppend<'a>(&'a AtomicUsize);
 impl AppendTurns {
     pub(crate) fn new(logs: &LogManager) -> Self {
         let dirs = logs.log_dirs().count();
-        Self(logs.log_dirs().map(|dir| (Arc::clone(dir), DirTurns::one_of(dirs))).collect())
+        let workers = blocking::workers();
+        let turns = logs.log_dirs().map(|dir| (Arc::clone(dir), DirTurns::one_of(dirs, workers)));
+        Self(turns.collect())
     }
 
     #[inline]
@@ -71,10 +78,10 @@ impl AppendTurns {
 }
 
 impl DirTurns {
-    fn one_of(dirs: usize) -> Self {
-        let busy_from = (BUSY_APPENDS_PER_NODE / dirs).clamp(BUSY_APPENDS_MIN, BUSY_APPENDS);
-        let turns = FairSemaphore::new(2 * busy_from, busy_from);
-        Self { active: AtomicUsize::new(0), busy_from, turns }
+    fn one_of(dirs: usize, workers: usize) -> Self {
+        let share = (BUSY_APPENDS_PER_NODE / dirs).clamp(BUSY_APPENDS_MIN, BUSY_APPENDS);
+        let turns = FairSemaphore::new(2 * share, share);
+        Self { active: AtomicUsize::new(0), busy_from: share.max(workers + 1), turns }
     }
 
     /// Returns a turn if `partition` can have one now.
@@ -97,5 +104,17 @@ impl Drop for ActiveAppend<'_> {
     #[inline]
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_workers_alone_cannot_make_a_directory_busy() {
+        for (dirs, workers, busy_from) in [(1, 5, 32), (1, 65, 66), (16, 2, 4), (16, 33, 34)] {
+            assert_eq!(DirTurns::one_of(dirs, workers).busy_from, busy_from);
+        }
     }
 }
