@@ -106,7 +106,7 @@ fn appends_to_many_blocked_partitions_occupy_few_threads() {
 #[ignore = "needs root; run ./test full"]
 fn a_hang_ends_the_wait_for_a_turn() {
     let disk = LoopDisk::new(200);
-    let node = Node::new().on(&disk.path()).with("barnabas.disk.hang.timeout.ms", "1000");
+    let node = Node::new().on(&disk.path()).with("barnabas.disk.hang.timeout.ms", "2000");
     let node = node.run_by(&["env", WORKERS]);
     let broker = node.start();
     let partitions = PRODUCERS.try_into().unwrap();
