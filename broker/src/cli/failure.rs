@@ -75,6 +75,10 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.advice {
+            // The message suggests a similar name.
+            Some(advice) if self.message.ends_with('?') => {
+                write!(f, "{} If not, {advice}", self.message)
+            }
             Some(advice) => write!(f, "{}; {advice}", self.message.trim_end_matches('.')),
             None => f.write_str(&self.message),
         }
@@ -111,7 +115,7 @@ impl From<ProduceError> for Failure {
             ProduceError::Partition { partition, error } => {
                 Self::from(error).about(&format!("partition {partition}"))
             }
-            ProduceError::Build(error) => Self::new(error.to_string()),
+            ProduceError::Build(_) | ProduceError::Batch { .. } => Self::new(error.to_string()),
         }
     }
 }

@@ -171,7 +171,8 @@ impl ProduceArgs {
         let done = if config.acks == Acks::Zero { "sent" } else { "written" };
         let done =
             if count == 1 { format!("1 record {done}") } else { format!("{count} records {done}") };
-        match sent.and(finished) {
+        // The failure of a queued record comes first, because a user would resume at the line of a later error.
+        match finished.and(sent) {
             Ok(()) => {
                 if is_terminal {
                     print_stderr(&format!("{done} to {}", self.topic));

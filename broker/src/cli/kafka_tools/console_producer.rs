@@ -223,10 +223,9 @@ impl ConsoleProducer {
         };
         let sent = send_all(&mut producer, destination, format, tuning).await;
         // Flush even after an error, so that earlier lines and other partitions are still written.
-        let finished = producer.finish().await;
-        sent?;
-        finished?;
-        Ok(())
+        // Their failure comes first, because a user would resume at the line of a later error.
+        producer.finish().await?;
+        sent
     }
 }
 

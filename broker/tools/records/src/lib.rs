@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod browse;
+mod config;
 pub mod consumer;
 pub mod filter;
 pub mod formats;

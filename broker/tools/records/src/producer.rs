@@ -109,8 +109,12 @@ pub enum ProduceError {
     Cluster(#[from] ClusterError),
     #[error("partition {partition}: {error}")]
     Partition { partition: i32, error: ClusterError },
+    /// The record that was passed to [`Producer::send`] cannot be queued.
     #[error(transparent)]
     Build(#[from] BuildError),
+    /// A record that was queued earlier cannot be encoded.
+    #[error("partition {partition}: {error}")]
+    Batch { partition: i32, error: BuildError },
 }
 
 /// Writes to one topic.

@@ -106,6 +106,19 @@ fn a_record_that_exceeds_the_memory_is_refused_without_an_abort() {
 }
 
 #[test]
+fn a_rejected_record_is_reported_with_its_sizes_instead_of_a_later_line() {
+    let node = Node::new();
+    let broker = node.start();
+    let create = "topic create t --partitions 1 --set max.message.bytes=100";
+    let _ = run_cli(&broker.bootstrap(), create).ok();
+    let numbers: Vec<String> = (0..1000).map(|number: u32| number.to_string()).collect();
+    let input = format!("k:{}\nno separator\n", numbers.concat());
+    let error = run(&node, "produce t -z zstd -K :", &input).failed();
+    let reason = "bytes after compression, which exceeds the limit of 100 bytes";
+    assert!(error.contains(reason) && !error.contains("line 2"), "{error}");
+}
+
+#[test]
 fn a_large_record_that_the_topic_accepts_is_written() {
     let node = Node::new();
     let broker = node.start();

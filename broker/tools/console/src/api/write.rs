@@ -127,7 +127,9 @@ pub(super) async fn write(
     };
     let rejected = |error: ProduceError| match error {
         ProduceError::Cluster(error) | ProduceError::Partition { error, .. } => error.into(),
-        ProduceError::Build(error) => ApiError::bad_request(error.to_string()),
+        ProduceError::Build(error) | ProduceError::Batch { error, .. } => {
+            ApiError::bad_request(error.to_string())
+        }
     };
     let mut producer = Producer::open(&cluster, &topic, config).await?;
     producer.send(&record).await.map_err(rejected)?;

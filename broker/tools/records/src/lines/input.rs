@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use node_common::logging::truncated;
 use node_common::memory::memory_limit;
 use node_common::text_file;
 use protocol_codec::records::BuildError;
@@ -65,6 +66,8 @@ impl InputBlock {
 
     /// Returns the error for the record in `line`, which names its position.
     pub fn invalid(&self, line: u64, reason: &str) -> LineError {
+        // The reason may quote the input.
+        let reason = truncated(reason);
         LineError::Input(match (self.file.as_deref().map(Path::display), self.is_whole) {
             (Some(file), true) => format!("{file}: {reason}"),
             (Some(file), false) => format!("{file}, line {line}: {reason}"),
@@ -73,7 +76,7 @@ impl InputBlock {
         })
     }
 
-    /// Returns the error for a record that the producer did not accept. It names `line` if that may be the cause.
+    /// Returns the error for a record that the producer did not accept. It names `line` only if that is the cause.
     pub fn unsent(&self, line: u64, error: ProduceError) -> LineError {
         match error {
             ProduceError::Build(BuildError::OutOfMemory) => self.out_of_memory(line),

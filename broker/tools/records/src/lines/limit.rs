@@ -2,9 +2,11 @@
 //! The broker still checks each batch, so the limit may be too high, but it must not be too low.
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_client::configs::{self, ConfigTarget};
+use broker_client::configs::ConfigTarget;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::Compression;
+
+use crate::config::read_bytes_config;
 
 /// A limit on the size of a record before compression.
 #[derive(Clone, Copy, Debug)]
@@ -74,10 +76,7 @@ impl Destination {
         key: &str,
         advice: &'static str,
     ) -> Result<Option<RecordLimit>, ClusterError> {
-        let to = target.destination();
-        let request = configs::request(&[target], Some(&[key]));
-        let found = configs::read_one(self.cluster.send(to, &request).await?)?;
-        let bytes = configs::value(&found, key).and_then(|value| value.parse().ok());
+        let bytes = read_bytes_config(&self.cluster, target, key).await?;
         Ok(bytes.map(|bytes| RecordLimit { bytes, advice }))
     }
 }

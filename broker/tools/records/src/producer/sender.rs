@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_client::cluster::{Broker, Cluster, ClusterError, check};
+use broker_client::configs::ConfigTarget;
 use broker_client::topic::Topic;
 use broker_client::{ClientError, ConnectionState};
 use bytes::Bytes;
@@ -19,6 +20,7 @@ use protocol_codec::messages::api_versions;
 use protocol_codec::messages::produce::{
     self, PartitionProduceData, PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
 };
+use protocol_codec::records::Compression;
 use protocol_codec::records::header::increment_sequence;
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, Uuid};
@@ -30,6 +32,7 @@ use super::split::split;
 use super::{
     Acks, Latencies, PartitionSummary, ProduceError, Producer, ProducerConfig, ProducerLimits,
 };
+use crate::config::read_bytes_config;
 use crate::memory;
 
 /// The maximum number of in-flight batches. A leader deduplicates this many per producer.
@@ -40,6 +43,9 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// The longest delay after a failed Produce request, which is the default of `retry.backoff.max.ms`.
 const BACKOFF_MAX_MS: u64 = 1_000;
+
+/// Only a larger batch can exceed the default limits of a topic or of a request.
+const LARGE_BYTES: usize = 1 << 20;
 
 /// The result of InitProducerId.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +67,10 @@ pub(super) struct Sender {
     next_sequence: i32,
     /// The unacknowledged batches, oldest first.
     window: VecDeque<ProducerBatch>,
+    /// The error of the batch after the window. It waits for the window, so that all written records are counted.
+    seal_error: Option<ProduceError>,
+    /// The largest batch that needs no request for the topic's limit.
+    accepted_bytes: usize,
     written: PartitionSummary,
 }
 
@@ -98,6 +108,8 @@ impl Sender {
             latencies: producer.latencies.clone(),
             next_sequence: producer.first_sequence,
             window: VecDeque::new(),
+            seal_error: None,
+            accepted_bytes: LARGE_BYTES,
             written: PartitionSummary { partition, records: 0, last_batch: None },
         }
     }
@@ -108,7 +120,14 @@ impl Sender {
         if result.is_err() {
             self.buffer_memory.close();
         }
-        result.map(|()| self.written)
+        match result {
+            Ok(()) => Ok(self.written),
+            // A later `send` returns this error, which must not look like that of its own record.
+            Err(ProduceError::Build(error)) => {
+                Err(ProduceError::Batch { partition: self.written.partition, error })
+            }
+            Err(other) => Err(other),
+        }
     }
 
     async fn write_with_retries(&mut self) -> Result<(), ProduceError> {
@@ -136,6 +155,7 @@ impl Sender {
             let is_exhausted = !backoff.ends_by(deadline)
                 || self.window.front().is_some_and(|oldest| oldest.sends > self.limits.retries);
             if is_lost || is_exhausted || !error.is_transient_or_unknown_topic() {
+                let error = self.with_sizes(error).await;
                 return Err(ProduceError::Partition { partition, error });
             }
             backoff.wait().await;
@@ -160,7 +180,12 @@ impl Sender {
             // A leader accepts any sequence number from an unknown producer, so the first batch is sent alone.
             let in_flight_max = if self.written.records == 0 { 1 } else { IN_FLIGHT_MAX };
             while in_flight < in_flight_max && self.fill_window(in_flight)? {
-                self.send_batch(&broker, version, in_flight).await?;
+                match self.oversized(in_flight, self.accepted_bytes).await {
+                    Some(error) if in_flight == 0 => return Err(error.into()),
+                    // The earlier batches must be acknowledged first.
+                    Some(_) => break,
+                    None => self.send_batch(&broker, version, in_flight).await?,
+                }
                 in_flight += 1;
             }
             let has_capacity = in_flight < in_flight_max;
@@ -191,10 +216,54 @@ impl Sender {
         if index < self.window.len() {
             return Ok(true);
         }
-        let Some(open) = self.queue.take(index > 0) else { return Ok(false) };
-        let batch = self.seal(open)?;
-        self.window.push_back(batch);
-        Ok(true)
+        if self.seal_error.is_none() {
+            let Some(open) = self.queue.take(index > 0) else { return Ok(false) };
+            match self.seal(open) {
+                Ok(batch) => {
+                    self.window.push_back(batch);
+                    return Ok(true);
+                }
+                Err(error) => self.seal_error = Some(error),
+            }
+        }
+        self.seal_error.take_if(|_| index == 0).map_or(Ok(false), Err)
+    }
+
+    /// Returns the error for a batch of the window that is one compressed record, is larger than `unchecked_bytes`, and
+    /// exceeds the topic's limit. Before compression, nobody could know its size.
+    async fn oversized(&mut self, index: usize, unchecked_bytes: usize) -> Option<ClusterError> {
+        let bytes = self.window.get(index).filter(|batch| batch.records == 1)?.bytes.len();
+        if bytes <= unchecked_bytes || self.config.compression == Compression::None {
+            return None;
+        }
+        let limit = max_message_bytes(&self.cluster, &self.topic.name).await.unwrap_or(usize::MAX);
+        self.accepted_bytes = limit.max(LARGE_BYTES);
+        let message = format!(
+            "the record has {bytes} bytes after compression, which exceeds the limit of {limit} bytes"
+        );
+        let code = ErrorCode::MessageTooLarge;
+        (bytes > limit).then_some(ClusterError::Rejected { code, message: Some(message) })
+    }
+
+    /// Adds the sizes to a final error that a large batch may have caused.
+    async fn with_sizes(&mut self, error: ClusterError) -> ClusterError {
+        let sent = self.window.iter().filter(|batch| batch.sends > 0);
+        let bytes = sent.map(|batch| batch.bytes.len()).max().unwrap_or(0);
+        match error {
+            ClusterError::Rejected { code: ErrorCode::MessageTooLarge, message: None } => {
+                self.oversized(0, 0).await.unwrap_or(error)
+            }
+            ClusterError::Call(ClientError::Disconnected { peer, reason })
+                if bytes > LARGE_BYTES =>
+            {
+                let reason = format!(
+                    "{reason}; the request had over {bytes} bytes, so check that the broker's \
+                     socket.request.max.bytes is larger, or split the record"
+                );
+                ClientError::Disconnected { peer, reason: reason.into() }.into()
+            }
+            _ => error,
+        }
     }
 
     fn seal(&mut self, open: OpenBatch) -> Result<ProducerBatch, ProduceError> {
@@ -306,6 +375,12 @@ impl Sender {
         }
         Ok(true)
     }
+}
+
+/// Returns the topic's limit for a batch, if the cluster reports it.
+async fn max_message_bytes(cluster: &Cluster, topic: &str) -> Option<usize> {
+    let target = ConfigTarget::Topic(topic.to_owned());
+    read_bytes_config(cluster, target, "max.message.bytes").await.ok()?
 }
 
 /// With `acks=0`, checks that the leader has read all requests and that the connection was never replaced.
