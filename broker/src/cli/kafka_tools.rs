@@ -138,10 +138,19 @@ impl ToolCall {
         }))
     }
 
-    fn usage_error(&self, error: &clap::Error) -> Failure {
+    fn usage_error(&self, command: &Command, error: &clap::Error) -> Failure {
         let Tool { name, native, .. } = self.tool;
         let hint = format!("see barnabas {native} --help for the native command");
+        let precedes_subcommand = |option: &str| {
+            let mut longs = command.get_arguments().filter_map(|known| known.get_long());
+            command.has_subcommands() && longs.any(|long| option.strip_prefix("--") == Some(long))
+        };
         let message = match (error.kind(), error.get(ContextKind::InvalidArg)) {
+            (ErrorKind::UnknownArgument, Some(argument))
+                if precedes_subcommand(&argument.to_string()) =>
+            {
+                format!("{argument} must come before the subcommand, directly after {name}")
+            }
             (ErrorKind::UnknownArgument, Some(argument))
                 if ZOOKEEPER_OPTIONS.contains(&&*argument.to_string()) =>
             {
@@ -187,7 +196,7 @@ fn parse_and_run<O: ToolOptions>(call: &ToolCall) -> Result<(), Failure> {
     let words = [OsString::from(call.tool.name)].into_iter().chain(arguments);
     match O::try_parse_from(words) {
         Ok(options) => options.run(),
-        Err(error) if error.use_stderr() => Err(call.usage_error(&error)),
+        Err(error) if error.use_stderr() => Err(call.usage_error(&command, &error)),
         // The user passed `--help`.
         Err(help) => print(&help.to_string()),
     }
@@ -260,6 +269,14 @@ mod tests {
         let call = ToolCall::of(&["kafka-topics", "--list"].map(OsString::from)).unwrap();
         let summary = parse_and_run::<topics::Topics>(&call).unwrap_err().message;
         assert!(summary.contains("--bootstrap-server") && !summary.contains('\n'), "{summary}");
+    }
+
+    #[test]
+    fn misplaced_option_names_its_place() {
+        let words = ["kafka-metadata-quorum", "describe", "--status", "--bootstrap-server", "x"];
+        let call = ToolCall::of(&words.map(OsString::from)).unwrap();
+        let summary = parse_and_run::<metadata_quorum::MetadataQuorum>(&call).unwrap_err().message;
+        assert!(summary.starts_with("--bootstrap-server must come before"), "{summary}");
     }
 
     #[test]

@@ -13,6 +13,7 @@ use broker_admin::placement;
 use broker_client::cluster::Cluster;
 use clap::{ArgGroup, Args};
 use node_common::bounded_file;
+use node_common::logging::truncated;
 use serde::Deserialize;
 
 use super::moves::{self, Pending};
@@ -259,7 +260,8 @@ struct ReassignmentEntry {
 }
 
 fn read_assignments(path: &Path) -> Result<Vec<Assignment>, Failure> {
-    let invalid = |reason: String| Failure::usage(format!("{}: {reason}", path.display()));
+    let invalid =
+        |reason: String| Failure::usage(format!("{}: {}", path.display(), truncated(reason)));
     let text = bounded_file::read_utf8_argument(path, bounded_file::PLAN_BYTES_MAX)
         .map_err(|error| invalid(error.to_string()))?;
     let file: ReassignmentFile = serde_json::from_str(&text).map_err(|error| {

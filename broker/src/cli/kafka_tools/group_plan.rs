@@ -8,6 +8,7 @@ use std::path::Path;
 use broker_records::offsets::Offsets;
 use csv::{ReaderBuilder, Trim};
 use node_common::bounded_file;
+use node_common::logging::truncated;
 use storage::TopicPartition;
 
 /// The new offsets of each group.
@@ -36,7 +37,7 @@ fn parse(text: &str, only_group: Option<&str>) -> Result<Plan, String> {
                 "row {number}: expected GROUP,TOPIC,PARTITION,OFFSET, or TOPIC,PARTITION,OFFSET \
                  with exactly one --group, with commas as separators and only digits in the \
                  numbers, but found {}",
-                fields.join(",")
+                truncated(fields.join(","))
             )
         };
         let (group, topic, partition, offset) = match (&fields[..], only_group) {
@@ -93,6 +94,7 @@ mod tests {
             let error = parse(&format!("t,0,1\r\n,,\r\n{row}"), Some("g")).unwrap_err();
             assert!(error.starts_with("row 3: expected") && error.ends_with(row), "{error}");
         }
+        assert!(parse(&"x".repeat(100_000), None).unwrap_err().len() < 5_000);
         assert!(parse("\n", None).unwrap_err().contains("no offsets"));
         assert!(parse("t,0,1", None).unwrap_err().contains("exactly one --group"));
     }
