@@ -21,6 +21,7 @@ mod metadata_listener;
 mod saved_load;
 pub mod settings;
 mod shutdown;
+mod space_wait;
 mod startup;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -9,6 +9,7 @@ use broker_bucket::{Bucket, BucketError};
 use broker_config::bucket::BucketConfig;
 use controller::raft::sled_store::SledStore;
 use controller::raft::store::{RaftStore, StoreError};
+use storage::data_dirs::METADATA_FOLDER;
 use storage::files::checkpoint::offsets::RECOVERY_POINT_CHECKPOINT;
 use storage::files::running_marker;
 use storage::fs::{Fs, RealFs};
@@ -30,6 +31,11 @@ pub trait Host: Debug + Send + Sync {
 
     /// Returns whether the files were restored from a backup. A host without real files has no copies of them.
     fn is_restored(&self, _metadata_dir: &Path, _log_dirs: &[PathBuf]) -> bool {
+        false
+    }
+
+    /// Returns whether the disk lacks the inode or the space for the file that the Raft store writes when it opens.
+    fn is_too_full_for_raft_store(&self, _metadata_dir: &Path) -> bool {
         false
     }
 
@@ -69,6 +75,26 @@ impl Host for RealHost {
 
     fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError> {
         SledStore::set_aside(metadata_dir)
+    }
+
+    fn is_too_full_for_raft_store(&self, metadata_dir: &Path) -> bool {
+        let Ok(stat) = rustix::fs::statvfs(metadata_dir) else { return false };
+        let is_reported = if stat.f_bavail == 0 {
+            // The store takes space from its reserve. On XFS and ZFS, that also provides inodes.
+            let reserve = metadata_dir.join(METADATA_FOLDER).join("reserve");
+            !std::fs::metadata(reserve).is_ok_and(|reserve| reserve.len() > 0)
+        } else {
+            stat.f_files > 0 && stat.f_ffree == 0
+        };
+        if !is_reported {
+            return false;
+        }
+        // The numbers omit the blocks that are reserved for root, and some file systems report wrong ones.
+        let probe = metadata_dir.join("barnabas-probe.tmp");
+        let written = std::fs::write(&probe, [1_u8; 4096]);
+        // If this fails, the file was not created, or is ignored.
+        let _ = std::fs::remove_file(&probe);
+        written.is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
     }
 
     fn close_to_others(&self, dir: &Path) -> io::Result<()> {

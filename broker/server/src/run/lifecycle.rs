@@ -20,6 +20,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::space_wait::retry_while_full;
 use super::startup::StartError;
 
 /// The heartbeat interval while the broker waits to be unfenced or to be allowed to shut down.
@@ -165,7 +166,8 @@ impl Heartbeater {
         let deadline = Instant::now() + limit.unwrap_or(REGISTRATION_TIMEOUT);
         let mut has_warned = false;
         loop {
-            let rejection = match self.register(self.registration.clone()).await? {
+            let register = || self.register(self.registration.clone());
+            let rejection = match retry_while_full(register).await? {
                 Ok(()) => return Ok(()),
                 Err(rejection) => rejection,
             };
@@ -340,7 +342,8 @@ pub(super) async fn skip_used_epochs(
         return Ok(());
     }
     let command = SkipLeaderEpochs { broker_id, is_rolled_back, ahead };
-    if let partitions @ 1.. = submit_with_retry(controller, command).await? {
+    let submit = || submit_with_retry(controller, command.clone());
+    if let partitions @ 1.. = retry_while_full(submit).await? {
         tracing::warn!(
             partitions,
             "Skipped leader epochs that may have been used, because the metadata was restored or copied"

@@ -64,7 +64,7 @@ use super::gauges::BrokerGauges;
 use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
 use super::{Host, HttpServer};
-use super::{clock_monitor, components, disk_monitor, settings};
+use super::{clock_monitor, components, disk_monitor, settings, space_wait};
 use crate::features::Features;
 use crate::quorum_bootstrap::respond_during;
 use broker_data_plane::auto_topics::AutoTopicCreator;
@@ -139,6 +139,11 @@ pub enum StartError {
     Bind(#[from] BindError),
     #[error(transparent)]
     Controller(#[from] controller::StartError),
+    #[error(
+        "{0}. The metadata disk has no free space or no free inodes, which `df` and `df -i` show. \
+         Delete files of other programs or enlarge the volume, and start the node again"
+    )]
+    MetadataDiskFull(controller::raft::store::StoreError),
     #[error("the controller rejected this broker's registration: {0}")]
     Rejected(ApiError),
     #[error(
@@ -225,6 +230,10 @@ pub(super) async fn start(
     let fs = host.fs();
     let locked =
         logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
+    if !config.listeners.controller.is_empty() && locked.has_metadata() {
+        // The search for the cluster opens the metadata store.
+        space_wait::wait_for_metadata_disk(&*host, &config.controller.metadata_log_dir).await;
+    }
     let clock = clock_monitor::open(&config, &*fs);
     let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
     let responders = sockets.startup_responders();
@@ -251,6 +260,10 @@ pub(super) async fn start(
     let opening = move || (logs::open_logs(&config, data_dirs, is_restored, fs, clock), config);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
+    if config.roles.is_controller() {
+        let waiting = space_wait::wait_for_metadata_disk(&*host, &metadata_dir);
+        respond_during(responders, &quorum.identity, authorizer, waiting).await;
+    }
     let is_intact =
         recovery.failed.is_empty() && !recovery.may_miss_logs && !recovery.has_lost_writes;
     let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_intact));

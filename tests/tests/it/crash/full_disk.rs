@@ -270,6 +270,53 @@ fn a_node_without_space_for_its_recovery_starts_once_there_is_space() {
     broker.stop();
 }
 
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn a_node_without_inodes_or_space_for_its_metadata_starts_once_they_are_free() {
+    let disk = LoopDisk::new(100);
+    let node = Node::new().on(&disk.path());
+    let broker = node.start();
+    let mut client = Client::connect(&node.bootstrap());
+    create_topic(&mut client, "kept", 1, &[]);
+    append_until_accepted(&mut client, "kept");
+    broker.kill();
+    let start_after = |message: &str, free: &dyn Fn()| {
+        let launch = || {
+            let mut broker = node.launch();
+            let _ = broker.process().wait_for_line(message);
+            broker
+        };
+        launch().stop();
+        let mut broker = launch();
+        free();
+        let _ = broker.process().wait_for_line("Kafka Server started");
+        assert_eq!(read_all(&node.bootstrap(), "kept").len(), 1);
+        broker.kill();
+    };
+
+    let files = disk.path().join("files");
+    fs::create_dir(&files).unwrap();
+    let mut count = 0;
+    while File::create(files.join(count.to_string())).is_ok() {
+        count += 1;
+    }
+    start_after("free inodes", &|| fs::remove_dir_all(&files).unwrap());
+
+    // A little space is enough to open the metadata store, but not to register the broker.
+    for (free_bytes, message) in [(0, "The node starts once"), (256 << 10, "record its startup")] {
+        for reserve in ["barnabas-reserve", "__cluster_metadata-1/reserve"] {
+            // The previous process may not have created it again.
+            let _ = fs::remove_file(node.data().join(reserve));
+        }
+        let ballast = disk.fill();
+        let file = File::options().write(true).open(&ballast).unwrap();
+        file.set_len(file.metadata().unwrap().len() - free_bytes).unwrap();
+        file.sync_all().unwrap();
+        drop(file);
+        start_after(message, &|| fs::remove_file(&ballast).unwrap());
+    }
+}
+
 /// Appends one record and returns the error code.
 fn append(client: &mut Client, topic: &str) -> i16 {
     let mut batch = BatchBuilder::new();

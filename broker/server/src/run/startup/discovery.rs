@@ -124,6 +124,7 @@ impl ClusterSearch<'_> {
                 tracing::error!("This node cannot read its metadata: {}", error.with_remedy());
                 Ok(StoredMetadata { is_corrupt: true, ..StoredMetadata::default() })
             }
+            Err(RaftNodeError::Store(error)) => Err(store_error(error)),
             read => Ok(read.map_err(controller::StartError::Node)?),
         }
     }

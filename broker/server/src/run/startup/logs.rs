@@ -18,17 +18,13 @@ use storage::{
     TopicPartition,
 };
 
-use super::super::{Host, settings};
+use super::super::{Host, settings, space_wait};
 use super::quorum::StartupQuorum;
 use super::{StartError, second_cluster};
 use broker_data_plane::broker::Broker;
 
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The shortest pause before a recovery is repeated that has run out of space. After a longer attempt, the pause is as long as
-/// that attempt.
-const NO_SPACE_BACKOFF_MIN: Duration = Duration::from_secs(2);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
     check_former_default(config, fs)?;
@@ -152,14 +148,11 @@ pub(super) fn open_logs(
         let now_ms = clock.read().earliest_ms;
         match LogManager::open(manager.clone(), data_dirs, fs.clone(), now_ms, &log_progress) {
             Err(OpenError::NoSpace { reasons, data_dirs: reset }) => {
-                if !std::mem::replace(&mut has_waited, true) {
-                    tracing::error!(
-                        "The node starts once its disk has space for the recovery: {reasons}"
-                    );
-                }
-                systemd::status("Waiting for disk space to recover the logs");
+                let message =
+                    format!("The node starts once its disk has space for the recovery: {reasons}");
+                space_wait::report(&mut has_waited, &message);
                 data_dirs = *reset;
-                std::thread::sleep(started.elapsed().max(NO_SPACE_BACKOFF_MIN));
+                std::thread::sleep(started.elapsed().max(space_wait::BACKOFF_MIN));
             }
             opened => break opened?,
         }

@@ -1,5 +1,6 @@
 //! Starts the controller of a node that knows its cluster.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -207,5 +208,8 @@ fn open_store(host: &dyn Host, metadata_dir: &Path) -> Result<Box<dyn RaftStore>
 }
 
 pub(super) fn store_error(error: StoreError) -> StartError {
+    if matches!(&error, StoreError::Io { source, .. } if source.kind() == ErrorKind::StorageFull) {
+        return StartError::MetadataDiskFull(error);
+    }
     controller::StartError::Node(RaftNodeError::from(error)).into()
 }
