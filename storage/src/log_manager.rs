@@ -314,6 +314,14 @@ struct LogEntry {
     retention: RetentionExceptions,
 }
 
+/// Returns the index of the log directory and the topic ID of one copy of a partition.
+fn copy_location(copy: &Result<LogEntry, FailedLog>) -> (usize, Option<Uuid>) {
+    match copy {
+        Ok(entry) => (entry.dir, entry.topic_id),
+        Err(failed) => (failed.dir, failed.topic_id),
+    }
+}
+
 impl LogEntry {
     fn unclaimed(log: Arc<Log>, topic_id: Option<Uuid>, dir: usize) -> Self {
         Self { log, topic_id, dir, is_claimed: false, retention: RetentionExceptions::default() }

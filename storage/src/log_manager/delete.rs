@@ -13,7 +13,7 @@ use protocol_codec::Uuid;
 use thiserror::Error;
 
 use super::dir_names::{deleted_name, stray_name};
-use super::{LogManager, LogTable, ManagedDir, duplicates};
+use super::{LogManager, LogTable, ManagedDir, copy_location};
 use crate::TopicPartition;
 use crate::data_dirs::purge::PostponedRename;
 use crate::data_dirs::reserve::retry_with_reserve;
@@ -200,7 +200,7 @@ impl LogManager {
             let failed = logs.failed.get(partition);
             return Vec::from_iter(failed.map(|failed| unopened(failed.dir, failed.path.clone())));
         };
-        let copies = copies.iter().map(duplicates::location);
+        let copies = copies.iter().map(copy_location);
         if !copies.clone().is_sorted_by(|(_, a), (_, b)| a == b) {
             return Vec::new();
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use protocol_codec::{Offset, Uuid};
 
 use super::delete::Disposal;
-use super::{FailedLog, LogEntry, LogManager, Placement};
+use super::{LogEntry, LogManager, Placement};
 use crate::TopicPartition;
 use crate::log::Log;
 
@@ -76,14 +76,6 @@ impl LogManager {
         if !dir.purge_earlier_log(partition, topic_id) {
             tracing::warn!(%partition, "Cannot remove the entries of a stray log");
         }
-    }
-}
-
-/// Returns the index of the log directory and the topic ID of one copy of a partition.
-pub(super) fn location(copy: &Result<LogEntry, FailedLog>) -> (usize, Option<Uuid>) {
-    match copy {
-        Ok(entry) => (entry.dir, entry.topic_id),
-        Err(failed) => (failed.dir, failed.topic_id),
     }
 }
 

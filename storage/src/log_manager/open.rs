@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use thiserror::Error;
 
-use super::duplicates::location;
 use super::moves::{Mover, complete_committed_moves};
 use super::open_dir::OpenedLog;
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
-use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir, SharedState};
+use super::{
+    LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir, SharedState, copy_location,
+};
 use crate::commit::{SyncQueue, SyncThreads};
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::{DataDir, DataDirs, reserve};
@@ -280,9 +281,9 @@ fn add_opened(logs: &mut LogTable, (partition, result): OpenedLog, dirs: &[Manag
             let reason = format!(
                 "it is also in {}; if the partition stays offline, stop the broker and move \
                  the older copy out of its log directory",
-                dirs[location(&first).0].path_of(&partition).display()
+                dirs[copy_location(&first).0].path_of(&partition).display()
             );
-            let failed = dirs[location(&result).0].failed_log(&partition, reason);
+            let failed = dirs[copy_location(&result).0].failed_log(&partition, reason);
             logs.duplicates.entry(partition.clone()).or_insert_with(|| vec![first]).push(result);
             failed
         }
