@@ -64,6 +64,8 @@ async fn a_rejected_resignation_does_not_end_the_wait_for_a_proposed_member() {
     };
     append_one_record(log);
     log.flush().unwrap();
+    // The leader would otherwise wait for the follower even without a proposal.
+    tokio::time::sleep(Duration::from_secs(10)).await;
     serve(&partition, fetch_of(1, 0..1));
     report(resignation, ProposalResult::Rejected);
     assert_eq!(log.high_watermark(), Offset(0));

@@ -154,6 +154,7 @@ fn the_next_write_replaces_a_second_copy_that_a_full_disk_has_left_outdated() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /dev/full")]
 fn an_idle_controller_replaces_an_outdated_second_copy_when_space_returns() {
     let dir = tempfile::tempdir().unwrap();
     let start = |store: SledStore| {
@@ -168,7 +169,8 @@ fn an_idle_controller_replaces_an_outdated_second_copy_when_space_returns() {
     assert!(!store.has_postponed_writes());
     let path = store.path.clone();
     store.copy = CopyWriter::outdated(&path);
-    // This makes the test for free space fail.
+    // These make the replacement at startup fail, and then the test for free space.
+    std::os::unix::fs::symlink("/dev/full", path.join("copy.tmp")).unwrap();
     fs::create_dir(path.join(reserve::PROBE)).unwrap();
 
     let handle = start(store);
