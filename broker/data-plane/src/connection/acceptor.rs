@@ -17,6 +17,7 @@ use node_common::rlimit::{self, FdHeadroom};
 use node_common::task::spawn;
 use storage::catch_panic;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::coop::unconstrained;
 
 use crate::broker::Broker;
 use crate::connection;
@@ -44,7 +45,9 @@ async fn accept(socket: TcpListener, acceptor: Arc<Acceptor>, broker: Arc<Broker
     let name = &acceptor.info.name;
     let mut out_of_descriptors = false;
     loop {
-        match socket.accept().await {
+        // A task that yields is not stolen until its worker is idle. After a burst, that worker's next task is one of the new
+        // connections, which may block on a hung disk.
+        match unconstrained(socket.accept()).await {
             Ok((stream, peer)) => {
                 if std::mem::take(&mut out_of_descriptors) {
                     tracing::info!(listener = %name, "Accepting connections again");
