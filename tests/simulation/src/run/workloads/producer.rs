@@ -162,12 +162,6 @@ impl Producer {
                 {
                     break;
                 }
-                // If the original is compacted, only its timestamp identifies a retry. Here, the brokers' clocks set both.
-                ErrorCode::UnknownProducerId
-                    if partition.topic == Topic::Schedule && world.plan.has(Feature::ClockJump) =>
-                {
-                    break;
-                }
                 // A former leader may not know of a cutover.
                 ErrorCode::PolicyViolation if world.plan.has(Feature::Mirroring) => backoff().await,
                 // A broker with a wrong clock can reject a timestamp.
