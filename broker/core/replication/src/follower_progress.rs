@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::Log;
 
 use crate::lock::Mutex;
@@ -26,11 +26,27 @@ struct Progress {
     is_initial_copy: bool,
     /// See [`FollowerProgress::is_copy_of`].
     copy_epoch: Option<LeaderEpoch>,
+    fetcher: Option<FetcherAssignment>,
+}
+
+/// The place of a replica among the fetchers that copy one leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FetcherAssignment {
+    pub(crate) leader: BrokerId,
+    /// The value of `num.replica.fetchers` when the replica was assigned.
+    pub(crate) fetchers: u32,
+    /// The replica's fetcher, which is below `fetchers`.
+    pub(crate) number: u32,
 }
 
 impl Progress {
     fn new(is_in_sync: bool) -> Self {
-        Self { leader_high_watermark: Offset::ZERO, is_initial_copy: !is_in_sync, copy_epoch: None }
+        Self {
+            leader_high_watermark: Offset::ZERO,
+            is_initial_copy: !is_in_sync,
+            copy_epoch: None,
+            fetcher: None,
+        }
     }
 
     /// Returns whether a follower outside the ISR must make its log durable up to `end` before it fetches again.
@@ -85,6 +101,16 @@ impl FollowerProgress {
     /// Records that the log is empty, and is about to copy the leader of `epoch`.
     pub(crate) fn begin_copy(&self, epoch: LeaderEpoch) {
         self.0.lock().copy_epoch = Some(epoch);
+    }
+
+    /// Returns the replica's latest assignment, which can be for an earlier leader.
+    pub(crate) fn fetcher(&self) -> Option<FetcherAssignment> {
+        self.0.lock().fetcher
+    }
+
+    /// Sets the result of [`FollowerProgress::fetcher`].
+    pub(crate) fn assign_fetcher(&self, assignment: FetcherAssignment) {
+        self.0.lock().fetcher = Some(assignment);
     }
 }
 

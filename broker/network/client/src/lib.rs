@@ -36,7 +36,7 @@ use broker_config::{ConnectTimeout, Listeners, PeerConfig, SaslConfig, SaslIdent
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::{ClientTls, NodeTls};
 use broker_transport::budget::MemoryBudget;
-use broker_transport::buffers::{BufferPool, LARGE_POOLED_EACH_MAX};
+use broker_transport::buffers::LARGE_POOLED_EACH_MAX;
 use bytes::{Bytes, BytesMut};
 use controller::BoxFuture;
 use node_common::address::Address;
@@ -47,6 +47,8 @@ use protocol_codec::{ApiKey, frame};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
+
+pub use broker_transport::buffers::BufferPool;
 
 /// A disconnected peer counts as lost when it refuses a new connection, or when none succeeds for this long. This
 /// detects a dead process much sooner than a request timeout.

@@ -138,12 +138,13 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
     totals.corrupt_files = broker.log_manager().corrupt_files();
 }
 
-/// Writes the metrics of ISR changes, elections, reassignments, commits, directory moves and truncations.
+/// Writes the metrics of ISR changes, elections, fetchers, reassignments, commits, directory moves and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     let isr = broker.replicas().isr_counters();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
     kafka::unclean_elections(out, count(&isr.unclean_elections));
+    broker.replicas().fetchers().collect(out);
     broker.replicas().throttles().collect(&broker.config().replication, out);
     for (dir, totals) in broker.log_manager().commit_totals() {
         kafka::group_commits(out, dir.path(), totals);

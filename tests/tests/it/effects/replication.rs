@@ -20,7 +20,6 @@ fn followers_open_as_many_connections_as_configured() {
     cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
     cluster.start_all();
     let client = &mut Client::connect(&cluster.bootstrap_of(1));
-    // The random topic ID decides the fetcher of each partition. Node 1 must lead enough of them to use most fetchers.
     let _ = create_topic(client, "t", 240, &[]);
     let connections = || -> f64 {
         let text = scrape(&http);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use broker_client::{Client, ClientConfig, ClientError, Security};
+use broker_client::{BufferPool, Client, ClientConfig, ClientError, Security};
 use broker_config::BrokerConfig;
 use node_common::address::Address;
 use node_common::task::spawn;
@@ -69,9 +69,13 @@ pub(super) enum FetchFailure {
 
 impl LeaderConnection {
     /// Starts to connect. Returns `None` if the leader has no inter-broker endpoint in the metadata.
-    pub(super) fn open(node: &NodeContext, leader: BrokerId) -> Option<Self> {
+    pub(super) fn open(
+        node: &NodeContext,
+        leader: BrokerId,
+        pool: Arc<BufferPool>,
+    ) -> Option<Self> {
         let config = client_config(&node.config(), node.to_brokers.clone());
-        let client = Client::connect(address_of(node, leader)?, config);
+        let client = Client::connect(address_of(node, leader)?, ClientConfig { pool, ..config });
         Some(Self { leader, client, in_flight: VecDeque::new() })
     }
 

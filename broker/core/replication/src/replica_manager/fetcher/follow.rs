@@ -98,8 +98,8 @@ pub(crate) fn follow(
                 return followup;
             }
             let records = data.records.as_ref().and_then(|records| records.in_memory());
-            let records = records.cloned().unwrap_or_default();
-            let followup = append_from_leader(partition, log, epoch, &records, now_ms);
+            let append = |records| append_from_leader(partition, log, epoch, records, now_ms);
+            let followup = records.map_or(Followup::UpToDate, append);
             // A full disk may have rejected the records, and only these offsets let it delete older ones.
             if !matches!(followup, Followup::Backoff(_))
                 || (log.dir().is_full() || must_defer_copy(partition, log))

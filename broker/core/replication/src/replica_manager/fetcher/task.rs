@@ -20,7 +20,7 @@ use super::session::FetchSessionHandler;
 use super::start_reports::StartReports;
 use super::stream::{FetchStream, StreamIds};
 use super::window::FetchWindow;
-use super::{FetcherId, Inbox, Lane, PartitionKey, RETRY_BACKOFF, key};
+use super::{FetcherId, Inbox, Lane, PartitionKey, RETRY_BACKOFF, SyncReporter, key, source_of};
 use crate::fetch_session::FOLLOWER_FETCHES_MAX;
 use crate::node::NodeContext;
 use crate::remote_log::{Bootstrap, BootstrapStep};
@@ -33,6 +33,7 @@ pub(super) struct ReplicaFetcher {
     replicas: Arc<ReplicaManager>,
     source: FetcherId,
     inbox: Arc<Inbox>,
+    reporter: Arc<SyncReporter>,
     session: FetchSessionHandler,
     followed: HashMap<PartitionKey, PartitionFetchState>,
     /// The partitions that are not fetched before some time, because of a leader error, a local error or throttling.
@@ -71,11 +72,17 @@ impl ReplicaFetcher {
     ) -> Self {
         let session = FetchSessionHandler::default();
         let followed = HashMap::new();
+        let reporter = SyncReporter {
+            source,
+            inbox: Arc::downgrade(&inbox),
+            replicas: Arc::downgrade(&replicas),
+        };
         let mut fetcher = Self {
             node,
             replicas,
             source,
             inbox,
+            reporter: Arc::new(reporter),
             session,
             followed,
             paused: HashMap::new(),
@@ -89,7 +96,7 @@ impl ReplicaFetcher {
             on_full_disk: HashSet::new(),
         };
         let topics = fetcher.replicas.topics().clone();
-        for partition in topics.partitions().filter(|item| item.log().is_some()) {
+        for partition in topics.partitions().filter(|item| source_of(item) == Some(source)) {
             fetcher.update_partition(key(partition), partition.clone());
         }
         fetcher
@@ -115,8 +122,7 @@ impl ReplicaFetcher {
                     tracing::debug!(leader = source.leader.0, %error, "Fetch failed");
                     fetchers.suspected_leaders().suspect(source.leader, &self.node.image());
                     // The leader may have lost the session, and may no longer lead these partitions.
-                    self.followed
-                        .retain(|_, item| fetchers.source_of(&item.partition) == Some(source));
+                    self.followed.retain(|_, item| source_of(&item.partition) == Some(source));
                     self.disconnect();
                     self.back_off().await;
                 }
@@ -129,7 +135,8 @@ impl ReplicaFetcher {
         let delay = self.find_changes();
         if !self.connection.as_ref().is_some_and(|it| it.is_current(&self.node)) {
             self.disconnect();
-            self.connection = LeaderConnection::open(&self.node, self.source.leader);
+            let pool = self.replicas.fetchers().pool(self.source);
+            self.connection = LeaderConnection::open(&self.node, self.source.leader, pool);
         }
         while let Some(request) = self.request()
             && let Some(connection) = &mut self.connection
@@ -199,12 +206,9 @@ impl ReplicaFetcher {
 
     /// Adds the partition if it belongs to this fetcher, and removes it otherwise.
     fn update_partition(&mut self, key: PartitionKey, partition: Arc<Partition>) {
-        let replicas = &self.replicas;
         // A new leader may still have the records that the previous one lacked.
         self.bootstraps.remove(&key);
-        if replicas.fetchers().source_of(&partition) == Some(self.source)
-            && replicas.contains(&partition)
-        {
+        if source_of(&partition) == Some(self.source) && self.replicas.contains(&partition) {
             let remote = self.node.remote_log.as_ref();
             let bootstrap = remote.and_then(|remote| optional_bootstrap(remote, &partition));
             self.bootstraps.extend(bootstrap.map(|bootstrap| (key, bootstrap)));
@@ -253,7 +257,7 @@ impl ReplicaFetcher {
         let request = self.session.next_request(|key| {
             let followed = self.followed.get_mut(key)?;
             let is_paused = self.paused.contains_key(key);
-            let next = || followed.next_fetch(&self.replicas, &mut self.stream_ids);
+            let next = || followed.next_fetch(&self.reporter, &mut self.stream_ids);
             let Some(mut fetch) = (!is_paused).then(next).flatten() else {
                 followed.stream.close();
                 return None;
@@ -386,15 +390,15 @@ impl PartitionFetchState {
     /// Returns the partition's entry for the next fetch, or `None` if it must leave the session for now.
     fn next_fetch(
         &mut self,
-        replicas: &Arc<ReplicaManager>,
+        reporter: &Arc<SyncReporter>,
         ids: &mut StreamIds,
     ) -> Option<FetchPartition> {
         let mut position = position(&self.partition)?;
         let log = self.partition.log()?;
         let end = (position.leader_epoch, log.log_end_offset());
         let id = self.stream.id_for_fetch(position.offset, end, ids);
-        if position.offset < end.1 && !self.await_fsync(replicas, Some(position.offset)) {
-            replicas.fetchers().report_synced(&self.partition);
+        if position.offset < end.1 && !self.await_fsync(reporter, Some(position.offset)) {
+            reporter.report(&self.partition);
         }
         position.tags.stream = id?.get();
         Some(position.encode())
@@ -402,17 +406,17 @@ impl PartitionFetchState {
 
     /// Has the fetcher notified of the fsync that the log needs before it can acknowledge more than `acknowledged`, or all
     /// of its records. Returns `false` if there is nothing to wait for.
-    fn await_fsync(&self, replicas: &Arc<ReplicaManager>, acknowledged: Option<Offset>) -> bool {
+    fn await_fsync(&self, reporter: &Arc<SyncReporter>, acknowledged: Option<Offset>) -> bool {
         let Some(log) = self.partition.log() else { return false };
         let acknowledged = acknowledged.unwrap_or_else(|| log.acknowledgeable_end());
         if acknowledged >= log.log_end_offset() {
             return false;
         }
-        let replicas = Arc::downgrade(replicas);
+        let reporter = reporter.clone();
         let partition = Arc::downgrade(&self.partition);
         log.after_next_sync(move || {
-            if let Some((replicas, partition)) = replicas.upgrade().zip(partition.upgrade()) {
-                replicas.fetchers().report_synced(&partition);
+            if let Some(partition) = partition.upgrade() {
+                reporter.report(&partition);
             }
         });
         if !self.stream.is_open() {

@@ -1,6 +1,7 @@
 //! Applies the partitions of a Fetch response to their logs.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use node_common::blocking;
@@ -16,7 +17,7 @@ use crate::Partition;
 use crate::remote_log::BootstrapRole;
 use crate::replica_manager::fetcher::follow::{Followup, WRITE_FAILURE_BACKOFF, follow};
 use crate::replica_manager::fetcher::stream::ResponseAction;
-use crate::replica_manager::fetcher::{PartitionKey, RETRY_BACKOFF};
+use crate::replica_manager::fetcher::{PartitionKey, RETRY_BACKOFF, source_of};
 use crate::throttle::Transfer;
 
 /// A response with more record bytes than this is appended in a blocking context. Smaller ones take less than
@@ -35,6 +36,7 @@ impl ReplicaFetcher {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize =
             partitions.map(|item| item.records.as_ref().map_or(0, Records::len)).sum();
+        self.inbox.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         blocking::allow_if(bytes > APPEND_INLINE_MAX, || {
             let mut pending = PendingTruncations::default();
             with_group_commit(|| self.process_partitions(response, &mut pending));
@@ -45,6 +47,7 @@ impl ReplicaFetcher {
     }
 
     fn process_partitions(&mut self, response: Response, pending: &mut PendingTruncations) {
+        let now_ms = self.node.clock.wall_ms();
         for topic in response.responses {
             for data in topic.partitions {
                 if watchdog::is_abandoned() {
@@ -53,7 +56,8 @@ impl ReplicaFetcher {
                 }
                 let key = (topic.topic_id, data.partition_index);
                 let activity = format_args!("following partition {} of {}", key.1, key.0);
-                if catch_panic(activity, || self.process_partition(key, &data, pending)).is_none() {
+                let process = || self.process_partition(key, &data, now_ms, pending);
+                if catch_panic(activity, process).is_none() {
                     self.pause(key, WRITE_FAILURE_BACKOFF);
                 }
             }
@@ -64,6 +68,7 @@ impl ReplicaFetcher {
         &mut self,
         key: PartitionKey,
         data: &PartitionData,
+        now_ms: i64,
         pending: &mut PendingTruncations,
     ) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
@@ -71,8 +76,7 @@ impl ReplicaFetcher {
         let partition = &followed.partition;
         let leadership = partition.leadership();
         let may_be_gone = data.error_code != 0;
-        if replicas.fetchers().source_of(partition) != Some(self.source)
-            || may_be_gone && !replicas.contains(partition)
+        if source_of(partition) != Some(self.source) || may_be_gone && !replicas.contains(partition)
         {
             self.followed.remove(&key);
             self.session.touch(key);
@@ -88,7 +92,7 @@ impl ReplicaFetcher {
             ResponseAction::Ignore => return,
             ResponseAction::Restart => return self.restart(key),
         }
-        let followup = follow(partition, leadership.epoch, data, self.node.clock.wall_ms());
+        let followup = follow(partition, leadership.epoch, data, now_ms);
         let log_start = partition.log().map(|log| log.log_start_offset());
         followed.lacks_leader_start = log_start < Offset::from_wire(data.log_start_offset);
         match followup {
@@ -104,7 +108,7 @@ impl ReplicaFetcher {
                 let transfer = Transfer::received(bytes, end - start, Offset(data.high_watermark));
                 self.source.lane.record(&self.node, &self.replicas, partition, transfer);
                 match self.source.lane.throttle_time(&self.node, &self.replicas, partition) {
-                    Duration::ZERO if followed.await_fsync(&self.replicas, None) => {
+                    Duration::ZERO if followed.await_fsync(&self.reporter, None) => {
                         self.window.defer_acknowledgement();
                     }
                     Duration::ZERO => self.session.touch(key),
