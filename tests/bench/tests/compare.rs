@@ -134,7 +134,7 @@ fn default_clients_run_on_a_cluster_and_a_cloud_volume() {
 fn java_clients_run_with_tls_fsync_follower_fetching_and_zones() {
     let rows = [
         "12 partitions: defaults",
-        "3 nodes, 1 partition: fsync on every replica",
+        "3 nodes, 1 partition: defaults",
         "3 nodes, 100 partitions at 5,000 records/s: follower fetching",
         "end-to-end p99 ms",
         "3 nodes, 1 partition: relay with 2 ms round trip",
@@ -142,7 +142,7 @@ fn java_clients_run_with_tls_fsync_follower_fetching_and_zones() {
         "3 nodes, 100 partitions at 5,000 records/s: no fsync, plus a plain fsync",
         "p99 ms over time",
     ];
-    let groups = "java-secured/12p java-fsync/1p-fsync tail-fsync/paced-limit \
+    let groups = "java-secured/12p java-fsync/1p tail-fsync/paced-limit \
                   java-followers/paced-follower java-zones/1p-2ms";
     assert_measures(&format!("--only barnabas {groups}"), &rows);
 }

@@ -9,8 +9,7 @@ pub(crate) mod table;
 
 use self::Library::{Java, Librdkafka};
 use self::Variant::{
-    Delayed, Flush, FollowerFetching, FsyncAll, Limit, NoFsync, OneNode, Relayed, Slow, SlowFlush,
-    Untuned,
+    Delayed, Flush, FollowerFetching, Limit, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
 };
 
 pub(crate) const WRITTEN_BACK: &str = "MB/s with writeback";
@@ -60,8 +59,6 @@ pub(crate) enum Variant {
     SlowFlush,
     /// Like `NoFsync`, as the reference for the cost of replication.
     OneNode,
-    /// Every replica fsyncs before a record is acknowledged.
-    FsyncAll,
     /// Like `NoFsync`, with an even writeback, and the time of a plain fsync on the same disk added to each latency.
     Limit,
     /// Like `NoFsync`, with relays that add no delay.
@@ -82,7 +79,6 @@ impl Variant {
             Flush => "flush",
             SlowFlush => "slow-flush",
             OneNode => "one-node",
-            FsyncAll => "fsync",
             Limit => "limit",
             Relayed => "0ms",
             Delayed => "2ms",
@@ -99,7 +95,6 @@ impl Variant {
             Flush => "flush.messages=1",
             SlowFlush => "flush.messages=1, slow fsync",
             OneNode => "one node without fsync",
-            FsyncAll => "fsync on every replica",
             Limit => "no fsync, plus a plain fsync",
             Relayed => "relay without delay",
             Delayed => "relay with 2 ms round trip",
@@ -204,8 +199,8 @@ const CLUSTER: Suite = Suite {
 const FSYNC: Suite = Suite {
     setup: Setup::Cluster,
     loads: &[REPLICATED_ONE, REPLICATED[0]],
-    barnabas: &[NoFsync, FsyncAll],
-    kafka: &[FsyncAll],
+    barnabas: &[Untuned],
+    kafka: &[Flush],
 };
 const FOLLOWERS: Suite = Suite {
     setup: Setup::Cluster,
@@ -225,7 +220,7 @@ const TAIL_LOCAL: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned, Limit],
 const TAIL_CLOUD: Suite = Suite { setup: EXT4, ..TAIL_LOCAL };
 const TAIL_XFS: Suite = Suite { setup: Setup::Cloud { mkfs: "mkfs.xfs" }, ..TAIL_LOCAL };
 const TAIL_FSYNC: Suite =
-    Suite { loads: &[REPLICATED_LONG], barnabas: &[FsyncAll, NoFsync, Limit], ..FSYNC };
+    Suite { loads: &[REPLICATED_LONG], barnabas: &[Untuned, NoFsync, Limit], ..FSYNC };
 
 /// Groups with the same setup are adjacent, because they share a warm Kafka.
 pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[

@@ -14,8 +14,7 @@ use tests::secured::Secured;
 use tests::tool::output_of;
 
 use super::Variant::{
-    self, Delayed, Flush, FollowerFetching, FsyncAll, Limit, NoFsync, OneNode, Slow, SlowFlush,
-    Untuned,
+    self, Delayed, Flush, FollowerFetching, Limit, NoFsync, OneNode, Slow, SlowFlush, Untuned,
 };
 use super::{
     COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Library, Load,
@@ -168,15 +167,9 @@ impl Session {
             return Rc::new(Deployment::three_zones(binary.as_deref()));
         }
         let mut properties = [background::BROKER_CONFIGS, configs].concat();
-        properties.extend(match (variant, contestant) {
-            (FsyncAll, Contestant::Barnabas | Contestant::Baseline) => {
-                Some(("barnabas.durability", "fsync"))
-            }
-            (NoFsync | OneNode | Limit | FollowerFetching, _) => {
-                Some(("barnabas.durability", "kafka"))
-            }
-            _ => None,
-        });
+        if matches!(variant, NoFsync | OneNode | Limit | FollowerFetching) {
+            properties.push(("barnabas.durability", "kafka"));
+        }
         properties.extend(
             (variant == FollowerFetching).then_some(("replica.selector.class", RACK_AWARE)),
         );
@@ -319,8 +312,7 @@ impl Session {
         let name = format!("load{}", self.topics);
         let nodes = &entrant.nodes;
         // One Kafka serves all variants, so the topic selects its fsyncs.
-        let flushes = entrant.contestant == Contestant::Kafka
-            && matches!(entrant.variant, Flush | SlowFlush | FsyncAll);
+        let flushes = matches!(entrant.variant, Flush | SlowFlush);
         let segment_ms = background::segment_ms(load.partitions);
         let mut configs = Vec::from_iter(flushes.then_some(("flush.messages", "1")));
         if load.is_long {

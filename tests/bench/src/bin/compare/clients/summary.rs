@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bench::chart::number;
 
 use super::Variant::{
-    Delayed, Flush, FollowerFetching, FsyncAll, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
+    Delayed, Flush, FollowerFetching, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
 };
 use super::table::{Merged, NOT_WARM, Side};
 use super::{CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Load, UNTHROTTLED, Variant};
@@ -45,7 +45,7 @@ const NEITHER: Case = versus("Neither fsyncs", ONE_NODE, NoFsync, Untuned);
 const BOTH: Case = versus("Both fsync", ONE_NODE, Untuned, Flush);
 const CLUSTER_DEFAULTS: Case = defaults("Three nodes, defaults", "java-cluster");
 const CLUSTER: Case = versus("Three nodes, neither fsyncs", "java-cluster", NoFsync, Untuned);
-const CLUSTER_FSYNC: Case = versus("Three nodes, both fsync", "java-fsync", FsyncAll, FsyncAll);
+const CLUSTER_FSYNC: Case = versus("Three nodes, both fsync", "java-fsync", Untuned, Flush);
 
 const THROUGHPUT: [Case; 13] = [
     DEFAULTS,
@@ -94,7 +94,7 @@ const COST: [(Case, &str); 14] = [
     (CLUSTER, "12p"),
     (CLUSTER, "1000p"),
     (CLUSTER_FSYNC, "12p"),
-    (versus("Three nodes, both fsync, 5,000 records/s", "tail-fsync", FsyncAll, FsyncAll), "paced"),
+    (versus("Three nodes, both fsync, 5,000 records/s", "tail-fsync", Untuned, Flush), "paced"),
 ];
 
 /// Returns the table of this name as Markdown, followed by its dates and machines.
