@@ -4,15 +4,15 @@
 //! the delay does not limit the throughput. Threads are used because Tokio's timers round up to a millisecond.
 
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::ports::free_port;
+use crate::listener::Listener;
 
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -22,7 +22,7 @@ const CHUNKS_MAX: usize = 1024;
 /// Forwards connections to one address until it is dropped. Open connections last until one side closes them.
 #[derive(Debug)]
 pub struct Relay {
-    address: String,
+    listener: Listener,
     state: Arc<State>,
 }
 
@@ -41,33 +41,23 @@ struct State {
     bytes: AtomicU64,
     chunks: AtomicU64,
     held_nanos: AtomicU64,
-    is_stopped: AtomicBool,
 }
 
 impl Relay {
     /// Starts a relay without delay for the listener at `upstream`, which need not exist yet.
     #[must_use]
     pub fn start(upstream: String) -> Self {
-        let address = format!("127.0.0.1:{}", free_port());
-        let listener = TcpListener::bind(&address).expect("the port is free");
         let state = Arc::new(State::default());
         let shared = Arc::clone(&state);
-        thread::spawn(move || {
-            let is_running = |_: &_| !shared.is_stopped.load(Relaxed);
-            for client in listener.incoming().take_while(is_running).flatten() {
-                let state = Arc::clone(&shared);
-                let upstream = upstream.clone();
-                // An error closes the client's connection, as an unreachable listener would.
-                thread::spawn(move || state.connect(&client, &upstream));
-            }
-        });
-        Self { address, state }
+        // An error closes the client's connection, as an unreachable listener would.
+        let listener = Listener::start(move |client| shared.connect(client, &upstream));
+        Self { listener, state }
     }
 
     /// Returns the relay's `host:port`.
     #[must_use]
     pub fn address(&self) -> &str {
-        &self.address
+        self.listener.address()
     }
 
     /// Delays each direction by half of `round_trip` from now on, also on open connections.
@@ -80,14 +70,6 @@ impl Relay {
         let State { bytes, chunks, held_nanos, .. } = &*self.state;
         let [bytes, chunks, held] = [bytes, chunks, held_nanos].map(|total| total.swap(0, Relaxed));
         Relayed { bytes, chunks, held: Duration::from_nanos(held) }
-    }
-}
-
-impl Drop for Relay {
-    fn drop(&mut self) {
-        self.state.is_stopped.store(true, Relaxed);
-        // Wakes the thread that accepts connections.
-        let _ = TcpStream::connect(&self.address);
     }
 }
 
