@@ -5,6 +5,7 @@
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a benchmark stops at its first error")]
 
+pub mod backlog;
 pub mod chart;
 pub mod clients;
 pub mod compaction;
