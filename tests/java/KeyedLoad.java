@@ -32,6 +32,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * <pre>
  * configure PRODUCERS [KEY=VALUE]...
  * connect BOOTSTRAP TOPIC PARTITIONS
+ * connect-producers BOOTSTRAP TOPIC PARTITIONS
  * run SECONDS RECORDS_PER_SECOND
  * disconnect
  * </pre>
@@ -47,6 +48,7 @@ public class KeyedLoad {
 
     private final String topic;
     private final List<Sender> senders = new ArrayList<>();
+    /** Null after `connect-producers`. */
     private final KafkaConsumer<byte[], byte[]> consumer;
     private final Thread consumerThread = new Thread(this::consume);
     private final Histogram endToEndNanos = new Histogram(3);
@@ -65,7 +67,8 @@ public class KeyedLoad {
             String result = "";
             switch (words[0]) {
                 case "configure" -> configure(words);
-                case "connect" -> load = new KeyedLoad(words[1], words[2], Integer.parseInt(words[3]));
+                case "connect", "connect-producers" ->
+                    load = new KeyedLoad(words[1], words[2], Integer.parseInt(words[3]), words[0].equals("connect"));
                 case "run" -> result = load.run(Double.parseDouble(words[1]), Integer.parseInt(words[2]));
                 case "disconnect" -> load.disconnect();
                 default -> throw new IllegalArgumentException("Unknown command: " + line);
@@ -89,21 +92,23 @@ public class KeyedLoad {
         Runtime.getRuntime().halt(1);
     }
 
-    private KeyedLoad(String bootstrap, String topic, int partitions) throws InterruptedException {
+    private KeyedLoad(String bootstrap, String topic, int partitions, boolean consumes) throws InterruptedException {
         this.topic = topic;
         configs.put("bootstrap.servers", bootstrap);
         for (int i = 0; i < producerCount; i++) {
             senders.add(new Sender());
         }
-        consumer = new KafkaConsumer<>(configs, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        consumer = consumes ? new KafkaConsumer<>(configs, new ByteArrayDeserializer(), new ByteArrayDeserializer()) : null;
         List<TopicPartition> all = IntStream.range(0, partitions).mapToObj(p -> new TopicPartition(topic, p)).toList();
-        consumer.assign(all);
-        all.forEach(partition -> consumer.seek(partition, 0));
         for (Sender sender : senders) {
             all.forEach(partition -> sender.send(partition.partition(), System.nanoTime(), 0));
             sender.producer.flush();
         }
-        consumerThread.start();
+        if (consumer != null) {
+            consumer.assign(all);
+            all.forEach(partition -> consumer.seek(partition, 0));
+            consumerThread.start();
+        }
         awaitConsumer();
     }
 
@@ -210,6 +215,9 @@ public class KeyedLoad {
     }
 
     private void awaitConsumer() throws InterruptedException {
+        if (consumer == null) {
+            return;
+        }
         long sent = this.sent.get();
         long start = System.nanoTime();
         while (consumed < sent && System.nanoTime() - start < CONSUME_TIMEOUT.toNanos()) {
@@ -223,7 +231,9 @@ public class KeyedLoad {
     }
 
     private void disconnect() throws InterruptedException {
-        consumer.wakeup();
+        if (consumer != null) {
+            consumer.wakeup();
+        }
         senders.forEach(sender -> sender.producer.close());
         consumerThread.join();
     }

@@ -103,11 +103,19 @@ fn losses_are_published_but_a_cold_kafka_is_not() {
 }
 
 #[test]
+#[ignore = "needs the broker binary; run ./test full"]
+fn synchronous_requests_are_measured_beside_a_plain_fsync() {
+    let rows = ["One synchronous produce", "One synchronous offset commit", "plain fsync p50 µs"];
+    assert_measures("--only barnabas acks-all/produce acks-all/commit", &rows);
+}
+
+#[test]
 #[ignore = "needs Java; run ./test full"]
 fn default_clients_run_on_both_brokers() {
     let rows = [
         "Ratio to Kafka 4.4",
         "12 partitions: slow fsync",
+        "12 partitions: stub with a slow fsync's delay",
         "1 partition: flush.messages=1, slow fsync",
         "100 partitions: defaults",
         "8 producers, 1 partition: defaults",
@@ -137,12 +145,15 @@ fn java_clients_run_with_tls_fsync_follower_fetching_and_zones() {
         "3 nodes, 1 partition: defaults",
         "3 nodes, 100 partitions at 5,000 records/s: follower fetching",
         "end-to-end p99 ms",
+        "3 nodes, 1 partition: stub with a slow fsync's delay",
+        "3 nodes, 100 partitions at 5,000 records/s: one slow replica",
         "3 nodes, 1 partition: relay with 2 ms round trip",
         "limit MB/s",
         "3 nodes, 100 partitions at 5,000 records/s: no fsync, plus a plain fsync",
         "p99 ms over time",
     ];
     let groups = "java-secured/12p java-fsync/1p tail-fsync/paced-limit \
-                  java-followers/paced-follower java-zones/1p-2ms";
+                  java-followers/paced-follower java-zones/1p-2ms \
+                  java-slow/1p-stub java-slow-replica/slow-replica";
     assert_measures(&format!("--only barnabas {groups}"), &rows);
 }

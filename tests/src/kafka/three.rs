@@ -17,13 +17,14 @@ impl ThreeKafkas {
     /// If Kafka cannot be formatted or started.
     #[must_use]
     pub fn start_like_production(properties: &[(&str, &str)]) -> Self {
-        Self::start_each([properties; 3])
+        Self::start_each([properties; 3], [&[]; 3])
     }
 
     /// Like [`ThreeKafkas::start_like_production`], with separate properties for each node. In values, `{address}`
-    /// stands for the node's client address and `{quorum}` for its controller address.
+    /// stands for the node's client address and `{quorum}` for its controller address. Each of the `runners` is a
+    /// command prefix, which must exec the JVM.
     #[must_use]
-    pub fn start_each(properties: [&[(&str, &str)]; 3]) -> Self {
+    pub fn start_each(properties: [&[(&str, &str)]; 3], runners: [&[&str]; 3]) -> Self {
         let ports: Vec<(u16, u16)> = (0..3).map(|_| (free_port(), free_port())).collect();
         let voters: Vec<String> = (1..)
             .zip(&ports)
@@ -35,8 +36,8 @@ impl ThreeKafkas {
             .map(|((id, ports), properties)| formatted(id, *ports, &voters.join(","), properties))
             .collect();
         let started = std::thread::scope(|scope| {
-            let starts: Vec<_> =
-                stopped.into_iter().map(|node| scope.spawn(|| start(node))).collect();
+            let spawn = |(node, runner)| scope.spawn(move || start(node, runner));
+            let starts: Vec<_> = stopped.into_iter().zip(runners).map(spawn).collect();
             starts.into_iter().map(|start| start.join().expect("Kafka starts")).collect()
         });
         Self { nodes: started }
@@ -75,7 +76,7 @@ fn formatted(
     StoppedKafka { port, ..format(PRODUCTION, &features(ELR_OFF), &all) }
 }
 
-fn start(node: StoppedKafka) -> Kafka {
-    let process = run(&node.directory, PRODUCTION, &[]);
+fn start(node: StoppedKafka, runner: &[&str]) -> Kafka {
+    let process = run(&node.directory, PRODUCTION, runner);
     Kafka { process, directory: node.directory, port: node.port }
 }

@@ -1,9 +1,14 @@
-//! Latency of single writes, and from a producer to a consumer at a fixed rate. Both use partition 0.
+//! Latency of single writes, offset commits and fsyncs, and from a producer to a consumer at a fixed rate. All requests
+//! use partition 0.
 
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use crate::client::Client;
+use crate::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use crate::load::session::Session;
-use crate::load::wire::Connection;
+use crate::load::wire::{Connection, FrameWriter};
 use crate::load::{batches, produce};
 
 const RECORD_BYTES: usize = 100;
@@ -16,20 +21,69 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 pub fn of_writes(address: &str, topic: &str, acks: i16, duration: Duration) -> Vec<f64> {
     let mut connection = Connection::open(address);
     let frame = produce::frame(topic, 0, acks, &batches::plain(1, RECORD_BYTES));
+    of_calls(duration, || {
+        produce::base_offset(connection.call(&frame));
+    })
+}
+
+/// Commits one offset at a time for `duration`, for a group without members, and returns the seconds until each
+/// response. The node must be the only one, so that it is the coordinator.
+#[must_use]
+pub fn of_offset_commits(address: &str, topic: &str, duration: Duration) -> Vec<f64> {
+    const GROUP: &str = "latency";
+    wait_for_coordinator(&mut Client::connect(address), GROUP_KEY_TYPE, GROUP);
+    let mut connection = Connection::open(address);
+    let mut offset = 0;
+    let mut commit = || {
+        offset += 1;
+        let mut out = FrameWriter::request(8, 5);
+        out.string(GROUP);
+        out.i32(-1);
+        out.string("");
+        out.i32(1);
+        out.string(topic);
+        out.i32(1);
+        out.i32(0);
+        out.i64(offset);
+        out.string("");
+        let mut response = connection.call(&out.frame());
+        let _ = (response.i32(), response.i32(), response.string(), response.i32(), response.i32());
+        response.i16()
+    };
+    assert_eq!(retry_transient(&mut commit), 0, "OffsetCommit");
+    of_calls(duration, || assert_eq!(commit(), 0, "OffsetCommit"))
+}
+
+/// Returns a function that overwrites one block of 4 KiB in `directory` and calls `fdatasync`, which is the least that a
+/// durable write costs.
+pub fn plain_fsync(directory: &Path) -> impl Fn() + use<> {
+    let file = tempfile::tempfile_in(directory).expect("the directory is writable");
+    move || {
+        file.write_all_at(&[1; 4096], 0).and_then(|()| file.sync_data()).expect("the disk works")
+    }
+}
+
+/// Repeats a [`plain_fsync`] for `duration`, and returns the seconds of each.
+#[must_use]
+pub fn of_plain_fsyncs(directory: &Path, duration: Duration) -> Vec<f64> {
+    of_calls(duration, plain_fsync(directory))
+}
+
+/// Repeats `call` for `duration`, but at least once, and returns the seconds of each call.
+fn of_calls(duration: Duration, mut call: impl FnMut()) -> Vec<f64> {
     let deadline = Instant::now() + duration;
     let mut latencies = Vec::new();
     loop {
-        let sent = Instant::now();
-        produce::base_offset(connection.call(&frame));
-        latencies.push(sent.elapsed().as_secs_f64());
+        let started = Instant::now();
+        call();
+        latencies.push(started.elapsed().as_secs_f64());
         if Instant::now() >= deadline {
             return latencies;
         }
     }
 }
 
-/// Writes `per_second` single records with `acks=all` for `duration`, and returns the seconds until each response. A
-/// write that had to wait for the previous one counts from the time at which it was due, so a stall affects all of them.
+/// Returns the [`paced_writes`] that are due within `duration`.
 #[must_use]
 pub fn of_paced_writes(
     address: &str,
@@ -37,11 +91,17 @@ pub fn of_paced_writes(
     per_second: u32,
     duration: Duration,
 ) -> Vec<f64> {
+    let count = (duration.as_secs_f64() * f64::from(per_second)) as usize;
+    paced_writes(address, topic, per_second).take(count).collect()
+}
+
+/// Writes `per_second` single records with `acks=all`, and yields the seconds until each response. A write that had to
+/// wait for the previous one counts from the time at which it was due, so a stall affects all of them.
+pub fn paced_writes(address: &str, topic: &str, per_second: u32) -> impl Iterator<Item = f64> {
     let mut connection = Connection::open(address);
     let frame = produce::frame(topic, 0, -1, &batches::plain(1, RECORD_BYTES));
     let start = Instant::now();
-    let count = (duration.as_secs_f64() * f64::from(per_second)) as u32;
-    let write = |number: u32| {
+    (1..).map(move |number: u32| {
         let due = start + Duration::from_secs(1) / per_second * number;
         let sent = due.checked_duration_since(Instant::now()).map_or(due, |wait| {
             std::thread::sleep(wait);
@@ -49,8 +109,7 @@ pub fn of_paced_writes(
         });
         produce::base_offset(connection.call(&frame));
         sent.elapsed().as_secs_f64()
-    };
-    (1..=count).map(write).collect()
+    })
 }
 
 /// A producer that sends records at a fixed rate. It has one request in flight, and batches the records that become due

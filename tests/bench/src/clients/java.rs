@@ -42,6 +42,14 @@ impl JavaClients {
         self.call(&words.join("\t"), Duration::ZERO);
     }
 
+    /// Like [`Clients::connect`], without the consumer. The end-to-end latencies are then 0.
+    pub fn connect_producers(&mut self, bootstrap: &str, topic: &str, partitions: usize) {
+        self.call(
+            &format!("connect-producers\t{bootstrap}\t{topic}\t{partitions}"),
+            Duration::ZERO,
+        );
+    }
+
     /// Sends a command that takes at least `duration`, and returns the numbers in its result.
     fn call(&mut self, command: &str, duration: Duration) -> Vec<f64> {
         self.process.write_line(command);

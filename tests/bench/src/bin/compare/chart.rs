@@ -23,7 +23,7 @@ const THROUGHPUT: [(&str, &[Load], Variant, Variant); 4] = [
     ("Neither fsyncs", &UNTHROTTLED, NoFsync, Untuned),
     ("Both fsync", &UNTHROTTLED, Untuned, Flush),
     ("Defaults: only Barnabas fsyncs", &UNTHROTTLED, Untuned, Untuned),
-    ("Three nodes: defaults", REPLICATED.split_at(2).0, Untuned, Untuned),
+    ("Three nodes: defaults", REPLICATED.split_at(4).0, Untuned, Untuned),
 ];
 
 /// The title, the label, the saved unit and the displayed unit of each panel of the group `startup`.

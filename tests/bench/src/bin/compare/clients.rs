@@ -9,7 +9,8 @@ pub(crate) mod table;
 
 use self::Library::{Java, Librdkafka};
 use self::Variant::{
-    Delayed, Flush, FollowerFetching, Limit, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
+    Delayed, Flush, FollowerFetching, Limit, NoFsync, OneNode, Relayed, Slow, SlowFlush,
+    SlowReplica, Stub, Untuned,
 };
 
 pub(crate) const WRITTEN_BACK: &str = "MB/s with writeback";
@@ -52,6 +53,10 @@ pub(crate) enum Variant {
     Untuned,
     /// Each fsync takes 2 ms longer.
     Slow,
+    /// Each fsync of the third node takes 50 ms longer. That node leads a third of the partitions.
+    SlowReplica,
+    /// The limit for `Slow`: stubs that store nothing and respond after the time of one slow fsync. There is no consumer.
+    Stub,
     /// Barnabas with `barnabas.durability=kafka`.
     NoFsync,
     /// Kafka with `flush.messages=1`.
@@ -75,6 +80,8 @@ impl Variant {
         match self {
             Untuned => "defaults",
             Slow => "slow",
+            SlowReplica => "slow-replica",
+            Stub => "stub",
             NoFsync => "no-fsync",
             Flush => "flush",
             SlowFlush => "slow-flush",
@@ -91,6 +98,8 @@ impl Variant {
         match self {
             Untuned => "defaults",
             Slow => "slow fsync",
+            SlowReplica => "one slow replica",
+            Stub => "stub with a slow fsync's delay",
             NoFsync => "no fsync",
             Flush => "flush.messages=1",
             SlowFlush => "flush.messages=1, slow fsync",
@@ -145,16 +154,18 @@ const SPARSE: Load = Load {
     ..Load::unthrottled("3000p", "3,000 partitions at 10 MB/s", 3000)
 };
 
-pub(crate) const REPLICATED: [Load; 3] = [
+pub(crate) const REPLICATED: [Load; 6] = [
+    Load::unthrottled("1p", "3 nodes, 1 partition", 1),
     Load::unthrottled("12p", "3 nodes, 12 partitions", 12),
+    Load::unthrottled("100p", "3 nodes, 100 partitions", 100),
     Load::unthrottled("1000p", "3 nodes, 1,000 partitions", 1000),
+    REPLICATED_PACED,
     Load {
         records_per_second: Some(5000),
-        ..Load::unthrottled("paced", "3 nodes, 1,000 partitions at 5,000 records/s", 1000)
+        ..Load::unthrottled("paced1000", "3 nodes, 1,000 partitions at 5,000 records/s", 1000)
     },
 ];
 
-const REPLICATED_ONE: Load = Load::unthrottled("1p", "3 nodes, 1 partition", 1);
 const REPLICATED_PACED: Load = Load {
     records_per_second: Some(5000),
     ..Load::unthrottled("paced", "3 nodes, 100 partitions at 5,000 records/s", 100)
@@ -181,7 +192,7 @@ pub(crate) struct Suite {
 const HEADLINE: Suite = Suite {
     setup: Setup::Single,
     loads: &UNTHROTTLED,
-    barnabas: &[Untuned, Slow],
+    barnabas: &[Untuned, Slow, Stub],
     kafka: &[Untuned],
 };
 const DURABILITY: Suite = Suite { barnabas: &[NoFsync], kafka: &[Flush, SlowFlush], ..HEADLINE };
@@ -196,21 +207,28 @@ const CLUSTER: Suite = Suite {
     barnabas: &[Untuned, NoFsync, OneNode],
     ..HEADLINE
 };
+const SLOW: Suite = Suite { loads: REPLICATED.split_at(3).0, barnabas: &[Slow, Stub], ..CLUSTER };
+const SLOW_REPLICA: Suite = Suite {
+    setup: Setup::Cluster,
+    loads: &[REPLICATED_PACED],
+    barnabas: &[Untuned, SlowReplica],
+    kafka: &[Untuned, SlowReplica],
+};
 const FSYNC: Suite = Suite {
     setup: Setup::Cluster,
-    loads: &[REPLICATED_ONE, REPLICATED[0]],
+    loads: REPLICATED.split_at(2).0,
     barnabas: &[Untuned],
     kafka: &[Flush],
 };
 const FOLLOWERS: Suite = Suite {
     setup: Setup::Cluster,
-    loads: &[REPLICATED[0], REPLICATED_PACED],
+    loads: &[REPLICATED[1], REPLICATED_PACED],
     barnabas: &[NoFsync, FollowerFetching],
     kafka: &[],
 };
 const ZONES: Suite = Suite {
     setup: Setup::Zones,
-    loads: &[REPLICATED_ONE, REPLICATED[0]],
+    loads: REPLICATED.split_at(2).0,
     barnabas: &[Relayed, Delayed],
     kafka: &[Relayed, Delayed],
 };
@@ -231,6 +249,8 @@ pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[
     ("librdkafka", Librdkafka, LIBRDKAFKA),
     ("java-secured", Java, SECURED),
     ("java-cluster", Java, CLUSTER),
+    ("java-slow", Java, SLOW),
+    ("java-slow-replica", Java, SLOW_REPLICA),
     ("java-fsync", Java, FSYNC),
     ("tail-fsync", Java, TAIL_FSYNC),
     ("java-followers", Java, FOLLOWERS),

@@ -15,11 +15,15 @@ use tests::load::{batches, topic};
 use tests::ports::free_port;
 use tests::relay::Relay;
 use tests::secured::Secured;
+use tests::stub_broker::StubBroker;
 
 /// Removes the files of a deleted topic before the kernel writes them back during a later measurement. Kafka
 /// would otherwise also remove none in its first 30 s.
 const PROMPT_DELETION: &[(&str, &str)] =
     &[("log.segment.delete.delay.ms", "100"), ("log.initial.task.delay.ms", "100")];
+
+/// The command prefixes of three nodes that are started directly.
+const NO_RUNNERS: [&[&str]; 3] = [&[]; 3];
 
 /// The interval in which [`Deployment::wait_until_quiet`] samples the CPU usage. It is longer than the deletion delay.
 const QUIET_INTERVAL: Duration = Duration::from_millis(150);
@@ -41,7 +45,9 @@ pub(crate) struct Deployment {
     /// The relay in front of each node's inter-broker listener, if the nodes are in separate zones.
     pub(crate) relays: Vec<Relay>,
     /// The address of the `SASL_SSL` listener, if the node has one.
-    pub(crate) secured_address: Option<String>,
+    secured_address: Option<String>,
+    /// The stub in front of each node, if the clients write to stubs.
+    pub(crate) stubs: Vec<StubBroker>,
     pids: Vec<u32>,
     log_dirs: Vec<PathBuf>,
     /// The handles of the processes and their directories.
@@ -106,7 +112,43 @@ impl Deployment {
 
     /// Like [`Deployment::three_nodes`], with additional broker configs.
     pub(crate) fn three_nodes_with(binary: Option<&Path>, properties: &[(&str, &str)]) -> Self {
-        Self::three_different_nodes(binary, [properties; 3])
+        Self::three_nodes_run_by(NO_RUNNERS, binary, [properties; 3])
+    }
+
+    /// Starts one or three stubs, each in front of a node. The CPU time is that of this process, which runs the stubs.
+    pub(crate) fn stubs(binary: Option<&Path>, count: usize) -> Self {
+        let start = |_| {
+            let internal = format!("127.0.0.1:{}", free_port());
+            let listeners =
+                format!("PLAINTEXT://{{address}},STUB://{internal},CONTROLLER://{{quorum}}");
+            let stub = StubBroker::start(internal);
+            let advertised = format!("PLAINTEXT://{{address}},STUB://{}", stub.address());
+            (stub, [listeners, advertised])
+        };
+        let (stubs, listeners): (Vec<_>, Vec<_>) = (0..count).map(start).unzip();
+        let properties = listeners.iter().map(|[listeners, advertised]| {
+            [
+                ("process.roles", "broker,controller"),
+                ("listeners", listeners.as_str()),
+                ("advertised.listeners", advertised.as_str()),
+                (
+                    "listener.security.protocol.map",
+                    "PLAINTEXT:PLAINTEXT,STUB:PLAINTEXT,CONTROLLER:PLAINTEXT",
+                ),
+                ("controller.listener.names", "CONTROLLER"),
+                ("inter.broker.listener.name", "PLAINTEXT"),
+            ]
+        });
+        let mut nodes = match &properties.collect::<Vec<_>>()[..] {
+            [only] => Self::one_node(binary, only),
+            [first, second, third] => {
+                Self::three_nodes_run_by(NO_RUNNERS, binary, [first, second, third])
+            }
+            _ => panic!("expected 1 or 3 stubs, but the count is {count}"),
+        };
+        nodes.stubs = stubs;
+        nodes.pids = vec![std::process::id()];
+        nodes
     }
 
     /// Like [`Deployment::three_nodes`], but the brokers reach each other through relays. Clients and controllers
@@ -133,15 +175,20 @@ impl Deployment {
             ]
         });
         let mut nodes =
-            Self::three_different_nodes(binary, properties.each_ref().map(|own| &own[..]));
+            Self::three_nodes_run_by(NO_RUNNERS, binary, properties.each_ref().map(|own| &own[..]));
         nodes.relays = zones.map(|(relay, ..)| relay).into();
         nodes
     }
 
-    fn three_different_nodes(binary: Option<&Path>, properties: [&[(&str, &str)]; 3]) -> Self {
+    /// Like [`Deployment::three_nodes`], with a command prefix and additional broker configs for each node.
+    pub(crate) fn three_nodes_run_by(
+        runners: [&[&str]; 3],
+        binary: Option<&Path>,
+        properties: [&[(&str, &str)]; 3],
+    ) -> Self {
         let properties = properties.map(|own| [PROMPT_DELETION, own].concat());
         let Some(binary) = binary else {
-            let kafkas = ThreeKafkas::start_each(properties.each_ref().map(Vec::as_slice));
+            let kafkas = ThreeKafkas::start_each(properties.each_ref().map(Vec::as_slice), runners);
             let addresses = kafkas.nodes().iter().map(Kafka::bootstrap).collect();
             let pids = kafkas.nodes().iter().map(|node| child_of(node.pid())).collect();
             let log_dirs = kafkas.nodes().iter().map(Kafka::data).collect();
@@ -149,7 +196,8 @@ impl Deployment {
         };
         // `Cluster` is not used, because its adjustable clock makes every read of the time more expensive.
         let controllers = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
-        let mut nodes = NODES.map(|id| configured(Node::new(), id, &controllers));
+        let mut nodes = NODES
+            .map(|id| configured(Node::new().run_by(runners[id as usize - 1]), id, &controllers));
         for ((node, quorum), own) in nodes.iter_mut().zip(&controllers).zip(&properties) {
             set_all(node, quorum, own);
         }
@@ -175,9 +223,17 @@ impl Deployment {
         log_dirs: Vec<PathBuf>,
         handles: Box<dyn Any>,
     ) -> Self {
-        let relays = Vec::new();
-        let secured_address = None;
-        Self { binary, addresses, relays, secured_address, pids, log_dirs, _handles: handles }
+        let (relays, secured_address, stubs) = Default::default();
+        Self {
+            binary,
+            addresses,
+            relays,
+            secured_address,
+            stubs,
+            pids,
+            log_dirs,
+            _handles: handles,
+        }
     }
 
     pub(crate) fn brokers(&self) -> Brokers<'_> {
@@ -187,6 +243,12 @@ impl Deployment {
     /// Returns the address of the first node, which leads partition 0 of every topic.
     pub(crate) fn address(&self) -> &str {
         &self.addresses[0]
+    }
+
+    /// Returns the bootstrap address for the clients that are measured.
+    pub(crate) fn client_address(&self) -> &str {
+        let stub = self.stubs.first().map(StubBroker::address);
+        stub.or(self.secured_address.as_deref()).unwrap_or(self.address())
     }
 
     /// Creates a topic with a replica on every node. The nodes lead the partitions in turn.

@@ -39,6 +39,7 @@ const MICROBENCHMARKS: &[Group] = &[
     ("startup", startup::measure),
     ("single", scenarios::single),
     ("cluster", scenarios::cluster),
+    ("acks-all", scenarios::acks_all::measure),
     ("idle-replicas", idle::replicas),
     ("idle-consumer", idle::consumer),
     ("idle-node", idle::node),

@@ -1,9 +1,11 @@
 //! The groups `single` and `cluster`: throughput, CPU time and latency of one node and of three.
 
+pub(crate) mod acks_all;
+
 use std::cell::OnceCell;
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bench::transactions::{Producers, TxnProtocol};
 use protocol_codec::records::Compression;
@@ -99,15 +101,14 @@ pub(crate) fn single(run: &mut Run<'_>) {
             ("ssl.keystore.location", &keystore),
         ];
         let nodes = Deployment::one_node(run.binary(contestant).as_deref(), &properties);
-        Entrant { contestant, nodes, tls_address: format!("{SSL}{tls}"), fetched: OnceCell::new() }
+        Entrant { tls_address: format!("{SSL}{tls}"), ..Entrant::new(contestant, nodes) }
     });
 }
 
 /// Measures three nodes with three replicas and `acks=all`.
 pub(crate) fn cluster(run: &mut Run<'_>) {
     measure(run, CLUSTER, |run, contestant| {
-        let nodes = Deployment::three_nodes(run.binary(contestant).as_deref());
-        Entrant { contestant, nodes, tls_address: String::new(), fetched: OnceCell::new() }
+        Entrant::new(contestant, Deployment::three_nodes(run.binary(contestant).as_deref()))
     });
 }
 
@@ -165,13 +166,20 @@ fn warm_up(run: &mut Run<'_>, entrant: &Entrant, scenarios: &[&Scenario]) {
 struct Entrant {
     contestant: Contestant,
     nodes: Deployment,
-    /// The address of the TLS listener. It is empty in a cluster.
+    /// The address of the TLS listener. It is empty if there is none.
     tls_address: String,
     /// The topic of the fetch scenarios, once it has been written.
     fetched: OnceCell<&'static str>,
+    /// The time at which the backlog of the catch-up scenario was written.
+    backlog: OnceCell<Instant>,
 }
 
 impl Entrant {
+    fn new(contestant: Contestant, nodes: Deployment) -> Self {
+        let (tls_address, fetched, backlog) = Default::default();
+        Self { contestant, nodes, tls_address, fetched, backlog }
+    }
+
     fn trial(&self, duration: Duration, is_warm_up: bool) -> Trial<'_> {
         Trial { entrant: self, nodes: &self.nodes, duration, is_warm_up }
     }

@@ -1,13 +1,13 @@
 //! The work that accompanies a long round: that of the broker, the kernel's writeback, and plain fsyncs for comparison.
 
 use std::collections::HashMap;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use storage::fs::{Fs, OpenMode, RealFs, WritebackMode};
+use tests::load::latency::plain_fsync;
 
 /// One Kafka serves all loads, so these also apply to short rounds, in which retention has nothing to delete.
 pub(super) const BROKER_CONFIGS: &[(&str, &str)] = &[("log.retention.check.interval.ms", "20000")];
@@ -117,17 +117,15 @@ fn start_writeback(path: &Path) {
     }
 }
 
-/// Overwrites and fsyncs one block in `directory` at a fixed rate, which is the least that a durable write costs.
+/// Calls [`plain_fsync`] at a fixed rate.
 /// The result has the milliseconds from the time at which each write was due, so a stall affects all writes during it.
 pub(super) fn time_fsyncs(directory: &Path) -> Task<Vec<f64>> {
-    let file = tempfile::tempfile_in(directory).expect("the directory is writable");
+    let fsync = plain_fsync(directory);
     Task::start(move |stopped| {
         let mut milliseconds = Vec::new();
         let mut due = Instant::now();
         while wait(&stopped, due.saturating_duration_since(Instant::now())) {
-            file.write_all_at(&[1; 4096], 0)
-                .and_then(|()| file.sync_data())
-                .expect("the disk works");
+            fsync();
             milliseconds.push(due.elapsed().as_secs_f64() * 1e3);
             due += FSYNC_INTERVAL;
         }

@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 use bench::clients::{Clients, JavaClients, LibrdkafkaClients, Produced, VALUE_BYTES};
 use tests::cluster::rack;
 use tests::disk::{DiskLimits, FsyncDelay, SlowDisk};
-use tests::load::measure::{disk_writes, quantile};
+use tests::load::latency::of_plain_fsyncs;
+use tests::load::measure::{disk_writes, median, quantile};
 use tests::relay::Relay;
 use tests::secured::Secured;
+use tests::stub_broker::StubBroker;
 use tests::tool::output_of;
 
 use super::Variant::{
-    self, Delayed, Flush, FollowerFetching, Limit, NoFsync, OneNode, Slow, SlowFlush, Untuned,
+    self, Delayed, Flush, FollowerFetching, Limit, NoFsync, OneNode, Slow, SlowFlush, SlowReplica,
+    Stub, Untuned,
 };
 use super::{
     COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Library, Load,
@@ -27,6 +30,11 @@ use crate::run::{COMPILER_SHARE_MAX, Run};
 use crate::scenarios::{MB_PER_SECOND, P50, P99, Samples};
 
 const FSYNC_DELAY: Duration = Duration::from_millis(2);
+const SLOW_REPLICA_DELAY: Duration = Duration::from_millis(50);
+const NO_DELAYS: [Duration; 3] = [Duration::ZERO; 3];
+
+/// The time for which plain fsyncs are measured, to find the delay of the stubs.
+const PROBE_DURATION: Duration = Duration::from_millis(200);
 
 const ZONE_ROUND_TRIP: Duration = Duration::from_millis(2);
 
@@ -57,7 +65,8 @@ pub(crate) struct Session {
     kafka: Option<Rc<Deployment>>,
     secured: Option<Secured>,
     topics: usize,
-    fsync_delay: FsyncDelay,
+    /// The delay of each node. A single node has the first.
+    fsync_delays: [FsyncDelay; 3],
     cloud_disk: Option<SlowDisk>,
 }
 
@@ -133,6 +142,10 @@ impl Session {
             let is_kafka = contestant == Contestant::Kafka;
             let variants = if is_kafka { suite.kafka } else { suite.barnabas };
             for &variant in variants {
+                // The stubs are the same for every build.
+                if variant == Stub && contestant == Contestant::Baseline {
+                    continue;
+                }
                 let is_selected = |load: &&Load| run.selects(&load.scenario_key(variant));
                 let Some(load) = suite.loads.iter().find(is_selected) else { continue };
                 let nodes = if is_kafka {
@@ -151,7 +164,7 @@ impl Session {
         entrants
     }
 
-    /// Starts the nodes. Secured nodes and zones ignore `configs`.
+    /// Starts the nodes. Secured nodes, zones and stubs ignore `configs`.
     fn start(
         &self,
         run: &Run<'_>,
@@ -166,6 +179,10 @@ impl Session {
         if self.setup == Some(Setup::Zones) {
             return Rc::new(Deployment::three_zones(binary.as_deref()));
         }
+        let is_cluster = self.setup == Some(Setup::Cluster) && variant != OneNode;
+        if variant == Stub {
+            return Rc::new(Deployment::stubs(binary.as_deref(), if is_cluster { 3 } else { 1 }));
+        }
         let mut properties = [background::BROKER_CONFIGS, configs].concat();
         if matches!(variant, NoFsync | OneNode | Limit | FollowerFetching) {
             properties.push(("barnabas.durability", "kafka"));
@@ -173,18 +190,20 @@ impl Session {
         properties.extend(
             (variant == FollowerFetching).then_some(("replica.selector.class", RACK_AWARE)),
         );
-        if self.setup == Some(Setup::Cluster) && variant != OneNode {
-            return Rc::new(Deployment::three_nodes_with(binary.as_deref(), &properties));
+        // One Kafka serves all variants.
+        let has_delays = fsync_delays(variant) != NO_DELAYS || binary.is_none();
+        let runners = self.fsync_delays.each_ref().map(FsyncDelay::runner);
+        let runners = runners.each_ref().map(|runner| runner.each_ref().map(String::as_str));
+        let runners = runners.each_ref().map(|runner| if has_delays { &runner[..] } else { &[] });
+        if is_cluster {
+            let properties = [properties.as_slice(); 3];
+            return Rc::new(Deployment::three_nodes_run_by(runners, binary.as_deref(), properties));
         }
         let name = format!("{}-{}", contestant.key(), variant.key());
         let log_dir =
             self.cloud_disk.as_ref().map(|disk| disk.path().join(name).display().to_string());
         properties.extend(log_dir.iter().map(|path| ("log.dirs", path.as_str())));
-        let runner = self.fsync_delay.runner();
-        let runner = runner.each_ref().map(String::as_str);
-        // One Kafka serves all variants.
-        let runner = if variant == Slow || binary.is_none() { &runner[..] } else { &[] };
-        Rc::new(Deployment::one_node_run_by(runner, binary.as_deref(), &properties))
+        Rc::new(Deployment::one_node_run_by(runners[0], binary.as_deref(), &properties))
     }
 
     fn warm_up_limit(&self, run: &Run<'_>) -> Duration {
@@ -257,24 +276,28 @@ impl Session {
     /// Takes one measurement. Also returns the share of the JIT compilers in the brokers' CPU time.
     fn sample(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> (Samples, f64) {
         let directory = self.directory();
-        let is_slow = matches!(entrant.variant, Slow | SlowFlush);
+        let delays = fsync_delays(entrant.variant);
+        // By default, Kafka may not fsync at all during a short round.
+        let fsyncs = entrant.contestant != Contestant::Kafka || entrant.variant == SlowFlush;
         let (pass, writeback_seconds, writes) = self.with_topic(entrant, load, |session| {
             if load.is_long {
                 session.pass(entrant, load, duration / LEAD_IN_DIVISOR);
             }
             // The second file system holds the image of the cloud disk.
             write_back(&[directory.as_path(), std::env::temp_dir().as_path()]);
-            session.limit_disk(CLOUD_LIMITS, FSYNC_DELAY * u32::from(is_slow));
+            session.limit_disk(CLOUD_LIMITS, delays);
+            delay_stubs(&entrant.nodes.stubs, &directory);
             let before = disk_writes(&directory);
             let pass = session.pass(entrant, load, duration);
             // A broker without fsync leaves most of its writes in the page cache.
             let writeback_seconds = write_back(&[directory.as_path()]);
-            let writes = before.zip(disk_writes(&directory));
+            let writes = before.zip(disk_writes(&directory)).filter(|_| entrant.variant != Stub);
+            let is_delayed = session.fsync_delays.iter().any(|delay| delay.calls() > 0);
             assert!(
-                !is_slow || session.fsync_delay.calls() > 0,
+                is_delayed || delays == NO_DELAYS || !fsyncs,
                 "no fsync was delayed: use a dynamically linked broker"
             );
-            session.limit_disk(DiskLimits::default(), Duration::ZERO);
+            session.limit_disk(DiskLimits::default(), NO_DELAYS);
             (pass, writeback_seconds, writes)
         });
         entrant.nodes.wait_until_quiet(duration / 2);
@@ -282,7 +305,9 @@ impl Session {
         let megabytes = records as f64 * VALUE_BYTES as f64 / 1e6;
         let mut samples = pass.rates_and_latencies(load, entrant.variant);
         samples.extend(load.is_long.then_some((SECONDS, seconds)));
-        if load.records_per_second.is_none() {
+        if let Some(stub) = entrant.nodes.stubs.first() {
+            samples.push(("delay ms", stub.delay().as_secs_f64() * 1e3));
+        } else if load.records_per_second.is_none() {
             samples.push((WRITTEN_BACK, megabytes / (seconds + writeback_seconds)));
         }
         if let Some((before, after)) = writes {
@@ -324,10 +349,14 @@ impl Session {
         }
         if matches!(entrant.library, Library::Java) {
             let configs = self.client_configs(entrant.variant);
-            self.java.get_or_insert_with(JavaClients::start).configure(load.producers, &configs);
+            self.java().configure(load.producers, &configs);
         }
-        let bootstrap = nodes.secured_address.as_deref().unwrap_or(nodes.address());
-        self.clients(entrant.library).connect(bootstrap, &name, load.partitions);
+        let bootstrap = nodes.client_address();
+        if entrant.variant == Stub {
+            self.java().connect_producers(bootstrap, &name, load.partitions);
+        } else {
+            self.clients(entrant.library).connect(bootstrap, &name, load.partitions);
+        }
         let result = work(self);
         self.clients(entrant.library).disconnect();
         nodes.delete(&name);
@@ -372,13 +401,19 @@ impl Session {
 
     fn clients(&mut self, library: Library) -> &mut dyn Clients {
         match library {
-            Library::Java => self.java.get_or_insert_with(JavaClients::start),
+            Library::Java => self.java(),
             Library::Librdkafka => &mut self.librdkafka,
         }
     }
 
-    fn limit_disk(&mut self, cloud_limits: DiskLimits, fsync_delay: Duration) {
-        self.fsync_delay.set(fsync_delay);
+    fn java(&mut self) -> &mut JavaClients {
+        self.java.get_or_insert_with(JavaClients::start)
+    }
+
+    fn limit_disk(&mut self, cloud_limits: DiskLimits, fsync_delays: [Duration; 3]) {
+        for (node, delay) in self.fsync_delays.iter().zip(fsync_delays) {
+            node.set(delay);
+        }
         if let Some(disk) = &mut self.cloud_disk {
             disk.limit(cloud_limits);
         }
@@ -410,7 +445,7 @@ impl Pass {
             }
         }
         samples.push((CPU_PER_RECORD, self.cpu_micros * (1.0 - self.compiler_share)));
-        samples.push(("final consumer lag s", self.lag_seconds));
+        samples.extend((variant != Stub).then_some(("final consumer lag s", self.lag_seconds)));
         samples
     }
 
@@ -429,6 +464,23 @@ impl Pass {
             samples.extend(p99_ms_over_time.into_iter().flatten().map(|ms| (P99_OVER_TIME, ms)));
         }
         samples
+    }
+}
+
+/// Returns the time that a variant adds to each fsync of each node.
+fn fsync_delays(variant: Variant) -> [Duration; 3] {
+    match variant {
+        Slow | SlowFlush => [FSYNC_DELAY; 3],
+        SlowReplica => [Duration::ZERO, Duration::ZERO, SLOW_REPLICA_DELAY],
+        _ => NO_DELAYS,
+    }
+}
+
+/// Sets the delay of the stubs, if there are any, to the time of a slow fsync in `directory`.
+fn delay_stubs(stubs: &[StubBroker], directory: &Path) {
+    if !stubs.is_empty() {
+        let fsync = Duration::from_secs_f64(median(&of_plain_fsyncs(directory, PROBE_DURATION)));
+        stubs.iter().for_each(|stub| stub.set_delay(fsync + FSYNC_DELAY));
     }
 }
 

@@ -1,13 +1,15 @@
 //! The tables of the performance page. Each row compares two configurations in the groups with default clients.
 //!
-//! The rows are fixed, so a result is published whether Barnabas wins or loses.
+//! The rows are fixed, so a result is published whether Barnabas wins or loses. Only a row without saved results is
+//! left out.
 
 use std::collections::BTreeSet;
 
 use bench::chart::number;
 
 use super::Variant::{
-    Delayed, Flush, FollowerFetching, NoFsync, OneNode, Relayed, Slow, SlowFlush, Untuned,
+    Delayed, Flush, FollowerFetching, NoFsync, OneNode, Relayed, Slow, SlowFlush, SlowReplica,
+    Stub, Untuned,
 };
 use super::table::{Merged, NOT_WARM, Side};
 use super::{CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, END_TO_END, Load, UNTHROTTLED, Variant};
@@ -46,8 +48,14 @@ const BOTH: Case = versus("Both fsync", ONE_NODE, Untuned, Flush);
 const CLUSTER_DEFAULTS: Case = defaults("Three nodes, defaults", "java-cluster");
 const CLUSTER: Case = versus("Three nodes, neither fsyncs", "java-cluster", NoFsync, Untuned);
 const CLUSTER_FSYNC: Case = versus("Three nodes, both fsync", "java-fsync", Untuned, Flush);
+const SLOW_REPLICA: Case = versus(
+    "Three nodes, defaults, one slow replica",
+    "java-slow-replica",
+    SlowReplica,
+    SlowReplica,
+);
 
-const THROUGHPUT: [Case; 13] = [
+const THROUGHPUT: [Case; 14] = [
     DEFAULTS,
     versus("Defaults, slow fsync", "java", Slow, Untuned),
     defaults("Defaults, cloud volume", "java-cloud"),
@@ -58,29 +66,35 @@ const THROUGHPUT: [Case; 13] = [
     BOTH,
     versus("Both fsync, slow fsync", ONE_NODE, Slow, SlowFlush),
     CLUSTER_DEFAULTS,
+    versus("Three nodes, defaults, slow fsync", "java-slow", Slow, Untuned),
     CLUSTER,
     versus("Three nodes, neither fsyncs, 2 ms apart", "java-zones", Delayed, Delayed),
     CLUSTER_FSYNC,
 ];
 
-const REPLICATION: [Case; 4] = [
+const REPLICATION: [Case; 6] = [
     option("Three replicas, against one node", "java-cluster", NoFsync, OneNode),
     option("Fsync on every replica, against none", "java-cluster", Untuned, NoFsync),
     option("2 ms between brokers, against no delay", "java-zones", Delayed, Relayed),
     option("Follower fetching, against leaders only", "java-followers", FollowerFetching, NoFsync),
+    option("Slow fsync on one node, against a stub", "java", Slow, Stub),
+    option("Slow fsync on three nodes, against stubs", "java-slow", Slow, Stub),
 ];
 
 /// Each case, and the key of its load.
-const LATENCY: [(Case, &str); 6] = [
+const LATENCY: [(Case, &str); 9] = [
     (defaults("Defaults, local disk", "tail-local"), "3000p"),
     (defaults("Defaults, cloud volume with ext4", "tail-cloud"), "3000p"),
     (defaults("Defaults, cloud volume with XFS", "tail-xfs"), "3000p"),
     (CLUSTER_DEFAULTS, "paced"),
+    (CLUSTER_DEFAULTS, "paced1000"),
+    (SLOW_REPLICA, "paced"),
     (CLUSTER, "paced"),
+    (CLUSTER, "paced1000"),
     (Case { groups: "tail-fsync", ..CLUSTER_FSYNC }, "paced"),
 ];
 
-const COST: [(Case, &str); 14] = [
+const COST: [(Case, &str); 16] = [
     (DEFAULTS, "1p"),
     (DEFAULTS, "12p"),
     (DEFAULTS, "100p"),
@@ -89,7 +103,9 @@ const COST: [(Case, &str); 14] = [
     (SECURED, "12p"),
     (NEITHER, "12p"),
     (BOTH, "12p"),
+    (CLUSTER_DEFAULTS, "1p"),
     (CLUSTER_DEFAULTS, "12p"),
+    (CLUSTER_DEFAULTS, "100p"),
     (CLUSTER_DEFAULTS, "1000p"),
     (CLUSTER, "12p"),
     (CLUSTER, "1000p"),
@@ -123,7 +139,7 @@ fn throughput(results: &Results, cases: &[Case]) -> String {
             cells.push(ratio.unwrap_or_default());
             noise.extend(load.and_then(|load| case.noise(&merged, load)));
         }
-        text += &markdown_row(&cells);
+        text += &row_if_measured(&cells, 1);
     }
     noise.sort_by(f64::total_cmp);
     let noise = noise.last().map(|highest| {
@@ -142,9 +158,14 @@ fn medians(results: &Results, rows: &[(Case, &str)], units: &[&str]) -> String {
         let mut cells = vec![case.title.to_owned(), number(load.partitions as f64)];
         let values = units.iter().map(|unit| case.median(&merged, load, unit));
         cells.extend(values.map(Option::unwrap_or_default));
-        text += &markdown_row(&cells);
+        text += &row_if_measured(&cells, 2);
     }
     text + "\n" + &notes(results, rows.iter().map(|(case, _)| case), None)
+}
+
+/// Returns a row, or nothing if all cells after the first `labels` are empty.
+fn row_if_measured(cells: &[String], labels: usize) -> String {
+    if cells[labels..].iter().all(String::is_empty) { String::new() } else { markdown_row(cells) }
 }
 
 fn header(titles: &[&str]) -> String {
