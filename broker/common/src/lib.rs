@@ -32,6 +32,8 @@ pub mod rlimit;
 pub mod salt;
 pub mod sasl_mechanism;
 pub mod scram;
+pub mod sharded;
+pub mod shared_timer;
 pub mod shell;
 pub mod sort;
 pub mod systemd;
