@@ -130,7 +130,7 @@ impl NetContext {
         let socket_bytes = 2 * budget.capacity_bytes() / SOCKET_BUFFERS_DIVISOR;
         let socket_bytes = if settings.buffers_may_grow { socket_bytes } else { 0 };
         Self {
-            pool: Arc::default(),
+            pool: Arc::new(BufferPool::for_all_cores()),
             unauth_budget: MemoryBudget::new(
                 2 * budget.capacity_bytes() as u64 / UNAUTH_BUDGET_DIVISOR,
             ),

@@ -12,8 +12,10 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use node_common::callback::always_called;
+use node_common::shared_timer::SharedTimer;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::{Durable, Log, NotDurable, wake_or_defer};
+use tokio::time::Instant;
 
 use crate::error_mapping::ToErrorCode;
 use crate::lock::Mutex;
@@ -106,8 +108,17 @@ impl DelayedProduce {
     /// Waits until every batch is committed or has failed, for followers at most `timeout`. Returns the index and error
     /// of each failed batch.
     pub async fn wait(self, timeout: Duration) -> Vec<(usize, NotCommitted)> {
+        self.wait_with(&SharedTimer::default(), timeout).await
+    }
+
+    /// Like [`DelayedProduce::wait`], with the timer of the request's connection.
+    pub async fn wait_with(
+        self,
+        timer: &SharedTimer,
+        timeout: Duration,
+    ) -> Vec<(usize, NotCommitted)> {
         if !self.replicated.is_empty()
-            && tokio::time::timeout(timeout, self.all_finished(true)).await.is_err()
+            && timer.timeout_at(Instant::now() + timeout, self.all_finished(true)).await.is_none()
         {
             self.time_out();
         }

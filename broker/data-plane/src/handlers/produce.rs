@@ -306,7 +306,7 @@ impl<'a> ProduceContext<'a> {
         let Some(wait) = self.wait.take() else {
             return;
         };
-        let failed = wait.wait(timeout).await;
+        let failed = wait.wait_with(self.context.connection.extensions.get(), timeout).await;
         if failed.is_empty() {
             return;
         }

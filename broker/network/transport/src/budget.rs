@@ -17,9 +17,11 @@ use std::time::Duration;
 
 use broker_security::context::ConnectionInfo;
 use node_common::memory::defaults;
+use node_common::sharded::Sharded;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::buffer_permits::{BufferPermit, BufferPermits, WaiterGuard};
 use super::per_principal::{PerPrincipal, owner};
 
 /// The bytes per semaphore permit.
@@ -46,13 +48,12 @@ pub const OVERCOMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 /// Memory for requests, shared by all connections.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
-    buffers: Arc<Semaphore>,
-    buffers_max: usize,
+    buffers: BufferPermits,
     capacity: Arc<Semaphore>,
     capacity_units: u32,
     ordinary_overcommit: Arc<Overcommit>,
     huge_overcommit: Arc<Overcommit>,
-    /// The number of connections that are waiting for memory.
+    /// The number of connections that are waiting for capacity.
     waiting: Arc<AtomicUsize>,
     /// The part of the capacity that this handle may use.
     share: Arc<Share>,
@@ -102,9 +103,6 @@ impl Overcommit {
     }
 }
 
-/// Counts a waiter until it is dropped.
-pub(super) struct WaiterGuard<'a>(&'a AtomicUsize);
-
 /// Memory reserved for all or part of a large frame. It is released on drop.
 #[derive(Debug)]
 pub struct Reservation {
@@ -123,8 +121,7 @@ impl MemoryBudget {
         let capacity_units = u32::try_from(units).unwrap_or(u32::MAX >> 3);
         let buffers_max = capacity_units as usize / (SMALL_BUFFER_BYTES / UNIT_BYTES);
         Self {
-            buffers: Arc::new(Semaphore::new(buffers_max)),
-            buffers_max,
+            buffers: BufferPermits::new(buffers_max, Sharded::default()),
             capacity: Arc::new(Semaphore::new(capacity_units as usize)),
             capacity_units,
             ordinary_overcommit: Arc::new(Overcommit::new(OVERCOMMITTED_ORDINARY_MAX)),
@@ -147,7 +144,7 @@ impl MemoryBudget {
     #[must_use]
     pub fn share_of(&self, connection: &ConnectionInfo) -> Self {
         let share = self.shares.get(owner(connection), || Share::new(self.capacity_units / 4 * 3));
-        Self { share, ..self.clone() }
+        Self { share, buffers: self.buffers.for_connection(), ..self.clone() }
     }
 
     /// Creates a budget of the default size for this process's memory.
@@ -157,8 +154,7 @@ impl MemoryBudget {
 
     /// Returns the bytes in use.
     pub fn used_bytes(&self) -> usize {
-        let buffers = self.buffers_max - self.buffers.available_permits();
-        buffers * SMALL_BUFFER_BYTES + self.reserved_bytes()
+        self.buffers.used() * SMALL_BUFFER_BYTES + self.reserved_bytes()
     }
 
     /// Returns the bytes of the capacity that are in use.
@@ -178,28 +174,23 @@ impl MemoryBudget {
 
     /// Returns whether any connection is waiting for memory.
     pub fn has_waiters(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+        self.waiting.load(Ordering::Relaxed) > 0 || self.buffers.has_waiters()
     }
 
     /// Waits for a permit for one small buffer. It is released on drop.
-    pub async fn buffer(&self) -> OwnedSemaphorePermit {
-        let _waiting = WaiterGuard::new(&self.waiting);
-        match self.buffers.clone().acquire_owned().await {
-            Ok(permit) => permit,
-            // The semaphore is never closed.
-            Err(_) => std::future::pending().await,
-        }
+    pub async fn buffer(&self) -> BufferPermit {
+        self.buffers.acquire().await
     }
 
     /// Like [`MemoryBudget::buffer`], but returns `None` instead of waiting.
-    pub fn try_buffer(&self) -> Option<OwnedSemaphorePermit> {
-        self.buffers.clone().try_acquire_owned().ok()
+    pub fn try_buffer(&self) -> Option<BufferPermit> {
+        self.buffers.try_acquire()
     }
 
     /// Returns whether less than half of the small buffers are free, in which case idle connections should release
     /// theirs.
     pub fn is_low_on_buffers(&self) -> bool {
-        self.buffers.available_permits() < self.buffers_max / 2
+        self.buffers.is_low()
     }
 
     /// Returns how many bytes a frame should reserve next: as many as have arrived, or more if much capacity is free.
@@ -266,19 +257,6 @@ async fn acquire_both(
     let share = share.clone().acquire_many_owned(count).await.ok()?;
     let total = total.clone().acquire_many_owned(count).await.ok()?;
     Some([share, total])
-}
-
-impl<'a> WaiterGuard<'a> {
-    pub(super) fn new(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
-
-impl Drop for WaiterGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
 }
 
 /// Returns the number of semaphore permits for `bytes`, rounded up.
@@ -349,7 +327,7 @@ mod tests {
 
     #[test]
     fn reads_system_memory() {
-        assert!(MemoryBudget::from_system_memory().buffers_max >= 64);
+        assert!(MemoryBudget::from_system_memory().capacity_bytes() >= 64 * SMALL_BUFFER_BYTES);
     }
 
     #[test]

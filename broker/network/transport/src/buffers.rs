@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use node_common::memory::defaults;
+use node_common::sharded::Sharded;
 use parking_lot::Mutex;
 
 use super::budget::Reservation;
 use crate::budget::SMALL_BUFFER_BYTES;
 
-/// The maximum number of pooled small buffers.
+/// The maximum number of pooled small buffers in each shard.
 const SMALL_POOLED_MAX: usize = 32;
 
 /// Buffers larger than this are not pooled.
@@ -21,10 +22,10 @@ pub const LARGE_POOLED_EACH_MAX: usize = 8 << 20;
 /// Large buffer capacities are rounded up to a multiple of this, so that they can be reused for other sizes.
 const LARGE_STEP_BYTES: usize = 128 << 10;
 
-/// The free buffers, shared by all connections.
-#[derive(Debug, Default)]
+/// The free buffers of a set of connections. The default suits a few connections.
+#[derive(Debug)]
 pub struct BufferPool {
-    small: Mutex<Vec<BytesMut>>,
+    small: Sharded<Mutex<Vec<BytesMut>>>,
     large: Mutex<LargePool>,
 }
 
@@ -44,10 +45,21 @@ pub struct FrameBuffer {
     pub reservations: Vec<Reservation>,
 }
 
+impl Default for BufferPool {
+    fn default() -> Self {
+        Self { small: Sharded::new(1), large: Mutex::default() }
+    }
+}
+
 impl BufferPool {
+    /// Creates a pool for connections that keep all cores busy. It keeps more small buffers on a large node.
+    pub fn for_all_cores() -> Self {
+        Self { small: Sharded::default(), large: Mutex::default() }
+    }
+
     /// Returns an empty buffer of [`SMALL_BUFFER_BYTES`].
     pub fn take_small(&self) -> BytesMut {
-        let pooled = self.small.lock().pop();
+        let pooled = self.small.local().lock().pop();
         pooled.unwrap_or_else(|| BytesMut::with_capacity(SMALL_BUFFER_BYTES))
     }
 
@@ -57,7 +69,7 @@ impl BufferPool {
         if !buffer.try_reclaim(SMALL_BUFFER_BYTES) {
             return;
         }
-        let mut free = self.small.lock();
+        let mut free = self.small.local().lock();
         if free.len() < SMALL_POOLED_MAX {
             free.push(buffer);
         }

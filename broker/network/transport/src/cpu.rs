@@ -18,7 +18,7 @@ use node_common::per_owner::PerOwner;
 use node_common::principal::Principal;
 use node_common::prometheus::exposition::Exposition;
 
-use super::budget::WaiterGuard;
+use super::buffer_permits::WaiterGuard;
 use super::per_principal::{Owner, owner};
 
 /// The number of principals that can use their own turn at a time. Further principals wait in order.

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::budget::SMALL_BUFFER_BYTES;
 use super::budget::{MemoryBudget, Reservation};
+use super::buffer_permits::BufferPermit;
 use super::buffers::{BufferPool, FrameBuffer};
 
 /// The size of the length prefix of a frame.
@@ -46,7 +46,7 @@ pub struct Input {
 #[derive(Debug)]
 enum Held {
     Buffer {
-        _permit: OwnedSemaphorePermit,
+        _permit: BufferPermit,
     },
     /// A reservation for exactly the buffered bytes.
     Bytes {
@@ -220,7 +220,7 @@ impl Input {
         Ok((!matches!(held, Held::Buffer { .. })).then_some(Missing::Buffer))
     }
 
-    fn hold_buffer(&mut self, permit: OwnedSemaphorePermit) {
+    fn hold_buffer(&mut self, permit: BufferPermit) {
         let held = Held::Buffer { _permit: permit };
         match &mut self.small {
             Some((_, before)) => *before = held,

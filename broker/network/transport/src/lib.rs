@@ -4,6 +4,7 @@
 
 pub mod auth_deadline;
 pub mod budget;
+pub mod buffer_permits;
 pub mod buffers;
 pub mod cpu;
 pub mod input;

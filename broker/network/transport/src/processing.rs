@@ -16,10 +16,12 @@ use std::time::Duration;
 
 use broker_security::context::{ConnectionInfo, RequestContext};
 use node_common::prometheus::exposition::Exposition;
+use node_common::shared_timer::SharedTimer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::budget::{UNIT_BYTES, WaiterGuard, units};
+use super::budget::{UNIT_BYTES, units};
+use super::buffer_permits::WaiterGuard;
 use super::per_principal::{PerPrincipal, owner};
 
 /// The number of listings (see [`Demand::is_listing`]) that one principal may run at a time.
@@ -156,6 +158,7 @@ impl ProcessingBudget {
         event: impl Future<Output = T>,
     ) -> Option<T> {
         let mut event = pin!(event);
+        let timer = context.connection.extensions.get::<SharedTimer>();
         loop {
             let mut until = deadline;
             if context.connection.is_charged() {
@@ -165,7 +168,7 @@ impl ProcessingBudget {
                 }
                 until = until.min(Instant::now() + LONG_POLL_GRACE);
             }
-            let outcome = timeout_at(until, &mut event).await.ok();
+            let outcome = timer.timeout_at(until, &mut event).await;
             if outcome.is_some() || until == deadline {
                 return outcome;
             }
