@@ -18,7 +18,7 @@ use crate::principal::Principal;
 use crate::prometheus::exposition::Exposition;
 
 /// The resolution of the LRU order. An entry in constant use is reordered only this often, which keeps lookups cheap.
-const LRU_RESOLUTION_MS: i64 = 1_000;
+pub const LRU_RESOLUTION_MS: i64 = 1_000;
 
 /// The minimum time between two warnings about one full cache.
 const WARNING_INTERVAL_MS: i64 = 60_000;

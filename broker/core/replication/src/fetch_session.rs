@@ -9,16 +9,18 @@
 
 mod session;
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker_config::FetchConfig;
-use node_common::fair_cache::{CacheLimits, CacheUsage, FairCache};
+use node_common::fair_cache::{CacheLimits, CacheUsage, FairCache, LRU_RESOLUTION_MS};
 use node_common::principal::Principal;
 use node_common::prometheus::exposition::Exposition;
+use node_common::sharded::Sharded;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use crate::fetch_tags::FollowerTags;
-use crate::lock::{Mutex, MutexGuard, rank};
+use crate::lock::{Mutex, rank};
 
 pub use session::{CachedPartition, Cursor, FetchSession, SessionView};
 
@@ -48,8 +50,8 @@ pub const FINAL_EPOCH: i32 = -1;
 /// All fetch sessions of this broker.
 #[derive(Debug)]
 pub struct FetchSessionCache {
-    consumers: Mutex<FairCache<i32, Slot>, rank::Partitions>,
-    followers: Mutex<FairCache<i32, Slot>, rank::Partitions>,
+    consumers: Sessions,
+    followers: Sessions,
     /// Whether a consumer has had a session above [`SMALL_SESSION_BYTES`]. Until then, a fetch needs only one lookup.
     has_large: AtomicBool,
 }
@@ -65,10 +67,32 @@ pub struct SessionOwner<'a> {
     pub is_follower: bool,
 }
 
+/// One cache. A fetch usually locks only the shard of its session.
+///
+/// Invariant: a slot is added and removed only together with its charge, under the lock of `charges`.
+#[derive(Debug)]
+struct Sessions {
+    charges: Mutex<FairCache<i32, Charge>, rank::Partitions>,
+    /// No session may be dropped under these locks, because that can drop a log.
+    slots: Sharded<Mutex<HashMap<i32, Slot>>>,
+}
+
+#[derive(Debug)]
+struct Charge {
+    created_ms: i64,
+    /// The [`Slot::bytes`] that the cache was charged.
+    bytes: usize,
+}
+
+/// The memory of a slot in its table, which is at least about half full.
+const SLOT_BYTES: usize = 2 * size_of::<(i32, Slot)>();
+
 #[derive(Debug)]
 struct Slot {
-    created_ms: i64,
-    /// The [`FetchSession::heap_bytes`] that the cache was charged.
+    owner: Principal,
+    /// When the charge was last marked as used.
+    used_ms: i64,
+    /// The [`FetchSession::heap_bytes`] of the session when it was last returned.
     bytes: usize,
     /// `None` while a request is using the session.
     session: Option<FetchSession>,
@@ -104,7 +128,7 @@ pub struct SentOffsets {
 impl FetchSessionCache {
     /// Creates empty caches. The configured limits apply only to the sessions of consumers.
     pub fn new(config: &FetchConfig) -> Self {
-        let consumers = FairCache::new(CacheLimits {
+        let consumers = Sessions::new(CacheLimits {
             name: "fetch_sessions",
             entries: config.max_incremental_fetch_session_cache_slots,
             bytes: config.session_cache_max_bytes,
@@ -113,30 +137,23 @@ impl FetchSessionCache {
             fix: "Consumers without a session send full fetch requests. Raise \
                   max.incremental.fetch.session.cache.slots or barnabas.session.cache.max.bytes.",
         });
-        let followers = FairCache::new(FOLLOWER_LIMITS);
-        Self {
-            consumers: Mutex::new(consumers),
-            followers: Mutex::new(followers),
-            has_large: AtomicBool::new(false),
-        }
+        let followers = Sessions::new(FOLLOWER_LIMITS);
+        Self { consumers, followers, has_large: AtomicBool::new(false) }
     }
 
-    fn lock(
-        &self,
-        owner: SessionOwner<'_>,
-    ) -> MutexGuard<'_, FairCache<i32, Slot>, rank::Partitions> {
-        if owner.is_follower { self.followers.lock() } else { self.consumers.lock() }
+    fn of(&self, owner: SessionOwner<'_>) -> &Sessions {
+        if owner.is_follower { &self.followers } else { &self.consumers }
     }
 
     /// Returns the use of the consumers' cache. The followers' cache is too large to fill up.
     pub fn usage(&self, now_ms: i64) -> CacheUsage {
-        self.consumers.lock().usage(now_ms)
+        self.consumers.charges.lock().usage(now_ms)
     }
 
     /// Writes the metrics of both caches.
     pub fn collect(&self, out: &mut Exposition) {
-        self.consumers.lock().collect(out);
-        self.followers.lock().collect(out);
+        self.consumers.charges.lock().collect(out);
+        self.followers.charges.lock().collect(out);
     }
 
     /// Returns whether a consumer may have a session above 64 KiB.
@@ -147,12 +164,13 @@ impl FetchSessionCache {
 
     /// Returns the size of a consumer's session in bytes, or 0 if `principal` has no such session.
     pub fn session_bytes(&self, principal: &Principal, id: i32, now_ms: i64) -> usize {
-        self.consumers.lock().get_mut(principal, &id, now_ms).map_or(0, |slot| slot.bytes)
+        self.consumers.with_slot(principal, id, now_ms, |slot| slot.bytes).unwrap_or(0)
     }
 
     /// Ends a session, unless it belongs to another principal.
     pub fn remove(&self, owner: SessionOwner<'_>, id: i32) {
-        self.lock(owner).remove(owner.principal, &id);
+        let sessions = self.of(owner);
+        sessions.remove(&mut sessions.charges.lock(), owner.principal, id);
     }
 
     /// Takes a session out of the cache for a request with this epoch. Return it with [`FetchSessionCache::put_back`].
@@ -167,34 +185,36 @@ impl FetchSessionCache {
         by_topic_ids: bool,
         now_ms: i64,
     ) -> Result<FetchSession, ErrorCode> {
-        let mut sessions = self.lock(owner);
-        let slot = sessions.get_mut(owner.principal, &id, now_ms);
-        let slot = slot.ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        let session = slot.session.as_ref().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
-        if session.epoch != epoch {
-            return Err(ErrorCode::InvalidFetchSessionEpoch);
-        }
-        if session.uses_topic_ids != by_topic_ids {
-            return Err(ErrorCode::FetchSessionTopicIdError);
-        }
-        slot.session.take().ok_or(ErrorCode::InvalidFetchSessionEpoch)
+        let take = |slot: &mut Slot| {
+            let session = slot.session.as_ref().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
+            if session.epoch != epoch {
+                return Err(ErrorCode::InvalidFetchSessionEpoch);
+            }
+            if session.uses_topic_ids != by_topic_ids {
+                return Err(ErrorCode::FetchSessionTopicIdError);
+            }
+            slot.session.take().ok_or(ErrorCode::InvalidFetchSessionEpoch)
+        };
+        let taken = self.of(owner).with_slot(owner.principal, id, now_ms, take);
+        taken.unwrap_or(Err(ErrorCode::FetchSessionIdNotFound))
     }
 
     /// Returns a taken session to the cache. A session that has outgrown its principal's share ends.
     pub fn put_back(&self, owner: SessionOwner<'_>, session: FetchSession, now_ms: i64) {
         let id = session.id;
         let bytes = session.heap_bytes();
-        if bytes > SMALL_SESSION_BYTES && !owner.is_follower {
+        if bytes > SMALL_SESSION_BYTES && !owner.is_follower && !self.may_have_large_sessions() {
             self.has_large.store(true, Ordering::Relaxed);
         }
-        let mut sessions = self.lock(owner);
+        let sessions = self.of(owner);
+        let mut session = Some(session);
         // The session may have been evicted or closed in the meantime.
-        let Some(slot) = sessions.get_mut(owner.principal, &id, now_ms) else { return };
-        slot.session = Some(session);
-        if std::mem::replace(&mut slot.bytes, bytes) != bytes
-            && !sessions.resize(owner.principal, &id, bytes, now_ms).is_granted
-        {
-            sessions.remove(owner.principal, &id);
+        let is_resized = sessions.with_slot(owner.principal, id, now_ms, |slot| {
+            std::mem::swap(&mut slot.session, &mut session);
+            std::mem::replace(&mut slot.bytes, bytes) != bytes
+        });
+        if is_resized == Some(true) {
+            sessions.recharge(owner.principal, id, now_ms);
         }
     }
 
@@ -202,34 +222,103 @@ impl FetchSessionCache {
     /// without a session.
     pub fn create(&self, owner: SessionOwner<'_>, mut session: FetchSession, now_ms: i64) -> i32 {
         session.shrink_to_fit();
-        let bytes = session.heap_bytes();
-        let mut sessions = self.lock(owner);
-        if owner.is_follower {
-            // This cache is never full, so nothing else removes the sessions of followers that have restarted.
-            sessions.remove_idle(now_ms);
-        }
-        let id = loop {
-            let id = (random_u32() >> 1).cast_signed();
-            if id != 0 && sessions.owner(&id).is_none() {
-                break id;
-            }
-        };
-        let reserve = |sessions: &mut FairCache<i32, Slot>| {
-            let slot = Slot { created_ms: now_ms, bytes, session: None };
-            sessions.insert(owner.principal, (id, slot), bytes, now_ms).is_granted
-        };
-        let is_reserved = reserve(&mut sessions)
-            || evict_smaller(&mut sessions, owner.principal, bytes, now_ms)
-                && reserve(&mut sessions);
-        drop(sessions);
-        if !is_reserved {
+        let Some(id) = self.of(owner).reserve(owner, session.heap_bytes(), now_ms) else {
             return 0;
-        }
+        };
         session.id = id;
         session.epoch = INITIAL_EPOCH + 1;
         session.rebuild_index();
         self.put_back(owner, session, now_ms);
         id
+    }
+}
+
+impl Sessions {
+    fn new(limits: CacheLimits) -> Self {
+        Self { charges: Mutex::new(FairCache::new(limits)), slots: Sharded::default() }
+    }
+
+    fn shard(&self, id: i32) -> &Mutex<HashMap<i32, Slot>> {
+        self.slots.by_key(id.cast_unsigned() as usize)
+    }
+
+    /// Calls `act` with a slot and marks it as used. Returns `None` if it is missing or belongs to another principal.
+    fn with_slot<T>(
+        &self,
+        principal: &Principal,
+        id: i32,
+        now_ms: i64,
+        act: impl FnOnce(&mut Slot) -> T,
+    ) -> Option<T> {
+        let mut shard = self.shard(id).lock();
+        let slot = shard.get_mut(&id).filter(|slot| slot.owner == *principal)?;
+        let result = act(slot);
+        if now_ms - slot.used_ms >= LRU_RESOLUTION_MS {
+            slot.used_ms = now_ms;
+            drop(shard);
+            self.charges.lock().get_mut(principal, &id, now_ms);
+        }
+        Some(result)
+    }
+
+    /// Adds an empty slot for a session of `bytes`, and returns its ID. Returns `None` if the cache is full.
+    fn reserve(&self, owner: SessionOwner<'_>, bytes: usize, now_ms: i64) -> Option<i32> {
+        let principal = owner.principal;
+        let mut charges = self.charges.lock();
+        if owner.is_follower {
+            // This cache is never full, so nothing else removes the sessions of followers that have restarted.
+            self.discard(&charges.remove_idle(now_ms));
+        }
+        let id = loop {
+            let id = (random_u32() >> 1).cast_signed();
+            if id != 0 && charges.owner(&id).is_none() {
+                break id;
+            }
+        };
+        let charge = |charges: &mut FairCache<i32, Charge>| {
+            let entry = (id, Charge { created_ms: now_ms, bytes });
+            let admission = charges.insert(principal, entry, SLOT_BYTES + bytes, now_ms);
+            self.discard(&admission.evicted);
+            admission.is_granted
+        };
+        if !charge(&mut charges) {
+            let smaller = find_smaller(&charges, principal, bytes, now_ms)?;
+            self.remove(&mut charges, principal, smaller);
+            if !charge(&mut charges) {
+                return None;
+            }
+        }
+        let slot = Slot { owner: principal.clone(), used_ms: now_ms, bytes, session: None };
+        self.shard(id).lock().insert(id, slot);
+        Some(id)
+    }
+
+    /// Charges the current size of a session, and ends the session if that does not fit.
+    fn recharge(&self, principal: &Principal, id: i32, now_ms: i64) {
+        let mut charges = self.charges.lock();
+        // A later request may have changed the size again.
+        let Some(bytes) = self.shard(id).lock().get(&id).map(|slot| slot.bytes) else { return };
+        let admission = charges.resize(principal, &id, SLOT_BYTES + bytes, now_ms);
+        self.discard(&admission.evicted);
+        if !admission.is_granted {
+            self.remove(&mut charges, principal, id);
+        } else if let Some(charge) = charges.get_mut(principal, &id, now_ms) {
+            charge.bytes = bytes;
+        }
+    }
+
+    fn remove(&self, charges: &mut FairCache<i32, Charge>, principal: &Principal, id: i32) {
+        if charges.remove(principal, &id).is_some() {
+            self.discard(&[id]);
+        }
+    }
+
+    /// Drops the slots whose charges the caller has removed.
+    fn discard(&self, ids: &[i32]) {
+        for id in ids {
+            let slot = self.shard(*id).lock().remove(id);
+            drop(slot);
+        }
     }
 }
 
@@ -239,19 +328,18 @@ pub fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
-/// Evicts the principal's smallest session that is smaller than `bytes` and not new, and returns whether there was one.
-/// A larger session saves more work (KIP-227).
-fn evict_smaller(
-    sessions: &mut FairCache<i32, Slot>,
+/// Returns the principal's smallest session that is smaller than `bytes` and not new. A larger session saves more work
+/// (KIP-227).
+fn find_smaller(
+    charges: &FairCache<i32, Charge>,
     principal: &Principal,
     bytes: usize,
     now_ms: i64,
-) -> bool {
-    let candidates = sessions.iter().filter(|(_, owner, slot)| {
-        slot.bytes < bytes && now_ms - slot.created_ms > EVICTION_MS && *owner == principal
+) -> Option<i32> {
+    let candidates = charges.iter().filter(|(_, owner, charge)| {
+        charge.bytes < bytes && now_ms - charge.created_ms > EVICTION_MS && *owner == principal
     });
-    let smallest = candidates.min_by_key(|(_, _, slot)| slot.bytes).map(|(id, _, _)| *id);
-    smallest.is_some_and(|id| sessions.remove(principal, &id).is_some())
+    candidates.min_by_key(|(_, _, charge)| charge.bytes).map(|(id, _, _)| *id)
 }
 
 /// Returns a number that clients cannot guess.
@@ -274,12 +362,21 @@ mod tests {
     }
 
     fn cache(slots: usize) -> FetchSessionCache {
-        FetchSessionCache::new(&FetchConfig {
+        let mut cache = FetchSessionCache::new(&FetchConfig {
             fetch_max_bytes: 0,
             max_incremental_fetch_session_cache_slots: slots,
             session_cache_max_bytes: 1_000 * PARTITION_BYTES,
             share_partitions_max_bytes: 0,
-        })
+        });
+        cache.consumers.slots = Sharded::new(4);
+        cache
+    }
+
+    /// Returns the number of sessions, after checking that each has both a slot and a charge.
+    fn count(sessions: &Sessions) -> usize {
+        let slots = sessions.slots.iter().map(|shard| shard.lock().len()).sum();
+        assert_eq!(sessions.charges.lock().len(), slots);
+        slots
     }
 
     fn session(partitions: i32) -> FetchSession {
@@ -354,6 +451,7 @@ mod tests {
         );
         assert!(cache.take(consumer(), (other, 1), false, 0).is_ok());
         assert_eq!(cache.create(consumer(), session(1_000), 0), 0);
+        assert_eq!(count(&cache.consumers), 1);
     }
 
     #[test]
@@ -378,6 +476,7 @@ mod tests {
         assert_eq!(cache.create(consumer(), session(5), 250_000), 0);
         assert_ne!(cache.create(consumer(), session(6), 250_000), 0);
         assert!(cache.take(consumer(), (large, 1), false, 0).is_err());
+        assert_eq!(count(&cache.consumers), 2);
     }
 
     #[test]
@@ -391,6 +490,26 @@ mod tests {
         assert!(cache.take(consumer(), (abandoned, 1), false, 0).is_err());
         let id = cache.create(follower, session(2_000), EVICTION_MS + 1);
         assert!(cache.take(follower, (id, 1), false, EVICTION_MS + 1).is_ok());
-        assert_eq!(cache.followers.lock().len(), 1);
+        assert_eq!(count(&cache.followers), 1);
+    }
+
+    #[test]
+    fn a_session_in_use_can_be_evicted_but_not_taken_or_closed_by_another_principal() {
+        let cache = cache(2);
+        let bob = Principal::user("bob");
+        let bob = SessionOwner { principal: &bob, is_follower: false };
+        let oldest = cache.create(consumer(), session(1), 0);
+        let in_use = cache.take(consumer(), (oldest, 1), false, 0).unwrap();
+        cache.create(consumer(), session(1), 1);
+        assert_eq!(
+            cache.take(bob, (oldest, 1), false, 2).err(),
+            Some(ErrorCode::FetchSessionIdNotFound)
+        );
+        cache.remove(bob, oldest);
+        assert_eq!(count(&cache.consumers), 2);
+        assert_ne!(cache.create(bob, session(1), 2), 0);
+        cache.put_back(consumer(), in_use, 3);
+        assert!(cache.take(consumer(), (oldest, 1), false, 3).is_err());
+        assert_eq!(count(&cache.consumers), 2);
     }
 }
