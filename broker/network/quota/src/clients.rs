@@ -127,10 +127,12 @@ impl ClientQuotas {
             let times = charges.filter_map(|((key, meters), charge)| {
                 let charge = charge.as_ref()?;
                 let amount = used(key)?;
-                if key == QuotaKey::RequestPercentage {
-                    charge.meter.owe(amount, charge.limit, now_ms);
-                }
-                let measured = charge.meter.record(amount, now_ms);
+                let measured = match key {
+                    QuotaKey::RequestPercentage => {
+                        charge.meter.record_time(amount, charge.limit, now_ms)
+                    }
+                    _ => charge.meter.record(amount, now_ms),
+                };
                 let excess_ms = measured.excess_ms(charge.limit)?;
                 let throttle_ms = match key {
                     QuotaKey::RequestPercentage => cap_to_sample(excess_ms, meters.windows()),
@@ -158,7 +160,7 @@ impl ClientQuotas {
         }
         let backlog_ms = self.with_client(connection, client_id, now_ms, |client| {
             let [_, _, charge] = &client.charges;
-            charge.as_ref().map_or(0, |charge| charge.meter.owe(0.0, charge.limit, now_ms))
+            charge.as_ref().map_or(0, |charge| charge.meter.time_backlog_ms(charge.limit, now_ms))
         });
         Duration::from_millis(backlog_ms)
     }
@@ -176,7 +178,7 @@ impl ClientQuotas {
             let [_, fetch_charge, request_charge] = &client.charges;
             // The CPU time of this request is recorded with its response.
             let excess_ms = request_charge.as_ref().and_then(|charge| {
-                let excess_ms = charge.meter.measure(now_ms).excess_ms(charge.limit)?;
+                let excess_ms = charge.meter.time_excess_ms(charge.limit, now_ms)?;
                 Some(cap_to_sample(excess_ms, request.windows()))
             });
             if let Some(excess_ms) = excess_ms {

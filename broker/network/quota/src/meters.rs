@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use broker_config::quota::Windows;
 use parking_lot::Mutex;
@@ -61,6 +62,10 @@ struct Owned<S> {
 pub(super) struct Meter {
     windows: Windows,
     state: Mutex<State>,
+    /// The bits of the sum of the windows and of [`State::owed`] at the last [`Meter::record_time`]. Both only fall
+    /// afterwards, so they show without the lock that a share is well within its request quota.
+    sum_max: AtomicU64,
+    owed_max: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -144,18 +149,31 @@ impl<S: Clone + Eq + Hash> MeterTable<S> {
     }
 }
 
+impl State {
+    fn record(&mut self, amount: f64, windows: Windows, now_ms: i64) -> MeasuredRate {
+        self.seen_ms = now_ms;
+        self.rate.record(amount, windows, now_ms);
+        self.rate.measure(windows, now_ms)
+    }
+
+    /// Adds `amount` to a leaky bucket that drains at `limit` per second, and returns its contents.
+    fn owe(&mut self, amount: f64, limit: f64, now_ms: i64) -> f64 {
+        let elapsed_ms = (now_ms - self.owed_at_ms).max(0);
+        self.owed_at_ms += elapsed_ms;
+        self.owed = (self.owed - limit * elapsed_ms as f64 / 1000.0).max(0.0) + amount;
+        self.owed
+    }
+}
+
 impl Meter {
     pub(super) fn new(windows: Windows, now_ms: i64) -> Self {
         let state = Mutex::new(State { seen_ms: now_ms, ..State::default() });
-        Self { windows, state }
+        Self { windows, state, sum_max: AtomicU64::new(0), owed_max: AtomicU64::new(0) }
     }
 
     /// Records usage and returns the new rate.
     pub(super) fn record(&self, amount: f64, now_ms: i64) -> MeasuredRate {
-        let mut state = self.state.lock();
-        state.seen_ms = now_ms;
-        state.rate.record(amount, self.windows, now_ms);
-        state.rate.measure(self.windows, now_ms)
+        self.state.lock().record(amount, self.windows, now_ms)
     }
 
     /// Records usage unless it would exceed the limit, in which case the error is the throttle time in milliseconds.
@@ -176,20 +194,32 @@ impl Meter {
         }
     }
 
-    /// Adds `amount` to a leaky bucket that drains at `limit` per second and holds the quota of all windows. Returns the
-    /// milliseconds until it no longer overflows, or 0.
-    pub(super) fn owe(&self, amount: f64, limit: f64, now_ms: i64) -> u64 {
+    /// Like [`Meter::record`], for the meter of a request quota of `limit`. It also adds to the backlog.
+    pub(super) fn record_time(&self, amount: f64, limit: f64, now_ms: i64) -> MeasuredRate {
         let mut state = self.state.lock();
-        let elapsed_ms = (now_ms - state.owed_at_ms).max(0);
-        state.owed_at_ms += elapsed_ms;
-        state.owed = (state.owed - limit * elapsed_ms as f64 / 1000.0).max(0.0) + amount;
-        // The cast saturates.
-        (state.owed / limit * 1000.0 - self.windows.span_ms() as f64) as u64
+        self.owed_max.store(state.owe(amount, limit, now_ms).to_bits(), Relaxed);
+        let measured = state.record(amount, self.windows, now_ms);
+        let sum = measured.per_second * measured.window_ms as f64 / 1000.0;
+        self.sum_max.store(sum.to_bits(), Relaxed);
+        measured
     }
 
-    /// Returns the current rate.
-    pub(super) fn measure(&self, now_ms: i64) -> MeasuredRate {
-        self.state.lock().rate.measure(self.windows, now_ms)
+    /// Returns the milliseconds until the time that `limit` has not yet covered is at most the quota of all windows, or 0.
+    pub(super) fn time_backlog_ms(&self, limit: f64, now_ms: i64) -> u64 {
+        // The cast saturates.
+        let backlog_ms = |owed: f64| (owed / limit * 1000.0 - self.windows.span_ms() as f64) as u64;
+        if backlog_ms(f64::from_bits(self.owed_max.load(Relaxed))) == 0 {
+            return 0;
+        }
+        backlog_ms(self.state.lock().owe(0.0, limit, now_ms))
+    }
+
+    /// Returns the milliseconds until the rate of the recorded time falls to `limit`, or `None` if it does not exceed it.
+    pub(super) fn time_excess_ms(&self, limit: f64, now_ms: i64) -> Option<i64> {
+        if f64::from_bits(self.sum_max.load(Relaxed)) <= self.windows.max_burst(limit) {
+            return None;
+        }
+        self.state.lock().rate.measure(self.windows, now_ms).excess_ms(limit)
     }
 
     pub(super) fn record_throttle(&self, throttle_ms: i64, now_ms: i64) {
