@@ -15,7 +15,7 @@ use super::registry::VALIDATION_KEYS;
 use super::settings::{Layers, Settings, broker_key};
 use super::table::{self, ConfigKey, ConfigType, Scope, UpdateMode, broker_synonyms};
 use super::value;
-use super::{BrokerConfig, log_config, schedule};
+use super::{BrokerConfig, log_config, replica_fetchers, schedule};
 
 /// One config of a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -225,10 +225,18 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
 /// Returns the effective value of a broker config, formatted for display.
 fn effective_value(layers: &Layers, name: &str, key: &ConfigKey) -> Option<String> {
     let text = match layers.get(name) {
-        Some(setting) => setting.value.as_str(),
-        None => key.default?,
+        Some(setting) => setting.value.clone(),
+        None => default_text(key)?,
     };
-    Some(if key.name == name { format_value(key, text) } else { text.to_owned() })
+    Some(if key.name == name { format_value(key, &text) } else { text })
+}
+
+/// Returns the default of a key on this node.
+fn default_text(key: &ConfigKey) -> Option<String> {
+    if key.name == replica_fetchers::KEY {
+        return Some(replica_fetchers::default_count().to_string());
+    }
+    key.default.map(str::to_owned)
 }
 
 /// Normalizes a value according to its type. Values of internal keys are returned unchanged.
@@ -262,8 +270,7 @@ fn synonyms(layers: &Layers, name: &str, names: &[&str], is_sensitive: bool) -> 
 }
 
 fn default_synonym(key: &'static ConfigKey) -> Option<Synonym> {
-    let value = key.default?;
-    let value = (!key.is_sensitive()).then(|| value.to_owned());
+    let value = (!key.is_sensitive()).then_some(default_text(key)?);
     Some(Synonym { name: key.name.to_owned(), value, source: ConfigSource::Default })
 }
 

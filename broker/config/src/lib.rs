@@ -42,6 +42,7 @@ pub mod quorum;
 mod reader;
 pub mod registry;
 pub mod replica_defaults;
+mod replica_fetchers;
 mod report;
 mod rules;
 mod sasl;

@@ -36,6 +36,7 @@ use crate::groups::{AssignmentInterval, ConsumerGroupConfig, MigrationPolicy, St
 use crate::memory_defaults::dedupe_buffer_bytes;
 use crate::quorum::{ConfiguredController, QuorumKind};
 use crate::quota::Windows;
+use crate::replica_fetchers;
 
 /// The key that lists the bootstrap SCRAM users.
 pub(super) const ADD_SCRAM: &str = "barnabas.add.scram";
@@ -200,7 +201,9 @@ impl<'a> Reader<'a> {
             transport_min_bytes: self.unsigned("barnabas.replication.transport.min.bytes"),
             replica_fetch_backoff_ms: self.unsigned("replica.fetch.backoff.ms"),
             replica_socket_timeout_ms: self.unsigned("replica.socket.timeout.ms"),
-            num_replica_fetchers: self.unsigned("num.replica.fetchers"),
+            num_replica_fetchers: self
+                .explicit(replica_fetchers::KEY)
+                .map_or_else(replica_fetchers::default_count, i64::unsigned_abs),
             replica_high_watermark_checkpoint_interval_ms: self
                 .unsigned("replica.high.watermark.checkpoint.interval.ms"),
             replica_selector: self.replica_selector(warnings),

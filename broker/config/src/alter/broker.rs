@@ -5,6 +5,7 @@ use super::{AlterConfigError, Configs, InvalidRequest};
 use crate::check::{CORDONED_KEY, cordoned_dirs};
 use crate::live::{LISTENER_KEYS, can_change};
 use crate::policy::{Policies, is_cluster_default_only};
+use crate::replica_fetchers;
 use crate::settings::{Origin, Setting, Settings, broker_key};
 use crate::table;
 use crate::table::{ConfigKey, ConfigType, UpdateMode};
@@ -25,7 +26,15 @@ impl BrokerConfig {
         let merged = self.validate_merged(per_broker, configs)?;
         for name in THREADS {
             if let (Some(current), Some(requested)) = (self.number(name), merged.number(name)) {
-                check_threads(name, current, requested)?;
+                let as_in_kafka = check_threads(name, current, requested);
+                if as_in_kafka.is_err() && name == replica_fetchers::KEY {
+                    // The table has Kafka's default, but the operator may start from that of this node.
+                    let count =
+                        |config: &Self| config.replication.num_replica_fetchers.cast_signed();
+                    check_threads(name, count(self), count(&merged))?;
+                } else {
+                    as_in_kafka?;
+                }
             }
         }
         Ok(())
@@ -159,7 +168,7 @@ const THREADS: [&str; 10] = [
     "num.io.threads",
     "num.network.threads",
     "num.recovery.threads.per.data.dir",
-    "num.replica.fetchers",
+    replica_fetchers::KEY,
     "remote.log.manager.copier.thread.pool.size",
     "remote.log.manager.expiration.thread.pool.size",
     "remote.log.manager.follower.thread.pool.size",

@@ -22,6 +22,20 @@ fn request_error(result: Result<(), AlterConfigError>) -> String {
 }
 
 #[test]
+fn the_fetchers_of_a_large_node_can_change_from_its_default_and_from_kafkas() {
+    let mut large = config();
+    large.replication.num_replica_fetchers = 8;
+    let is_accepted = |count| {
+        let configs = [("num.replica.fetchers", count)].into_iter().collect();
+        large.validate_broker_configs(true, &configs).is_ok()
+    };
+    assert_eq!(
+        ["1", "2", "3", "4", "16", "17"].map(is_accepted),
+        [true, true, false, true, true, false]
+    );
+}
+
+#[test]
 fn topic_configs() {
     let check = |pairs: &[(&str, &str)]| {
         config().validate_topic_configs("t", &pairs.iter().copied().collect(), false)

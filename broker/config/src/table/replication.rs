@@ -30,7 +30,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The number of partitions of a topic that is created without a partition count."),
     int("num.replica.fetchers").default("1").min(1).cluster_wide().implemented(
         "The number of fetcher connections to each other broker. Out-of-sync replicas use the \
-         same number of separate connections."),
+         same number of separate connections. If unset, it is one for every four cores and 2 GiB of memory, \
+         from 1 to 8."),
     int("producer.purgatory.purge.interval.requests").default("1000")
         .not_applicable(reasons::PURGATORY,
         "How many completed delayed Produce requests Kafka keeps before it purges them."),
