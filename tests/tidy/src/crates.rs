@@ -46,7 +46,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker/allocator", ""),
     ("broker", "allocator console"),
     ("tests", "bucket storage"),
-    ("tests/bench", "tests"),
+    ("tests/bench", "quota replication tests"),
     ("tests/simulation/hooks", ""),
     ("tests/simulation", "admin server simulation-hooks"),
     ("tests/tidy", ""),
