@@ -1,40 +1,41 @@
 //! Makes the logs of one log directory durable: the queue of logs that need an fsync, and the threads that serve it.
 //!
-//! One thread commits all queued logs together (`group.rs`); the next group accumulates while it waits for the disk.
+//! A thread commits all queued logs together (`run.rs`); the next group accumulates while it waits for the disk. On a slow
+//! disk, several commits overlap (`commits.rs`).
 //! The other threads fsync files: for the running commit, for logs with too much data for a commit, for all logs if
 //! there is no journal, and for logs that are dirty in the journal (`flush_round.rs`). They all see a log only as a
 //! [`SyncTarget`].
 //!
-//! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
-//! afterwards, so two threads never contend for one log.
+//! A log is queued at most once, which bounds the queue. A request that arrives while the log is flushed or copied into a
+//! frame is queued afterwards, so two threads never contend for one log.
 
+mod commits;
 pub(crate) mod deferred_wakes;
 mod finish_queue;
 mod flush_round;
 pub(crate) mod flush_timer;
 mod group;
 mod policy;
+mod run;
 pub(crate) mod scope;
 mod segments;
 pub(crate) mod target;
 mod threads;
 
+pub use commits::CommitTotals;
 pub use policy::CommitPath;
 pub use threads::SyncThreads;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
 
-use self::deferred_wakes::with_deferred_wakes;
+use self::commits::Commits;
 use self::finish_queue::FinishQueue;
 use self::flush_timer::FlushTimer;
-use self::group::{GroupCommit, commit};
-use self::policy::{CommitPolicy, CommitSummary, FLUSH_STEP_BYTES};
 use self::scope::defer_sync;
 use self::segments::SegmentSyncs;
-use self::target::{CommitOutcome, DirtySync, SyncState, SyncTarget};
-use self::threads::FsyncPool;
+use self::target::{DirtySync, SyncState, SyncTarget};
+use self::threads::ThreadPool;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
 use crate::lock::{Condvar, Mutex, MutexGuard, check_outside_scope, rank};
@@ -57,14 +58,20 @@ struct QueueShared {
     logs: Mutex<HashMap<PartitionKey, Weak<dyn SyncTarget>>>,
 }
 
+type QueueGuard<'a> = MutexGuard<'a, PendingSyncs, rank::CommitQueue>;
+
+/// A request to make a log durable.
+pub(crate) struct SyncRequest {
+    pub(crate) log: Arc<dyn SyncTarget>,
+    /// The batch has caused a request already, so the policy must not count this one.
+    pub(crate) is_repeated: bool,
+}
+
 #[derive(Debug, Default)]
 struct PendingSyncs {
     /// Logs for the next group commit.
     to_commit: Vec<Arc<dyn SyncTarget>>,
-    /// The number of fsync requests since the last commit began. A producer causes one per batch.
-    requests: usize,
-    /// The commit thread is woken only from this number of `requests` on.
-    awaited_requests: usize,
+    commits: Commits,
     /// The fsyncs of the running commit.
     segments: Weak<SegmentSyncs>,
     /// Logs whose own files must be fsynced.
@@ -75,40 +82,10 @@ struct PendingSyncs {
     is_flushing: bool,
     /// The most threads that a round uses. With 0 or 1, it starts none.
     round_threads: usize,
-    policy: CommitPolicy,
-    totals: CommitTotals,
-    pool: FsyncPool,
+    committers: ThreadPool,
+    pool: ThreadPool,
     stopped: bool,
     committer_stopped: bool,
-}
-
-/// The totals of the group commits of a log directory since startup.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct CommitTotals {
-    pub commits: u64,
-    /// The time for which the commits waited for the disk.
-    pub duration: Duration,
-    /// The bytes of records in the journal's frames. These are written twice.
-    pub journaled_bytes: u64,
-}
-
-impl CommitTotals {
-    fn add(&mut self, summary: CommitSummary, duration: Duration) {
-        self.commits += u64::from(summary.logs > 0);
-        self.duration += duration;
-        self.journaled_bytes += summary.journaled_bytes;
-    }
-}
-
-/// The facts about a commit that the commit thread needs for the next one.
-struct CommitReport {
-    /// When the logs became durable.
-    end: Instant,
-    summary: CommitSummary,
-    /// Whether all queued logs are busy.
-    is_blocked: bool,
-    /// The number of fsync requests that arrived before the commit notified its waiters.
-    new_requests: usize,
 }
 
 /// Dirty logs to flush in the background.
@@ -143,7 +120,7 @@ impl SyncQueue {
     }
 
     pub(crate) fn commit_totals(&self) -> CommitTotals {
-        self.shared.queue.lock().totals
+        self.shared.queue.lock().commits.totals()
     }
 
     pub(crate) fn timer(&self) -> &FlushTimer {
@@ -171,16 +148,20 @@ impl SyncQueue {
 
     /// Requests that everything appended to `log` so far becomes durable.
     pub(crate) fn push(&self, log: Arc<dyn SyncTarget>) {
-        if let Some(log) = defer_sync(log) {
-            self.push_all([log]);
+        self.push_request(SyncRequest { log, is_repeated: false });
+    }
+
+    pub(crate) fn push_request(&self, request: SyncRequest) {
+        if let Some(request) = defer_sync(request) {
+            self.wake_committer(self.push_all([request]));
         }
     }
 
-    /// Like `push` for several logs, which the next commit takes together.
-    fn push_all(&self, logs: impl IntoIterator<Item = Arc<dyn SyncTarget>>) {
+    /// Queues several logs, which the next commit takes together. The caller starts that commit, or wakes a thread for it.
+    fn push_all(&self, requests: impl IntoIterator<Item = SyncRequest>) -> QueueGuard<'_> {
         let mut queue = self.shared.queue.lock();
-        for log in logs {
-            queue.requests = queue.requests.saturating_add(1);
+        for SyncRequest { log, is_repeated } in requests {
+            queue.commits.add_request(is_repeated);
             let mut state = log.queue_state().0.lock();
             match *state {
                 SyncState::Idle => {
@@ -192,16 +173,7 @@ impl SyncQueue {
                 SyncState::Queued | SyncState::SyncingAndRequested => {}
             }
         }
-        self.wake_committer(queue);
-    }
-
-    /// Wakes the commit thread if a commit is due. It releases the lock first, because that thread needs it at once.
-    fn wake_committer(&self, queue: MutexGuard<'_, PendingSyncs, rank::CommitQueue>) {
-        let is_due = !queue.to_commit.is_empty() && queue.requests >= queue.awaited_requests;
-        drop(queue);
-        if is_due {
-            self.shared.wake_commit.notify_one();
-        }
+        queue
     }
 
     fn enqueue(&self, queue: &mut PendingSyncs, log: Arc<dyn SyncTarget>) {
@@ -222,10 +194,13 @@ impl SyncQueue {
     pub fn run_pending_by(&self, path: CommitPath) {
         check_outside_scope();
         loop {
-            let group = self.shared.queue.lock().take_commit_group();
-            let had_group = !group.is_empty();
-            self.commit(&group, true, path, FLUSH_STEP_BYTES);
-            let work = self.shared.queue.lock().take_task();
+            let mut queue = self.shared.queue.lock();
+            let had_group = !queue.to_commit.is_empty() && !queue.commits.is_writing();
+            if had_group {
+                queue = self.commit(queue, true, Some(path));
+            }
+            let work = queue.take_task();
+            drop(queue);
             match work {
                 Some(work) => self.run_task(work),
                 None if !had_group => return,
@@ -245,6 +220,8 @@ impl SyncQueue {
         let mut queue = self.shared.queue.lock();
         let mut work = std::mem::take(&mut *queue);
         queue.pool = std::mem::take(&mut work.pool);
+        queue.committers = std::mem::take(&mut work.committers);
+        queue.commits = std::mem::take(&mut work.commits);
         // Dropping a log may need the lock.
         drop(queue);
     }
@@ -313,81 +290,6 @@ impl SyncQueue {
     fn find_logs(&self, keys: &[PartitionKey]) -> Vec<Arc<dyn SyncTarget>> {
         let logs = self.shared.logs.lock();
         keys.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
-    }
-
-    /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns `None` for an empty group.
-    fn commit(
-        &self,
-        logs: &[Arc<dyn SyncTarget>],
-        wait: bool,
-        path: CommitPath,
-        flush_step: u64,
-    ) -> Option<CommitReport> {
-        let journal = self.journal().filter(|_| !logs.is_empty())?;
-        let committed = self.commit_or_fail(journal, logs, wait, path);
-        let end = Instant::now();
-        let mut postponed = Vec::new();
-        let mut moved = Vec::new();
-        let mut queue = self.shared.queue.lock();
-        for (log, outcome) in committed.outcomes {
-            let log = Arc::clone(log);
-            match outcome {
-                CommitOutcome::Done => moved.extend(self.finish(&mut queue, log)),
-                CommitOutcome::ByFiles => {
-                    *log.queue_state().0.lock() = SyncState::Queued;
-                    queue.files.push_back(log);
-                    self.wake_fsync_threads(&mut queue, 1);
-                }
-                CommitOutcome::Postponed => {
-                    *log.queue_state().0.lock() = SyncState::Queued;
-                    postponed.push(log);
-                }
-            }
-        }
-        let is_blocked = postponed.len() == logs.len() && queue.to_commit.is_empty();
-        let report = CommitReport {
-            summary: committed.summary,
-            end,
-            is_blocked,
-            new_requests: queue.requests,
-        };
-        // These logs come first, so that a full commit does not postpone them again.
-        queue.to_commit.splice(..0, postponed);
-        drop(queue);
-        with_deferred_wakes(|| {
-            committed
-                .notifications
-                .into_iter()
-                .for_each(|(log, published)| published.call(log.partition()));
-        });
-        moved.iter().for_each(|log| log.queue().push(Arc::clone(log)));
-        self.queue_flushes(journal, committed.is_full, flush_step);
-        Some(report)
-    }
-
-    /// Runs [`commit`]. After an error or a panic, all waiters have been failed and all logs count as done.
-    fn commit_or_fail<'a>(
-        &self,
-        journal: &Journal,
-        logs: &'a [Arc<dyn SyncTarget>],
-        wait: bool,
-        path: CommitPath,
-    ) -> GroupCommit<'a> {
-        let share = |syncs: &Arc<SegmentSyncs>, threads| {
-            let mut queue = self.shared.queue.lock();
-            queue.segments = Arc::downgrade(syncs);
-            self.wake_fsync_threads(&mut queue, threads);
-        };
-        match isolated(|| commit(journal, logs, wait, path, &share)) {
-            Ok(Ok(committed)) => return committed,
-            Ok(Err(error)) => {
-                journal.dir().take_offline(&error.to_string());
-                logs.iter().for_each(|log| drop(log.fail(None)));
-            }
-            Err(panic) => logs.iter().for_each(|log| log.panicked("synced", &panic.message)),
-        }
-        let outcomes = logs.iter().map(|log| (log, CommitOutcome::Done)).collect();
-        GroupCommit { outcomes, ..GroupCommit::default() }
     }
 
     /// Marks a log as done, or requeues it if another request has arrived. Returns the log instead if it has moved to

@@ -17,8 +17,8 @@
 //!
 //! - Bytes are written to the segment before they enter a frame. The segment's directory entry and
 //!   `partition.metadata` are durable before that.
-//! - Frames are written and fsynced one at a time, so only the newest live frame can be torn. An earlier gap is
-//!   corruption.
+//! - Frames are written one at a time, and an fsync covers all earlier frames. Each frame tells which of them were not
+//!   durable yet, so replay can distinguish a torn frame from corruption.
 //! - Before a segment is truncated or replaced, its bytes in the journal are durably *invalidated*
 //!   ([`Journal::invalidate_all`]). Replay skips deleted segments and recreated topics, which have a new ID.
 //! - A replica that returns to a log directory has the same ID as before, so its earlier entries are invalidated
@@ -35,7 +35,8 @@
 //! | `ring.rs` | space allocation |
 //! | `dirty_table.rs` | the frames that each partition needs, and its durable end offset |
 //! | `flush_schedule.rs` | the order and pace of flushing dirty partitions |
-//! | `write.rs` | writing frames |
+//! | `write.rs` | building frames |
+//! | `file.rs` | writing and fsyncing the file |
 //! | `erase.rs` | overwriting dead frames |
 //! | `replay.rs` | replay at startup |
 //! | `pending.rs` | a read-only view of the result of a replay |
@@ -43,6 +44,7 @@
 
 mod dirty_table;
 mod erase;
+mod file;
 mod flush_schedule;
 mod format;
 pub mod listing;
@@ -57,24 +59,26 @@ use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol_codec::Offset;
 use thiserror::Error;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
-use crate::fs::{Fs, OpenMode, rewrite_at};
+use crate::fs::{File, Fs, OpenMode, rewrite_at};
 use crate::lock::{IoMutex, Mutex, rank};
 use crate::random_id::random_uuid;
 use dirty_table::DirtyTable;
-use format::JournalHeader;
+use file::JournalFile;
+use format::{JournalHeader, SERIAL_VERSION};
 use replay::ReplayResult;
 use ring::FrameRing;
-use write::JournalFile;
 
+pub(crate) use file::{CommitError, OVERLAPPING_FRAMES_MAX, UnsyncedFrame};
 pub(crate) use flush_schedule::ROUND_PARTITIONS;
 pub use format::PartitionKey;
-pub(crate) use write::{CommitError, DirtyRange, Frame};
+pub(crate) use write::{DirtyRange, Frame};
 
 /// The name of the journal in the log directory. Kafka ignores plain files there.
 pub const JOURNAL_FILE: &str = "barnabas-journal";
@@ -123,8 +127,13 @@ pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: Arc<LogDir>,
     path: PathBuf,
-    /// Held while a frame is written and fsynced.
+    /// Held while a frame is written, and during its fsync unless the next frame may overlap it.
     file: IoMutex<JournalFile, rank::JournalFile>,
+    /// The descriptors of the file that no frame is using.
+    descriptors: Mutex<Vec<Arc<dyn File>>>,
+    /// No more writes are allowed, after a clean shutdown or a failed write or fsync.
+    is_closed: AtomicBool,
+    may_overlap: AtomicBool,
     dirty_table: Mutex<DirtyTable>,
     erasure_requests: Mutex<erase::Requests>,
 }
@@ -148,19 +157,20 @@ impl Journal {
         let found = replay::read_header(&**fs, &path)?;
         let was_open = found.is_some_and(|header| header.is_open);
         let mut replayed = ReplayResult { next_sequence: 1, ..ReplayResult::default() };
-        let generation = match found.filter(|_| was_open && !was_clean_shutdown) {
+        let (version, generation) = match found.filter(|_| was_open && !was_clean_shutdown) {
             Some(header) => {
                 replayed = replay::replay(&**fs, dir, &path, header)?;
-                header.generation
+                (header.version, header.generation)
             }
-            None => new_generation().map_err(failed)?,
+            None => (SERIAL_VERSION, new_generation().map_err(failed)?),
         };
+        // This invalidates the replayed bytes, because their segments may change from now on. The durable end offsets stay
+        // valid across another power failure.
+        let bytes_from = if was_open { replayed.next_sequence } else { 0 };
+        let is_open = was_open && capacity.is_some();
+        let header = JournalHeader { version, is_open, generation, bytes_from };
         if was_open {
-            // Invalidate the replayed bytes, because their segments may change from now on. The durable end offsets
-            // stay valid across another power failure.
-            let bytes_from = replayed.next_sequence;
-            let header = JournalHeader { is_open: capacity.is_some(), generation, bytes_from };
-            retry_with_reserve(&**fs, dir, || write::rewrite_header(&**fs, &path, header))
+            retry_with_reserve(&**fs, dir, || file::rewrite_header(&**fs, &path, header))
                 .map_err(failed)?;
         } else if let Some(header) = found.filter(|_| !was_clean_shutdown) {
             // The disk may still have the open header, whose frames no truncation would invalidate.
@@ -183,7 +193,10 @@ impl Journal {
                 fs: Arc::clone(fs),
                 dir: Arc::clone(dir),
                 path: path.clone(),
-                file: IoMutex::new(JournalFile::new(generation, was_open)),
+                file: IoMutex::new(JournalFile::new(header)),
+                descriptors: Mutex::default(),
+                is_closed: AtomicBool::new(false),
+                may_overlap: AtomicBool::new(std::env::var_os("X_SERIAL").is_none()),
                 dirty_table: Mutex::new(table),
                 erasure_requests: Mutex::new(Some(next_sequence..=next_sequence)),
             })
@@ -195,7 +208,13 @@ impl Journal {
         &self.dir
     }
 
-    /// Returns the sequence number of the newest durable frame. The segments already contain all bytes of the frames up
+    /// Lets later frames be written while earlier ones are being fsynced. This needs version 2 of the format, and an operating
+    /// system that reports a write error to each descriptor.
+    pub(crate) fn allow_overlap(&self) {
+        self.may_overlap.store(cfg!(target_os = "linux"), Ordering::Relaxed);
+    }
+
+    /// Returns the sequence number of the newest written frame. The segments already contain all bytes of the frames up
     /// to it.
     pub(crate) fn last_sequence(&self) -> u64 {
         self.dirty_table.lock().last_sequence()

@@ -23,7 +23,7 @@ use parking_lot::WaitTimeoutResult;
 
 pub(crate) use held::{Held, check_outside_scope};
 pub use io_mutex::IoMutex;
-pub(crate) use io_mutex::lock_shared;
+pub(crate) use io_mutex::{lock_exclusive, lock_shared};
 use rank::{Leaf, Rank};
 
 /// The guard of a lock with the rank `R`.
@@ -125,6 +125,20 @@ impl<T, R: Rank> RwLock<T, R> {
     #[track_caller]
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, T, R> {
         Guard::acquire(|| self.0.write())
+    }
+
+    /// Like [`Self::read`], but the thread may hold others of this rank. No writer may hold two of them.
+    #[track_caller]
+    pub(crate) fn read_another(&self) -> RwLockReadGuard<'_, T, R> {
+        Held::<R>::check_again();
+        Guard { guard: self.0.read(), held: Held::new() }
+    }
+
+    /// Acquires a read lock unless a writer holds the lock or waits for it.
+    #[inline]
+    #[track_caller]
+    pub(crate) fn try_read(&self) -> Option<RwLockReadGuard<'_, T, R>> {
+        Guard::adopt(self.0.try_read())
     }
 
     /// Acquires a read lock unless that takes longer than `timeout`.

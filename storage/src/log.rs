@@ -53,7 +53,7 @@ use crate::fs::Fs;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
 use crate::leader_epoch_cache::LeaderEpochCache;
-use crate::lock::{IoMutex, Mutex, rank};
+use crate::lock::{IoMutex, Mutex, RwLock, rank};
 use crate::log_segments::transactions::CommittedRead;
 use crate::log_segments::verify::BatchRules;
 use crate::log_segments::{LogSegments, LogSlices, ReadError};
@@ -97,8 +97,8 @@ pub struct Log {
 
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
     maintenance_lock: IoMutex<(), rank::Maintenance>,
-    /// Held from the start of an fsync until its result is published, which a truncation would make wrong.
-    sync_lock: IoMutex<(), rank::LogSync>,
+    /// Held from the start of an fsync until its result is published, which a truncation would make wrong. Commits share it.
+    sync_lock: RwLock<(), rank::LogSync>,
     /// Held while a segment is fsynced or written back, because the kernel reports an error to only one caller.
     file_lock: IoMutex<(), rank::LogFiles>,
     /// The writer lock, which is held for an append and for each change of the state, but not during a commit's fsync.
@@ -170,7 +170,7 @@ impl Log {
             deleted_files: DeletedFiles::default(),
             checkpoint: Mutex::default(),
             maintenance_lock: IoMutex::new(()),
-            sync_lock: IoMutex::new(()),
+            sync_lock: RwLock::new(()),
             file_lock: IoMutex::new(()),
             state: IoMutex::new(state),
             waiters: Mutex::default(),

@@ -12,16 +12,16 @@
 use std::mem;
 use std::sync::Arc;
 
-use super::policy::{CommitPath, CommitSummary, SEGMENTS_MAX};
+use super::policy::{CommitPath, CommitSummary, KNOBS, SEGMENTS_MAX};
 use super::segments::SegmentSyncs;
 use super::target::{CommitOutcome, CommitPlan, SyncTarget};
 use crate::fs::read_exact_at;
-use crate::journal::{CommitError, DirtyRange, Frame, Journal};
+use crate::journal::{CommitError, DirtyRange, Frame, Journal, UnsyncedFrame};
 use crate::log_state::waiters::Notifications;
 
 /// A log with more new bytes is flushed on its own. Cloud volumes count up to 256 KiB as one operation, so from about
 /// half of that on, a second copy costs more than an fsync.
-const LOG_BYTES_MAX: u64 = 128 << 10;
+pub(super) const LOG_BYTES_MAX: u64 = 128 << 10;
 
 /// Maximum total size of one commit. A default producer has up to five requests of 1 MiB in flight.
 const GROUP_BYTES_MAX: u64 = 6 << 20;
@@ -35,7 +35,7 @@ struct CommitPart<'a> {
     plan: CommitPlan<'a>,
 }
 
-/// The result of [`commit`].
+/// A commit whose bytes have been written. [`GroupCommit::finish`] makes them durable.
 #[derive(Default)]
 pub(crate) struct GroupCommit<'a> {
     pub(crate) outcomes: Vec<(&'a Arc<dyn SyncTarget>, CommitOutcome)>,
@@ -44,12 +44,13 @@ pub(crate) struct GroupCommit<'a> {
     pub(crate) summary: CommitSummary,
     /// The callbacks that the caller must run.
     pub(crate) notifications: Vec<(&'a dyn SyncTarget, Notifications)>,
+    unsynced: Option<(UnsyncedFrame<'a>, Vec<CommitPart<'a>>)>,
 }
 
-/// Makes the eligible `logs` durable. With `wait`, blocks on busy logs instead of skipping them. `share` offers the
+/// Starts to commit the eligible `logs`. With `wait`, blocks on busy logs instead of skipping them. `share` offers the
 /// fsyncs of segments to the given number of other threads. An error is permanent for the directory.
-pub(crate) fn commit<'a>(
-    journal: &Journal,
+pub(crate) fn begin<'a>(
+    journal: &'a Journal,
     logs: &'a [Arc<dyn SyncTarget>],
     wait: bool,
     path: CommitPath,
@@ -59,7 +60,7 @@ pub(crate) fn commit<'a>(
     let mut parts = Vec::with_capacity(logs.len());
     let mut budget = GROUP_BYTES_MAX;
     let mut admit = |bytes: u64| {
-        if bytes == 0 || bytes > LOG_BYTES_MAX {
+        if bytes == 0 || bytes > KNOBS.log_max {
             return Err(CommitOutcome::ByFiles);
         }
         budget =
@@ -78,9 +79,10 @@ pub(crate) fn commit<'a>(
     if direct.is_empty() {
         return group.write_frame(journal, parts).map(|()| group);
     }
+    // The next frame of these logs would continue bytes that the journal lacks, so it must wait for these fsyncs.
     let syncs = SegmentSyncs::prepare(direct.iter().map(|part| (part.log, &part.plan.active)));
     share(&syncs, direct.len() - usize::from(parts.is_empty()));
-    let written = group.write_frame(journal, parts);
+    let written = group.write_frame(journal, parts).and_then(|()| group.finish());
     let are_synced = syncs.finish();
     written?;
     for part in direct {
@@ -91,11 +93,12 @@ pub(crate) fn commit<'a>(
                 &part.log.partition().topic,
                 part.plan.range.end.offset,
             );
+            group.outcomes.push((part.log, CommitOutcome::Done));
             group.publish(&part);
             // If other files must be written first, the next checkpoint advances the recovery point.
             part.log.finish_flush(part.plan.range.end, false);
         } else {
-            group.outcomes.push((part.log, CommitOutcome::ByFiles));
+            group.cancel(&part);
         }
     }
     Ok(group)
@@ -118,35 +121,59 @@ fn take_direct<'a>(
 }
 
 impl<'a> GroupCommit<'a> {
+    /// Returns a commit of `logs` whose waiters have been failed.
+    pub(crate) fn failed(logs: &'a [Arc<dyn SyncTarget>]) -> Self {
+        let outcomes = logs.iter().map(|log| (log, CommitOutcome::Done)).collect();
+        Self { outcomes, ..Self::default() }
+    }
+
+    /// Lets the next commit begin before this one has finished if that is possible, and returns whether it is.
+    pub(crate) fn admit_next(&mut self) -> bool {
+        self.unsynced.as_mut().is_some_and(|(frame, _)| frame.admit_next())
+    }
+
+    /// Fsyncs the frame, and publishes the result. An error is permanent for the directory.
+    pub(crate) fn finish(&mut self) -> Result<(), CommitError> {
+        let Some((frame, parts)) = self.unsynced.take() else { return Ok(()) };
+        frame.sync()?;
+        parts.iter().for_each(|part| self.publish(part));
+        Ok(())
+    }
+
     fn write_frame(
         &mut self,
-        journal: &Journal,
+        journal: &'a Journal,
         mut parts: Vec<CommitPart<'a>>,
     ) -> Result<(), CommitError> {
         if parts.is_empty() {
             return Ok(());
         }
-        let by_files = |part: CommitPart<'a>| (part.log, CommitOutcome::ByFiles);
         let mut frame = journal.begin_frame();
-        let unreadable = parts.extract_if(.., |part| part.add_to(&mut frame).is_err());
-        self.outcomes.extend(unreadable.map(by_files));
-        match frame.commit() {
-            Ok(()) => {
+        for unreadable in parts.extract_if(.., |part| part.add_to(&mut frame).is_err()) {
+            self.cancel(&unreadable);
+        }
+        match frame.write() {
+            Ok(frame) => {
                 self.summary.journaled_bytes = parts.iter().map(CommitPart::bytes).sum();
-                parts.iter().for_each(|part| self.publish(part));
+                self.outcomes.extend(parts.iter().map(|part| (part.log, CommitOutcome::Done)));
+                self.unsynced = Some((frame, parts));
             }
             Err(CommitError::Full) => {
                 self.is_full = true;
-                self.outcomes.extend(parts.into_iter().map(by_files));
+                parts.iter().for_each(|part| self.cancel(part));
             }
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
+    fn cancel(&mut self, part: &CommitPart<'a>) {
+        part.log.cancel_commit(part.plan.range.start);
+        self.outcomes.push((part.log, CommitOutcome::ByFiles));
+    }
+
     fn publish(&mut self, part: &CommitPart<'a>) {
         self.notifications.push((&**part.log, part.log.end_sync(part.plan.range.end)));
-        self.outcomes.push((part.log, CommitOutcome::Done));
     }
 }
 

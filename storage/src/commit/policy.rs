@@ -12,6 +12,37 @@
 
 use std::time::Duration;
 
+pub(crate) struct Knobs {
+    pub lanes: usize,
+    pub spacing: f64,
+    pub min_us: f64,
+    pub path: f64,
+    pub log_max: u64,
+    pub inline_us: f64,
+    pub step: u64,
+    pub delay: bool,
+    pub gap_us: f64,
+}
+pub(crate) static KNOBS: std::sync::LazyLock<Knobs> = std::sync::LazyLock::new(|| {
+    let get = |name: &str, default: f64| {
+        std::env::var(name).ok().map_or(default, |it| it.parse().expect("a number"))
+    };
+    Knobs {
+        lanes: get("X_LANES", 6.0) as usize,
+        spacing: get("X_SPACING", 0.15),
+        min_us: get("X_MIN_US", 400.0),
+        gap_us: get("X_GAP_US", 0.0),
+        path: get("X_PATH", SEGMENT_BYTES_MIN),
+        log_max: get("X_LOG_MAX", super::group::LOG_BYTES_MAX as f64) as u64,
+        inline_us: get("X_INLINE_US", 1000.0),
+        step: get("X_STEP", 1.0) as u64,
+        delay: get("X_DELAY", 1.0) > 0.0,
+    }
+});
+
+/// A request commits on its own thread only if fewer requests than this are in flight for each log on average.
+const INLINE_REQUESTS_MAX: f64 = 1.1;
+
 /// The segments are used if each log has more bytes in flight on average. These are 2.5 full batches of a Java producer.
 const SEGMENT_BYTES_MIN: f64 = 40_960.0;
 /// A commit of more logs uses the journal.
@@ -75,7 +106,7 @@ impl CommitPolicy {
     pub(crate) fn path(&self) -> CommitPath {
         // The size of a new request is not known yet, so it counts as an average one.
         let bytes_in_flight = self.bytes * self.requests_in_flight / self.requests.max(1.0);
-        if self.logs <= SEGMENTS_MAX as f64 && bytes_in_flight > self.logs * SEGMENT_BYTES_MIN {
+        if self.logs <= SEGMENTS_MAX as f64 && bytes_in_flight > self.logs * KNOBS.path {
             CommitPath::Segments
         } else {
             CommitPath::Journal
@@ -88,13 +119,31 @@ impl CommitPolicy {
         let is_pipelined = self.requests_in_flight >= self.logs * DELAY_REQUESTS_MIN;
         let awaited = self.last_requests.saturating_mul(AWAITED_PERCENT).div_ceil(100);
         let timeout = Duration::from_secs_f64(DELAY_COMMITS * self.seconds).min(DELAY_MAX);
-        (self.path() == CommitPath::Segments && is_pipelined && awaited > 1)
+        (KNOBS.delay && self.path() == CommitPath::Segments && is_pipelined && awaited > 1)
             .then_some((awaited, timeout))
+    }
+
+    /// Returns how long after the start of the last commit the next one may begin while `running` ones wait for the disk, or
+    /// `None` if it must wait for one of them.
+    pub(crate) fn overlap(&self, running: usize) -> Option<Duration> {
+        let is_worthwhile =
+            self.path() == CommitPath::Journal && self.seconds * 1e6 >= KNOBS.min_us;
+        (is_worthwhile && running < KNOBS.lanes.min(crate::journal::OVERLAPPING_FRAMES_MAX)).then(
+            || Duration::from_secs_f64((self.seconds * KNOBS.spacing).max(KNOBS.gap_us / 1e6)),
+        )
+    }
+
+    /// Returns whether a request that finds the disk idle should commit on its own thread.
+    pub(crate) fn is_inline(&self) -> bool {
+        self.requests_in_flight < self.logs * INLINE_REQUESTS_MAX
+            && self.seconds * 1e6 < KNOBS.inline_us
     }
 
     /// Returns the journaled bytes between two background flushes.
     pub(crate) fn flush_step(&self) -> u64 {
-        FLUSH_STEP_BYTES * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEP_FACTOR_MAX)
+        KNOBS.step
+            * FLUSH_STEP_BYTES
+            * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEP_FACTOR_MAX)
     }
 
     pub(crate) fn record_commit(&mut self, sample: CommitSample) {

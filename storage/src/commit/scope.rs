@@ -5,16 +5,15 @@
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
-use std::sync::Arc;
 
-use super::target::SyncTarget;
+use super::{QueueGuard, SyncQueue, SyncRequest};
 use crate::lock::{Held, rank};
 
 /// The logs that have requested an fsync in this thread's [`GroupCommitScope`].
 #[derive(Default)]
 struct DeferredSyncs {
     is_deferring: bool,
-    logs: Vec<Arc<dyn SyncTarget>>,
+    requests: Vec<SyncRequest>,
 }
 
 thread_local! {
@@ -26,7 +25,7 @@ thread_local! {
 #[derive(Debug)]
 pub struct GroupCommitScope {
     is_outermost: bool,
-    _held: Held<rank::GroupCommit>,
+    held: Option<Held<rank::GroupCommit>>,
     /// The scope belongs to one thread, so it must not be held across an `await`.
     _not_send: PhantomData<*const ()>,
 }
@@ -38,7 +37,37 @@ impl GroupCommitScope {
     pub fn enter() -> Self {
         let is_outermost = DEFERRED_SYNCS
             .with_borrow_mut(|deferred| !std::mem::replace(&mut deferred.is_deferring, true));
-        Self { is_outermost, _held: Held::new(), _not_send: PhantomData }
+        Self { is_outermost, held: Some(Held::new()), _not_send: PhantomData }
+    }
+
+    /// Ends the scope. If a lone client waits for a fast disk, this thread runs the commit, which saves two thread switches.
+    /// The caller must hold no lock, and have nothing more urgent to do.
+    pub fn end_and_commit(mut self) {
+        self.end(SyncQueue::commit_here_or_wake);
+    }
+
+    /// Queues the requests. `start_last` is responsible for the commit of the last queue.
+    fn end(&mut self, start_last: for<'a> fn(&'a SyncQueue, QueueGuard<'a>)) {
+        self.held = None;
+        if !std::mem::take(&mut self.is_outermost) {
+            return;
+        }
+        let mut requests = DEFERRED_SYNCS.with_borrow_mut(|deferred| {
+            deferred.is_deferring = false;
+            std::mem::take(&mut deferred.requests)
+        });
+        // Logs of one directory share a queue.
+        while let Some(queue) = requests.first().map(|first| first.log.queue().clone()) {
+            let uses_queue = |request: &mut SyncRequest| request.log.queue().is(&queue);
+            let guard = queue.push_all(requests.extract_if(.., uses_queue));
+            if requests.is_empty() {
+                start_last(&queue, guard)
+            } else {
+                queue.wake_committer(guard)
+            }
+        }
+        // Keep the allocation for the next call.
+        DEFERRED_SYNCS.with_borrow_mut(|deferred| deferred.requests = requests);
     }
 }
 
@@ -49,32 +78,19 @@ pub fn with_group_commit<T>(appends: impl FnOnce() -> T) -> T {
     super::deferred_wakes::with_deferred_wakes(appends)
 }
 
-/// Defers the fsync of `log` if this thread is in a [`GroupCommitScope`]. Otherwise returns the log.
-pub(super) fn defer_sync(log: Arc<dyn SyncTarget>) -> Option<Arc<dyn SyncTarget>> {
+/// Defers `request` if this thread is in a [`GroupCommitScope`]. Otherwise returns it.
+pub(super) fn defer_sync(request: SyncRequest) -> Option<SyncRequest> {
     DEFERRED_SYNCS.with_borrow_mut(|deferred| {
         if !deferred.is_deferring {
-            return Some(log);
+            return Some(request);
         }
-        deferred.logs.push(log);
+        deferred.requests.push(request);
         None
     })
 }
 
 impl Drop for GroupCommitScope {
     fn drop(&mut self) {
-        if !self.is_outermost {
-            return;
-        }
-        let mut logs = DEFERRED_SYNCS.with_borrow_mut(|deferred| {
-            deferred.is_deferring = false;
-            std::mem::take(&mut deferred.logs)
-        });
-        // Logs of one directory share a queue.
-        while let Some(queue) = logs.first().map(|log| log.queue().clone()) {
-            let uses_queue = |log: &mut Arc<dyn SyncTarget>| log.queue().is(&queue);
-            queue.push_all(logs.extract_if(.., uses_queue));
-        }
-        // Keep the allocation for the next call.
-        DEFERRED_SYNCS.with_borrow_mut(|deferred| deferred.logs = logs);
+        self.end(|queue, guard| queue.wake_committer(guard));
     }
 }

@@ -11,7 +11,7 @@ use super::SyncQueue;
 use crate::fs::{Fs, WritebackMode};
 use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
-use crate::lock::{Mutex, MutexGuard, rank};
+use crate::lock::{Mutex, RwLockReadGuard, rank};
 use crate::log_state::durability::SyncPoint;
 use crate::log_state::waiters::{NotDurable, Notifications};
 use crate::segment::Segment;
@@ -27,14 +27,14 @@ pub(super) enum SyncState {
     Idle,
     Queued,
     Syncing,
-    /// The log is being fsynced, and another request is pending.
+    /// The log is being flushed or copied into a frame, and another request is pending.
     SyncingAndRequested,
 }
 
 /// The outcome of a commit for one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommitOutcome {
-    /// The log is durable.
+    /// The log is durable once the running commits have ended.
     Done,
     /// The log must be flushed on its own, which also reports any error to its waiters.
     ByFiles,
@@ -42,15 +42,15 @@ pub(crate) enum CommitOutcome {
     Postponed,
 }
 
-/// One log's share of a group commit. The log is not truncated, closed or fsynced by another thread while this exists.
+/// One log's share of a group commit. The log is not truncated, closed or flushed while this exists.
 pub(crate) struct CommitPlan<'a> {
     pub(crate) fs: &'a dyn Fs,
     pub(crate) key: PartitionKey,
     pub(crate) active: Arc<Segment>,
     pub(crate) leader_epoch: Option<LeaderEpoch>,
-    /// The part of `active` that is not durable yet.
+    /// The part of `active` that no earlier commit covers.
     pub(crate) range: Range<SyncPoint>,
-    pub(crate) _exclusion: MutexGuard<'a, (), rank::LogSync>,
+    pub(crate) _exclusion: RwLockReadGuard<'a, (), rank::LogSync>,
 }
 
 /// The result of [`SyncTarget::sync_dirty`].
@@ -89,6 +89,9 @@ pub(crate) trait SyncTarget: Debug + Send + Sync {
         wait: bool,
         admit: &mut dyn FnMut(u64) -> Result<(), CommitOutcome>,
     ) -> Result<CommitPlan<'_>, CommitOutcome>;
+
+    /// Returns the bytes from `start` on to the next fsync, because the commit could not write them.
+    fn cancel_commit(&self, start: SyncPoint);
 
     /// Runs `sync` on one of the log's segments, and returns whether it has succeeded. If not, the log is no longer
     /// writable, so no fsync is retried.

@@ -1,98 +1,106 @@
-//! The commit thread and the fsync threads of a sync queue.
+//! The commit threads and the fsync threads of a sync queue.
 
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use std::{io, thread};
 
-use super::policy::CommitSample;
-use super::{CommitReport, PendingSyncs, SyncQueue};
-use crate::lock::{MutexGuard, check_outside_scope, rank};
-
-/// Delay before retrying a log that another thread was flushing or truncating.
-const BUSY_RETRY: Duration = Duration::from_millis(1);
+use super::commits::NextCommit;
+use super::{PendingSyncs, QueueGuard, SyncQueue};
+use crate::journal::OVERLAPPING_FRAMES_MAX;
+use crate::lock::check_outside_scope;
 
 /// The threads that serve a queue. Dropping this drains the queue and stops them.
 #[derive(Debug)]
 pub struct SyncThreads {
     queue: SyncQueue,
-    committer: Option<JoinHandle<()>>,
 }
 
-/// The threads that fsync files. They are started as they are needed, and run until the queue stops.
+/// Threads of one kind. They are started as they are needed, and run until the queue stops.
 #[derive(Debug, Default)]
-pub(crate) struct FsyncPool {
+pub(crate) struct ThreadPool {
     threads: Vec<JoinHandle<()>>,
     threads_max: usize,
 }
 
-impl FsyncPool {
-    fn spawn(&mut self, queue: &SyncQueue) -> io::Result<()> {
+/// The name of a pool's threads, and their function.
+type ThreadKind = (&'static str, fn(&SyncQueue));
+
+const COMMITTER: ThreadKind = ("log-commit", SyncQueue::commit_until_stopped);
+const SYNCER: ThreadKind = ("log-sync", SyncQueue::sync_until_stopped);
+
+impl ThreadPool {
+    fn spawn(&mut self, queue: &SyncQueue, (name, run): ThreadKind) -> io::Result<()> {
         let queue = queue.clone();
-        let thread = thread::Builder::new().name(format!("log-sync-{}", self.threads.len()));
-        self.threads.push(thread.spawn(move || queue.sync_until_stopped())?);
+        let thread = thread::Builder::new().name(format!("{name}-{}", self.threads.len()));
+        self.threads.push(thread.spawn(move || run(&queue))?);
         Ok(())
+    }
+
+    /// Starts another thread, unless the pool has reached its limit.
+    fn grow(&mut self, queue: &SyncQueue, kind: ThreadKind) {
+        if self.threads.len() < self.threads_max
+            && let Err(error) = self.spawn(queue, kind)
+        {
+            self.threads_max = self.threads.len();
+            tracing::warn!(%error, threads = self.threads_max, "Failed to start another fsync thread");
+        }
+    }
+
+    /// Each thread catches the panics of its work.
+    fn join(self) {
+        self.threads.into_iter().for_each(|thread| drop(thread.join()));
     }
 }
 
 impl SyncQueue {
     /// Wakes or starts a thread for each of `tasks` new tasks, up to the limit.
     pub(super) fn wake_fsync_threads(&self, queue: &mut PendingSyncs, tasks: usize) {
-        let pool = &mut queue.pool;
         for _ in 0..tasks {
-            if !self.shared.wake_files.notify_one()
-                && pool.threads.len() < pool.threads_max
-                && let Err(error) = pool.spawn(self)
-            {
-                pool.threads_max = pool.threads.len();
-                tracing::warn!(%error, threads = pool.threads_max, "Failed to start another fsync thread");
+            if !self.shared.wake_files.notify_one() {
+                queue.pool.grow(self, SYNCER);
             }
         }
+    }
+
+    /// Wakes or starts a commit thread if one is needed. It releases the lock first, because that thread needs it at once.
+    pub(super) fn wake_committer(&self, mut queue: QueueGuard<'_>) {
+        if queue.to_commit.is_empty() || !queue.commits.needs_thread() {
+            return;
+        }
+        if queue.committers.threads.len() <= queue.commits.running() {
+            queue.committers.grow(self, COMMITTER);
+        }
+        drop(queue);
+        self.shared.wake_commit.notify_one();
+    }
+
+    /// Runs the next commit on this thread if the policy prefers that, and otherwise wakes a thread for it.
+    pub(super) fn commit_here_or_wake<'a>(&'a self, mut queue: QueueGuard<'a>) {
+        let has_threads = !queue.committers.threads.is_empty();
+        if has_threads && !queue.to_commit.is_empty() && queue.commits.is_inline() {
+            queue = self.commit(queue, false, None);
+        }
+        self.wake_committer(queue);
     }
 
     fn commit_until_stopped(&self) {
-        let mut previous_end = Instant::now();
         let mut queue = self.shared.queue.lock();
         loop {
-            self.delay_commit(&mut queue, previous_end);
-            while queue.to_commit.is_empty() {
-                if queue.stopped {
-                    return;
+            let has_logs = !queue.to_commit.is_empty();
+            match has_logs.then(|| queue.commits.next(Instant::now())).flatten() {
+                Some(NextCommit::Now) => queue = self.commit(queue, false, None),
+                Some(NextCommit::After(timeout)) => {
+                    self.shared.wake_commit.wait_for(&mut queue, timeout);
+                    queue.commits.end_timer();
                 }
-                self.shared.wake_commit.wait(&mut queue);
-            }
-            let group = queue.take_commit_group();
-            let requests = std::mem::take(&mut queue.requests);
-            let path = queue.policy.path();
-            let flush_step = queue.policy.flush_step();
-            drop(queue);
-            let start = Instant::now();
-            let report = self.commit(&group, false, path, flush_step);
-            drop(group);
-            queue = self.shared.queue.lock();
-            let Some(CommitReport { summary, end, is_blocked, new_requests }) = report else {
-                continue;
-            };
-            let duration = end - start;
-            queue.policy.record_commit(CommitSample { summary, duration, requests, new_requests });
-            queue.totals.add(summary, duration);
-            previous_end = end;
-            if is_blocked && queue.requests == 0 && !queue.stopped {
-                self.shared.wake_commit.wait_for(&mut queue, BUSY_RETRY);
+                // A running commit may still requeue logs.
+                None if queue.stopped && queue.commits.running() == 0 => break,
+                None => self.shared.wake_commit.wait(&mut queue),
             }
         }
-    }
-
-    /// Waits for the requests that the policy expects, or for its timeout.
-    fn delay_commit(
-        &self,
-        queue: &mut MutexGuard<'_, PendingSyncs, rank::CommitQueue>,
-        previous_end: Instant,
-    ) {
-        let Some((requests, timeout)) = queue.policy.delay() else { return };
-        let is_incomplete = |queue: &mut PendingSyncs| queue.requests < requests && !queue.stopped;
-        queue.awaited_requests = requests;
-        self.shared.wake_commit.wait_while_until(queue, is_incomplete, previous_end + timeout);
-        queue.awaited_requests = 0;
+        // From now on, requests go to the fsync threads.
+        queue.committer_stopped = true;
+        self.shared.wake_commit.notify_all();
     }
 
     fn sync_until_stopped(&self) {
@@ -101,7 +109,7 @@ impl SyncQueue {
             let work = loop {
                 match queue.take_task() {
                     Some(work) => break work,
-                    None if queue.committer_stopped => return,
+                    None if queue.pool.threads_max == 0 => return,
                     None => self.shared.wake_files.wait(&mut queue),
                 }
             };
@@ -112,23 +120,22 @@ impl SyncQueue {
 }
 
 impl SyncThreads {
-    /// Starts up to `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts
-    /// none. A log is never fsynced by two threads at once. A round of flushes starts up to `round_threads` more.
+    /// Starts up to `count` threads that fsync files, plus commit threads if there is a journal. A `count` of 0 starts
+    /// none. A round of flushes starts up to `round_threads` more.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
     pub fn start(queue: &SyncQueue, count: usize, round_threads: usize) -> io::Result<Self> {
-        let mut started = Self { queue: queue.clone(), committer: None };
-        if count > 0 && queue.journal().is_some() {
-            let queue = queue.clone();
-            let thread = thread::Builder::new().name("log-commit".to_owned());
-            started.committer = Some(thread.spawn(move || queue.commit_until_stopped())?);
-        }
+        let started = Self { queue: queue.clone() };
         if count > 0 {
             let mut pending = queue.shared.queue.lock();
+            if queue.journal().is_some() {
+                pending.committers.threads_max = OVERLAPPING_FRAMES_MAX;
+                pending.committers.spawn(queue, COMMITTER)?;
+            }
             pending.round_threads = round_threads;
             pending.pool.threads_max = count;
-            pending.pool.spawn(queue)?;
+            pending.pool.spawn(queue, SYNCER)?;
         }
         Ok(started)
     }
@@ -138,20 +145,19 @@ impl Drop for SyncThreads {
     fn drop(&mut self) {
         check_outside_scope();
         let shared = &self.queue.shared;
-        shared.queue.lock().stopped = true;
+        let committers = {
+            let mut queue = shared.queue.lock();
+            queue.stopped = true;
+            std::mem::take(&mut queue.committers)
+        };
         shared.wake_commit.notify_all();
-        // Each thread catches the panics of its work.
-        if let Some(committer) = self.committer.take() {
-            let _ = committer.join();
-        }
+        committers.join();
         let pool = {
             let mut queue = shared.queue.lock();
             queue.committer_stopped = true;
             std::mem::take(&mut queue.pool)
         };
         shared.wake_files.notify_all();
-        for thread in pool.threads {
-            let _ = thread.join();
-        }
+        pool.join();
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use protocol_codec::Offset;
 
 use super::flush_schedule::FlushSchedule;
-use super::format::PartitionKey;
+use super::format::{FrameOrder, PartitionKey};
 use super::ring::{FrameAllocation, FrameRing};
 
 #[derive(Debug)]
@@ -39,8 +39,7 @@ pub(super) struct DurableEndNote {
 /// The sequence number, tail and durable end offsets for the next frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FrameDraft {
-    pub(super) sequence: u64,
-    pub(super) tail: u64,
+    pub(super) order: FrameOrder,
     pub(super) notes: Vec<DurableEndNote>,
 }
 
@@ -50,6 +49,8 @@ const NOTES_MAX: usize = 1024;
 #[derive(Debug)]
 pub(super) struct DirtyTable {
     next_sequence: u64,
+    /// The first frame that is not known to be durable.
+    first_unsynced: u64,
     /// The tail in the newest durable frame.
     recorded_tail: u64,
     partitions: HashMap<PartitionKey, PartitionEntry>,
@@ -75,6 +76,7 @@ impl DirtyTable {
     ) -> Self {
         let mut table = Self {
             next_sequence: next,
+            first_unsynced: next,
             recorded_tail: tail,
             partitions: HashMap::new(),
             needs: BTreeSet::new(),
@@ -91,7 +93,7 @@ impl DirtyTable {
         table
     }
 
-    /// Returns the sequence number of the newest durable frame.
+    /// Returns the sequence number of the newest written frame.
     pub(super) fn last_sequence(&self) -> u64 {
         self.next_sequence - 1
     }
@@ -117,7 +119,8 @@ impl DirtyTable {
 
     /// Returns the bookkeeping that the next frame must carry in addition to its own entries.
     pub(super) fn draft(&self) -> FrameDraft {
-        let wanted = self.tail();
+        // Replay finds the end of the frames by following them from the first one that may be torn.
+        let wanted = self.tail().min(self.first_unsynced);
         let mut keys: Vec<PartitionKey> = self.unwritten.iter().take(NOTES_MAX).copied().collect();
         let mut tail = wanted;
         let taken: BTreeSet<PartitionKey> = keys.iter().copied().collect();
@@ -143,31 +146,42 @@ impl DirtyTable {
             })
         };
         let notes = keys.into_iter().filter_map(note).collect();
-        FrameDraft { sequence: self.next_sequence, tail, notes }
+        let sequence = self.next_sequence;
+        let unsynced = u8::try_from(sequence - self.first_unsynced).expect("few frames overlap");
+        FrameDraft { order: FrameOrder { sequence, tail, unsynced }, notes }
     }
 
-    /// Records that the frame of `draft` is durable.
+    /// Records that the frame of `draft` is in the file.
     pub(super) fn on_frame_written(
         &mut self,
         draft: &FrameDraft,
         slot: FrameAllocation,
         bytes: u64,
     ) {
-        assert_eq!(draft.sequence, self.next_sequence, "one frame is written at a time");
-        self.ring.push(draft.sequence, slot, bytes);
+        let sequence = draft.order.sequence;
+        assert_eq!(sequence, self.next_sequence, "one frame is written at a time");
+        self.ring.push(sequence, slot, bytes);
         self.next_sequence += 1;
         if !self.needs.is_empty() {
             self.schedule.on_frame(bytes);
         }
         for note in &draft.notes {
-            self.mention(note.key, draft.sequence);
+            self.mention(note.key, sequence);
         }
-        assert!(draft.tail >= self.recorded_tail, "the tail must not move backwards");
-        if draft.tail > self.recorded_tail {
-            self.removed.retain(|_, sequence| *sequence >= draft.tail);
+    }
+
+    /// Records that a frame is durable. All earlier ones then are too, even if their own fsyncs end later.
+    pub(super) fn on_frame_synced(&mut self, FrameOrder { sequence, tail, .. }: FrameOrder) {
+        if sequence < self.first_unsynced {
+            return;
         }
-        self.recorded_tail = draft.tail;
-        self.ring.release(draft.tail);
+        self.first_unsynced = sequence + 1;
+        assert!(tail >= self.recorded_tail, "the tail must not move backwards");
+        if tail > self.recorded_tail {
+            self.removed.retain(|_, sequence| *sequence >= tail);
+        }
+        self.recorded_tail = tail;
+        self.ring.release(tail);
     }
 
     /// Records that frame `sequence` holds `bytes` bytes of this partition up to `durable_end`.
@@ -279,6 +293,7 @@ impl DirtyTable {
         assert!(self.needs.is_empty(), "no partition may be dirty when the journal is reset");
         self.ring.clear();
         self.recorded_tail = self.next_sequence;
+        self.first_unsynced = self.next_sequence;
         self.mentions.clear();
         self.removed.clear();
         for (key, entry) in &mut self.partitions {

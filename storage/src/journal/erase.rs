@@ -6,8 +6,8 @@ use std::io::{self, IoSlice};
 use std::ops::RangeInclusive;
 
 use super::Journal;
+use super::file::CommitError;
 use super::format::BLOCK_BYTES;
-use super::write::CommitError;
 use crate::data_dirs::log_dir::is_transient;
 use crate::files::if_exists;
 use crate::fs::{File, OpenMode, read_exact_at, write_all_at};
@@ -63,8 +63,8 @@ impl Journal {
     }
 
     fn erase_step(&self, file: &dyn File, start: u64, end: u64) -> Result<(), CommitError> {
-        let mut state = self.file.lock();
-        if state.is_closed {
+        let _no_frames = self.file.lock();
+        if self.is_closed() {
             return Err(CommitError::Full);
         }
         let dead = self.dirty_table.lock().ring.dead_blocks(start..end);
@@ -81,8 +81,7 @@ impl Journal {
             }
         }
         if is_changed && let Err(error) = file.sync_data() {
-            state.is_closed = true;
-            return Err(self.io_error("sync", error));
+            return Err(self.fail("sync", error));
         }
         Ok(())
     }

@@ -4,8 +4,8 @@
 //! ```text
 //! header: magic "barnabas-journal" | version u32 | state u32 (0 closed, 1 open) | generation u64
 //!         | bytes from u64 | crc32c u32
-//! frame:  magic u32 | crc32c u32 of the rest | bytes u32 | entries u32 | generation u64
-//!         | sequence u64 | tail u64 | entries
+//! frame:  magic u32 | crc32c u32 of the rest | bytes u32 | unsynced u8 | entries u24
+//!         | generation u64 | sequence u64 | tail u64 | entries
 //! entry:  kind u8 | topic bytes u8 | 0 u16 | partition i32 | topic id 16 | leader epoch i32
 //!         | bytes u32 | segment base i64 | position u64 | base offset i64 | end offset i64
 //!         | topic | bytes
@@ -14,6 +14,8 @@
 //! Frames of another generation are left over from an earlier run. `tail` is the oldest live frame. Frames before
 //! `bytes from` have been replayed, so only their durable end offsets apply. The decoder checks every length against
 //! the available bytes.
+//!
+//! `unsynced` is the number of earlier frames whose fsync had not ended when the frame was written. It is 0 in version 1.
 
 use bytes::Buf;
 use protocol_codec::records::header::crc32c;
@@ -26,7 +28,10 @@ pub(super) const FRAME_HEAD_BYTES: usize = 40;
 /// Upper bound for a valid frame.
 pub(super) const FRAME_BYTES_MAX: usize = 8 << 20;
 
-const VERSION: u32 = 1;
+/// The version in which each frame is durable before the next one is written.
+pub(super) const SERIAL_VERSION: u32 = 1;
+/// The version in which several frames can be torn.
+pub(super) const OVERLAPPING_VERSION: u32 = 2;
 const HEADER_MAGIC: &[u8; 16] = b"barnabas-journal";
 const HEADER_BYTES: usize = 44;
 const FRAME_MAGIC: u32 = 0x424a_f001;
@@ -41,6 +46,7 @@ pub struct PartitionKey {
 /// The first block of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalHeader {
+    pub version: u32,
     /// `false` after a clean shutdown, when no frame is live.
     pub is_open: bool,
     pub generation: u64,
@@ -61,7 +67,7 @@ impl JournalHeader {
     pub(super) fn encode(self) -> Vec<u8> {
         let mut block = Vec::with_capacity(BLOCK_BYTES as usize);
         block.extend_from_slice(HEADER_MAGIC);
-        block.extend_from_slice(&VERSION.to_be_bytes());
+        block.extend_from_slice(&self.version.to_be_bytes());
         block.extend_from_slice(&u32::from(self.is_open).to_be_bytes());
         block.extend_from_slice(&self.generation.to_be_bytes());
         block.extend_from_slice(&self.bytes_from.to_be_bytes());
@@ -88,8 +94,10 @@ impl JournalHeader {
             return Err(JournalHeaderError::Corrupt);
         }
         match version {
-            VERSION if state <= 1 => Ok(Self { is_open: state == 1, generation, bytes_from }),
-            ..=VERSION => Err(JournalHeaderError::Corrupt),
+            SERIAL_VERSION..=OVERLAPPING_VERSION if state <= 1 => {
+                Ok(Self { version, is_open: state == 1, generation, bytes_from })
+            }
+            ..=OVERLAPPING_VERSION => Err(JournalHeaderError::Corrupt),
             newer => Err(JournalHeaderError::UnsupportedVersion(newer)),
         }
     }
@@ -101,6 +109,8 @@ pub struct FrameHead {
     pub crc: u32,
     /// Size of the frame without its padding.
     pub bytes: usize,
+    /// The number of frames before this one that were not durable when it was written.
+    pub unsynced: u8,
     pub entries: u32,
     pub generation: u64,
     pub sequence: u64,
@@ -116,13 +126,19 @@ impl FrameHead {
         let head = Self {
             crc: bytes.try_get_u32().ok()?,
             bytes: bytes.try_get_u32().ok()? as usize,
-            entries: bytes.try_get_u32().ok()?,
+            unsynced: bytes.try_get_u8().ok()?,
+            entries: bytes.try_get_uint(3).ok()? as u32,
             generation: bytes.try_get_u64().ok()?,
             sequence: bytes.try_get_u64().ok()?,
             tail: bytes.try_get_u64().ok()?,
         };
         let fits = (FRAME_HEAD_BYTES..=FRAME_BYTES_MAX).contains(&head.bytes);
-        (fits && head.tail <= head.sequence).then_some(head)
+        (fits && head.tail <= head.first_unsynced()).then_some(head)
+    }
+
+    /// Returns the first frame that was not durable when this one was written.
+    pub(super) fn first_unsynced(&self) -> u64 {
+        self.sequence.saturating_sub(self.unsynced.into())
     }
 
     /// Returns whether `frame` has the length and checksum in this header.
@@ -131,19 +147,22 @@ impl FrameHead {
     }
 }
 
+/// The fields of a [`FrameHead`] that relate it to the other frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct FrameOrder {
+    pub(super) sequence: u64,
+    pub(super) tail: u64,
+    pub(super) unsynced: u8,
+}
+
 /// Fills in the header of a frame whose entries start at [`FRAME_HEAD_BYTES`], and pads it to a block boundary.
-pub(super) fn finish_frame(
-    frame: &mut Vec<u8>,
-    entries: u32,
-    generation: u64,
-    sequence: u64,
-    tail: u64,
-) {
+pub(super) fn finish_frame(frame: &mut Vec<u8>, entries: u32, generation: u64, order: FrameOrder) {
+    let FrameOrder { sequence, tail, unsynced } = order;
     let mut head = Vec::with_capacity(FRAME_HEAD_BYTES);
     head.extend_from_slice(&FRAME_MAGIC.to_be_bytes());
     head.extend_from_slice(&[0; 4]);
     head.extend_from_slice(&(frame.len() as u32).to_be_bytes());
-    head.extend_from_slice(&entries.to_be_bytes());
+    head.extend_from_slice(&(u32::from(unsynced) << 24 | entries).to_be_bytes());
     for number in [generation, sequence, tail] {
         head.extend_from_slice(&number.to_be_bytes());
     }
@@ -309,7 +328,7 @@ mod tests {
         entry(EntryKind::Bytes, "orders").encode(5, &mut frame);
         frame.extend_from_slice(b"bytes");
         entry(EntryKind::DurableEnd, "o").encode(0, &mut frame);
-        finish_frame(&mut frame, 2, 99, 12, 10);
+        finish_frame(&mut frame, 2, 99, FrameOrder { sequence: 12, tail: 10, unsynced: 1 });
         frame
     }
 
@@ -319,6 +338,7 @@ mod tests {
         assert_eq!(frame.len() as u64, BLOCK_BYTES);
         let head = FrameHead::decode(&frame).unwrap();
         assert_eq!((head.entries, head.generation, head.sequence, head.tail), (2, 99, 12, 10));
+        assert_eq!(head.first_unsynced(), 11);
         let frame = &frame[..head.bytes];
         assert!(head.is_intact(frame));
         let entries = entries(&head, frame).unwrap();
@@ -353,7 +373,7 @@ mod tests {
 
     #[test]
     fn decodes_valid_blank_corrupt_and_newer_headers() {
-        let header = JournalHeader { is_open: true, generation: 5, bytes_from: 7 };
+        let header = JournalHeader { version: 1, is_open: true, generation: 5, bytes_from: 7 };
         let block = header.encode();
         assert_eq!(JournalHeader::decode(&block), Ok(header));
         assert_eq!(JournalHeader::decode(&[0; 4096]), Err(JournalHeaderError::Blank));
@@ -368,9 +388,9 @@ mod tests {
             );
         }
         let mut newer = block;
-        newer[19] = 2;
+        newer[19] = 3;
         let crc = crc32c(&newer[..40]);
         newer[40..44].copy_from_slice(&crc.to_be_bytes());
-        assert_eq!(JournalHeader::decode(&newer), Err(JournalHeaderError::UnsupportedVersion(2)));
+        assert_eq!(JournalHeader::decode(&newer), Err(JournalHeaderError::UnsupportedVersion(3)));
     }
 }

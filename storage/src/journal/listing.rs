@@ -37,18 +37,17 @@ pub fn list<E: From<JournalError>>(
     let dir = path.parent().unwrap_or(path);
     let replay = JournalReader::open(fs, dir, path)?;
     let frames = replay.scan(generation)?;
+    let live = if is_open { replay.live_range(&frames) } else { Ok(0..0) };
     let tail = frames.values().next_back().map_or(0, |newest| newest.head.tail);
+    let listed_as_live = live.as_ref().map_or(tail..u64::MAX, Clone::clone);
     let mut frame = Vec::new();
     for found in frames.values() {
-        let is_live = is_open && found.head.sequence >= tail;
+        let is_live = listed_as_live.contains(&found.head.sequence);
         visit(JournalItem::Frame { position: found.position, head: found.head, is_live })?;
         for (entry, bytes) in replay.entries(found, &mut frame)? {
             visit(JournalItem::Entry(entry, bytes.len()))?;
         }
     }
-    if is_open {
-        // Fails if a live frame is missing.
-        replay.live_frames(generation)?;
-    }
+    live?;
     Ok(true)
 }

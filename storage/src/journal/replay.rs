@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -133,10 +134,11 @@ pub(super) fn replay(
     header: JournalHeader,
 ) -> Result<ReplayResult, JournalError> {
     let replay = JournalReader::open(fs, dir.path(), path)?;
-    let frames = replay.live_frames(header.generation)?;
-    if let Some(newest) = frames.last() {
-        replay.make_durable(newest)?;
-    }
+    let mut found = replay.scan(header.generation)?;
+    let live = replay.live_range(&found)?;
+    let orphans = found.split_off(&live.end);
+    let frames: Vec<_> = found.split_off(&live.start).into_values().collect();
+    replay.settle(&frames, orphans.values())?;
     let (segments, ends, removed) = replay.ranges_to_replay(&frames, header.bytes_from)?;
     // Make the deletion or replacement of partition directories durable.
     fs.sync_dir(dir.path()).map_err(|error| replay.io_error(error))?;
@@ -150,10 +152,7 @@ pub(super) fn replay(
         ends,
         removed,
         frames: frames.iter().map(to_slot).collect(),
-        next_sequence: frames
-            .last()
-            .map_or(header.bytes_from, |last| last.head.sequence + 1)
-            .max(1),
+        next_sequence: live.end.max(header.bytes_from).max(1),
         segments: segments.len(),
         bytes_written,
     })
@@ -217,21 +216,32 @@ impl<'a> JournalReader<'a> {
         JournalError::Corrupt { path: self.path.to_owned(), position }
     }
 
-    /// Returns the live frames in order. A torn newest frame is ignored; any other missing frame is corruption.
+    /// Returns the live frames in order.
     pub(super) fn live_frames(&self, generation: u64) -> Result<Vec<ScannedFrame>, JournalError> {
-        let mut found = self.scan(generation)?;
-        let Some(tail) = found.values().next_back().map(|newest| newest.head.tail) else {
-            return Ok(Vec::new());
-        };
-        let live: Vec<ScannedFrame> = found.split_off(&tail).into_values().collect();
-        let mut last_end = BLOCK_BYTES;
-        for (expected, frame) in (tail..).zip(&live) {
-            if frame.head.sequence != expected {
-                return Err(self.corrupt(last_end));
-            }
-            last_end = frame.position + in_blocks(frame.head.bytes);
+        let found = self.scan(generation)?;
+        let live = self.live_range(&found)?;
+        Ok(found.into_values().filter(|frame| live.contains(&frame.head.sequence)).collect())
+    }
+
+    /// Returns the sequence numbers of the live frames. They end at the first torn frame, because no later one was
+    /// acknowledged. A missing frame that another one knows to be durable is corruption.
+    pub(super) fn live_range(
+        &self,
+        found: &BTreeMap<u64, ScannedFrame>,
+    ) -> Result<Range<u64>, JournalError> {
+        let Some(newest) = found.values().next_back() else { return Ok(0..0) };
+        let mut end = newest.head.first_unsynced();
+        while found.contains_key(&end) {
+            end += 1;
         }
-        Ok(live)
+        let last = end.checked_sub(1).and_then(|last| found.get(&last));
+        let start = last.unwrap_or(newest).head.tail;
+        let mut position = BLOCK_BYTES;
+        for sequence in start..end {
+            let frame = found.get(&sequence).ok_or_else(|| self.corrupt(position))?;
+            position = frame.position + in_blocks(frame.head.bytes);
+        }
+        Ok(start..end)
     }
 
     /// Returns all intact frames of this generation, by sequence number.
@@ -270,19 +280,34 @@ impl<'a> JournalReader<'a> {
         format::entries(&found.head, frame).map_err(|_| self.corrupt(found.position))
     }
 
-    /// Writes a frame again and fsyncs it. The fsync of the newest one may have failed or not finished, and later
-    /// frames would then follow a gap.
-    fn make_durable(&self, found: &ScannedFrame) -> Result<(), JournalError> {
-        let mut frame = Vec::new();
-        self.read(found, &mut frame)?;
-        if !found.head.is_intact(&frame) {
-            return Err(self.io_error(io::Error::other("its last frame changed during the replay")));
+    /// Makes the end of the `live` frames durable, before new frames continue there.
+    ///
+    /// The fsyncs of the last ones may have failed or not finished, so they are written again. The `orphans` follow a torn
+    /// frame, and are erased, because they would pass for the successors of the new frames.
+    fn settle<'f>(
+        &self,
+        live: &[ScannedFrame],
+        orphans: impl ExactSizeIterator<Item = &'f ScannedFrame>,
+    ) -> Result<(), JournalError> {
+        if live.is_empty() && orphans.len() == 0 {
+            return Ok(());
         }
-        let file = self.fs.open(self.path, OpenMode::ReadWrite);
-        file.and_then(|file| {
-            rewrite_at(&*file, &frame, found.position).and_then(|()| file.sync_data())
-        })
-        .map_err(|error| self.io_error(error))
+        let failed = |error| self.io_error(error);
+        let file = self.fs.open(self.path, OpenMode::ReadWrite).map_err(failed)?;
+        let first_unsynced = live.last().map_or(0, |last| last.head.first_unsynced());
+        let mut frame = Vec::new();
+        for found in live.iter().filter(|found| found.head.sequence >= first_unsynced) {
+            self.read(found, &mut frame)?;
+            if !found.head.is_intact(&frame) {
+                return Err(failed(io::Error::other("its last frames changed during the replay")));
+            }
+            rewrite_at(&*file, &frame, found.position).map_err(failed)?;
+        }
+        for found in orphans {
+            let zeros = IoSlice::new(&[0; BLOCK_BYTES as usize]);
+            write_all_at(&*file, &mut [zeros], found.position).map_err(failed)?;
+        }
+        file.sync_data().map_err(failed)
     }
 
     /// Reads the frame at `position`, if it is intact and of this generation.

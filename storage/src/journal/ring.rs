@@ -147,7 +147,7 @@ impl FrameRing {
         (end <= self.capacity).then_some(FrameAllocation { position, filled })
     }
 
-    /// Adds a frame that has been written durably.
+    /// Adds a frame that has been written.
     pub(super) fn push(&mut self, sequence: u64, slot: FrameAllocation, bytes: u64) {
         assert!(slot.position + bytes <= slot.filled && slot.filled <= self.capacity);
         assert!(self.frames.back().is_none_or(|last| last.sequence < sequence));

@@ -2,13 +2,13 @@
 
 mod fixture;
 mod model;
+mod overlap;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Uuid};
 
-use super::write::{CommitError, DirtyRange};
 use super::*;
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, replace_file};
 use fixture::{JournalFixture, TestPartition};
@@ -224,11 +224,11 @@ fn a_newer_format_is_rejected() {
     let mut a = fixture.partition(1, 0);
     fixture.append(&mut a, 1);
     fixture.commit(&mut [&mut a]).unwrap();
-    fixture.flip_to(19, 2);
+    fixture.flip_to(19, 3);
     assert!(matches!(fixture.try_start(false), Err(JournalError::Corrupt { position: 0, .. })));
     fixture.update_header_checksum();
     let text = fixture.try_start(false).unwrap_err().to_string();
-    assert!(text.contains("has format 2, written by a newer release"), "{text}");
+    assert!(text.contains("has format 3, written by a newer release"), "{text}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::rank::{Leaf, Rank};
-use super::{Guard, Held, Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use super::{Guard, Held, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::fs::watch::{HUNG_CHECK_INTERVAL, Latency, run_blocking};
 
 /// A longer wait means that the holder is probably blocked, because a write to the page cache takes microseconds.
@@ -16,6 +16,16 @@ pub(crate) fn lock_shared<T, R: Rank>(RwLock(lock, _): &RwLock<T, R>) -> RwLockR
     Guard::acquire(|| {
         lock.try_read_for(SHORT_WAIT).unwrap_or_else(|| run_blocking(Latency::Long, || lock.read()))
     })
+}
+
+/// Like [`lock_shared`], for the write lock.
+#[inline]
+#[track_caller]
+pub(crate) fn lock_exclusive<T, R: Rank>(
+    RwLock(lock, _): &RwLock<T, R>,
+) -> RwLockWriteGuard<'_, T, R> {
+    let wait = || run_blocking(Latency::Long, || lock.write());
+    Guard::acquire(|| lock.try_write_for(SHORT_WAIT).unwrap_or_else(wait))
 }
 
 /// A mutex that is held across disk I/O, or while waiting for another such mutex. A long wait for it goes through
@@ -34,14 +44,6 @@ impl<T, R: Rank> IoMutex<T, R> {
     #[track_caller]
     pub fn lock(&self) -> MutexGuard<'_, T, R> {
         Guard::acquire(|| self.wait())
-    }
-
-    /// Like [`Self::lock`], but the thread may hold others of this rank. No two threads may collect the same locks.
-    #[inline]
-    #[track_caller]
-    pub(crate) fn lock_another(&self) -> MutexGuard<'_, T, R> {
-        Held::<R>::check_again();
-        Guard { guard: self.wait(), held: Held::new() }
     }
 
     /// Returns whether any thread holds the mutex.

@@ -55,15 +55,15 @@ fn every_way_to_wait_is_checked() {
 
 #[test]
 fn a_second_lock_of_one_rank_must_be_declared() {
-    let [first, second] = [(); 2].map(IoMutex::<(), LogSync>::new);
-    let held = first.lock();
-    assert!(panic_of(|| first.lock()).contains("holds `LogSync`"));
-    assert!(panic_of(|| second.lock()).contains("holds `LogSync`"));
-    let other = second.lock_another();
+    let [first, second] = [(); 2].map(RwLock::<(), LogSync>::new);
+    let held = first.read();
+    assert!(panic_of(|| first.read()).contains("holds `LogSync`"));
+    assert!(panic_of(|| second.read()).contains("holds `LogSync`"));
+    let other = second.read_another();
     drop(held);
-    assert!(panic_of(|| first.lock()).contains("holds `LogSync`"));
+    assert!(panic_of(|| first.write()).contains("holds `LogSync`"));
     drop(other);
-    drop(first.lock());
+    drop(first.write());
 }
 
 #[test]

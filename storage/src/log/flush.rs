@@ -28,6 +28,7 @@ use crate::delay::Delay;
 use crate::files::is_out_of_descriptors;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal};
+use crate::lock::{RwLockWriteGuard, lock_exclusive, rank};
 use crate::log_state::durability::{FlushPlan, SyncPoint};
 use crate::log_state::lifecycle::{Stage, Unwritable};
 use crate::log_state::unflushed::FlushDue;
@@ -53,6 +54,12 @@ impl Log {
         if let Some(log) = self.this.upgrade() {
             self.queue().push(log);
         }
+    }
+
+    /// Waits for the running commits or the running flush, and excludes new ones.
+    #[track_caller]
+    pub(super) fn exclude_syncs(&self) -> RwLockWriteGuard<'_, (), rank::LogSync> {
+        lock_exclusive(&self.sync_lock)
     }
 
     /// Fsyncs the log's own files on the calling thread, making all earlier appends durable.
@@ -92,7 +99,7 @@ impl Log {
     /// the log is already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
     pub(crate) fn begin_close(&self) -> Result<Option<FlushPlan>, CloseError> {
         let _maintenance = self.maintenance_lock.lock();
-        let _no_sync = self.sync_lock.lock();
+        let _no_sync = self.exclude_syncs();
         self.check_writable().map_err(NotDurable::from)?;
         let mut writer = Writer::lock(self);
         if self.lifecycle.advance(Stage::Closed) == Stage::Closed {
@@ -123,7 +130,7 @@ impl Log {
     pub(crate) fn mark_deleted(&self) {
         {
             let _maintenance = self.maintenance_lock.lock();
-            let _no_sync = self.sync_lock.lock();
+            let _no_sync = self.exclude_syncs();
             let writer = Writer::lock(self);
             self.lifecycle.advance(Stage::Deleted);
             drop(writer);
@@ -163,9 +170,8 @@ impl SyncTarget for Log {
         wait: bool,
         admit: &mut dyn FnMut(u64) -> Result<(), CommitOutcome>,
     ) -> Result<CommitPlan<'_>, CommitOutcome> {
-        // A log is queued only once, so two commits never collect the same lock.
         let lock = &self.sync_lock;
-        let guard = if wait { Some(lock.lock_another()) } else { lock.try_lock() };
+        let guard = if wait { Some(lock.read_another()) } else { lock.try_read() };
         let _exclusion = guard.ok_or(CommitOutcome::Postponed)?;
         // The log may have moved to another log directory since it was queued.
         let own = self.journal().filter(|(own, _)| std::ptr::eq(Arc::as_ptr(own), journal));
@@ -180,7 +186,7 @@ impl SyncTarget for Log {
             return Err(CommitOutcome::Done);
         }
         admit(range.end.bytes.saturating_sub(range.start.bytes))?;
-        writer.durability.begin_commit();
+        writer.durability.set_submitted(range.end);
         writer.unflushed.clear();
         Ok(CommitPlan {
             fs: self.fs(),
@@ -190,6 +196,10 @@ impl SyncTarget for Log {
             range,
             _exclusion,
         })
+    }
+
+    fn cancel_commit(&self, start: SyncPoint) {
+        Writer::lock(self).durability.set_submitted(start);
     }
 
     fn sync_segment(&self, segment: &Segment, sync: &dyn Fn() -> io::Result<()>) -> bool {
@@ -211,6 +221,8 @@ impl SyncTarget for Log {
 
     fn end_sync(&self, end: SyncPoint) -> Notifications {
         let mut writer = Writer::lock(self);
+        // A later commit may have ended first.
+        let end = end.max(writer.durability.durable());
         if let Err(violation) =
             self.offsets.check_durable_end(&writer, &self.topic_partition, end.offset)
         {
@@ -227,7 +239,7 @@ impl SyncTarget for Log {
 
     /// Runs steps 1 to 3 of a [flush](self).
     fn flush_records(&self) -> Result<SyncPoint, NotDurable> {
-        let sync_guard = self.sync_lock.lock();
+        let sync_guard = self.exclude_syncs();
         let file_guard = self.file_lock.lock();
         self.check_writable()?;
         // Read this before the log's state: the fsync does not cover later frames.

@@ -194,7 +194,7 @@ impl<'a> Maintenance<'a> {
             files.persist_producers(old, &next)?;
         }
 
-        let no_sync = log.sync_lock.lock();
+        let no_sync = log.exclude_syncs();
         let mut writer = Writer::to_write(log)?;
         writer.advance_start(next.base_offset());
         writer.set_segments(log.segments.load().split_at(count).1.to_vec());
@@ -367,7 +367,7 @@ impl<'a> Maintenance<'a> {
             segment.make_aborted_writable().map_err(|error| segment.io_error(error))?;
         }
         // Journal replay must not write bytes of the old segments into the new one.
-        let no_sync = log.sync_lock.lock();
+        let no_sync = log.exclude_syncs();
         invalidate_replaced(log, last.base_offset() + 1)?;
         drop(no_sync);
         let failed = |error| files.postponed(REPLACE, error);
@@ -562,7 +562,7 @@ impl<'a> Maintenance<'a> {
     /// Blocks all changes of the log, so that it can switch to one of the log directories `contexts`.
     pub(crate) fn freeze(self, contexts: &[Arc<LogContext>]) -> Result<FrozenLog<'a>, Unwritable> {
         let log = self.log;
-        let no_sync = log.sync_lock.lock();
+        let no_sync = log.exclude_syncs();
         let file_guard = log.file_lock.lock();
         let writer = Writer::to_write(log)?;
         Ok(FrozenLog::new(log, contexts, writer, (no_sync, file_guard, self._guard)))

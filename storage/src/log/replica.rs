@@ -13,13 +13,14 @@ use thiserror::Error;
 
 use super::Log;
 use super::writer::{Writer, notify_start_listener};
-use crate::Violation;
+use crate::commit::SyncRequest;
 use crate::commit::target::SyncTarget;
 use crate::leader_epoch_cache::EpochEntry;
 use crate::log_state::commit_state::CommitLimit;
 use crate::log_state::lifecycle::Unwritable;
 use crate::log_state::start_offsets::{RemoteRange, StartOffsets};
 use crate::log_state::waiters::{DurableCallback, OffsetListener, report_high_watermark};
+use crate::{Durability, Violation};
 
 /// An error advancing the log start offset.
 #[derive(Debug, Error)]
@@ -100,8 +101,9 @@ impl Log {
             waiters.add(end, callback);
             let needs_fsync = waiters.is_sole_replica();
             drop(waiters);
-            if needs_fsync {
-                self.request_sync();
+            if needs_fsync && let Some(log) = self.this.upgrade() {
+                let is_repeated = self.config.load().durability == Durability::Fsync;
+                self.queue().push_request(SyncRequest { log, is_repeated });
             }
             return;
         };

@@ -34,7 +34,7 @@ impl Log {
             return FreeLocks::Few;
         }
         let is_synced = self.maintenance_lock.is_locked()
-            || self.sync_lock.is_locked()
+            || self.sync_lock.try_write().is_none()
             || self.file_lock.is_locked();
         if is_synced { FreeLocks::AllButSync } else { FreeLocks::All }
     }

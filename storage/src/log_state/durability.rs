@@ -1,7 +1,7 @@
 //! How much of a log survives a power failure, and what the next fsync must cover.
 //!
 //! This module has no I/O and no clock. An fsync starts with [`Durability::begin_flush`] or
-//! [`Durability::begin_commit`], runs without the writer lock, and ends with [`Durability::end_sync`]. After an fsync of
+//! [`Durability::plan_commit`], runs without the writer lock, and ends with [`Durability::end_sync`]. After an fsync of
 //! the log's own files, the log writes indexes and leader epochs, and calls [`Durability::end_flush`].
 //!
 //! Segments are identified by their base offsets. They are fsynced and sealed in order, so two offsets describe them:
@@ -14,7 +14,8 @@
 //! Invariants:
 //!
 //! - `recovery_point <= durable.offset` and `first_unsealed <= durable.segment`. Only a truncation lowers them.
-//! - At most one fsync runs between its start and its end, and no truncation does. The log's `sync_lock` ensures this.
+//! - No truncation and no flush runs between the start and the end of an fsync. The log's `sync_lock` ensures this. Commits
+//!   may overlap, and each one that ends has made the bytes of the earlier ones durable too.
 //! - The journal takes only bytes of a segment whose predecessors and directory entries are durable.
 
 use std::mem;
@@ -62,39 +63,33 @@ pub(crate) enum DirState {
     Synced,
 }
 
-/// The first batch of some kind that is not durable. [`Offset::MAX`] means that there is none.
+/// The offsets of the first and the last batch of some kind that are not durable.
+///
+/// The batches between them count as being of that kind too. They can therefore wait for an fsync that they do not need,
+/// but only for one that the last batch has requested.
 #[derive(Debug)]
-struct FirstUnsynced {
-    /// The first one that the running fsync covers.
-    syncing: Offset,
-    /// The first one that waits for the next fsync.
-    waiting: Offset,
+struct Unsynced {
+    /// [`Offset::MAX`] means that there is no such batch.
+    first: Offset,
+    last: Offset,
 }
 
-impl FirstUnsynced {
-    const NONE: Self = Self { syncing: Offset::MAX, waiting: Offset::MAX };
-
-    #[inline]
-    fn get(&self) -> Offset {
-        self.syncing.min(self.waiting)
-    }
+impl Unsynced {
+    const NONE: Self = Self { first: Offset::MAX, last: Offset::ZERO };
 
     #[inline]
     fn add(&mut self, offset: Offset) {
-        self.waiting = self.waiting.min(offset);
+        *self = Self { first: self.first.min(offset), last: self.last.max(offset) };
     }
 
-    fn begin_sync(&mut self) {
-        *self = Self { syncing: self.get(), ..Self::NONE };
-    }
-
-    fn end_sync(&mut self) {
-        self.syncing = Offset::MAX;
+    fn remove_before(&mut self, end: Offset) {
+        *self =
+            if self.last < end { Self::NONE } else { Self { first: self.first.max(end), ..*self } };
     }
 
     fn truncate(&mut self, end: Offset) {
-        let waiting = if self.waiting < end { self.waiting } else { Offset::MAX };
-        *self = Self { waiting, ..Self::NONE };
+        let last = self.last.min(Offset(end.0 - 1));
+        *self = if self.first < end { Self { last, ..*self } } else { Self::NONE };
     }
 }
 
@@ -103,14 +98,16 @@ impl FirstUnsynced {
 pub(crate) struct Durability {
     /// The records before this point are on stable storage. Those in its segment may be only in the journal.
     durable: SyncPoint,
+    /// The end of the latest commit that has started. It can be before `durable`.
+    submitted: SyncPoint,
     /// See [`Log::recovery_point`](crate::Log::recovery_point).
     recovery_point: Offset,
     /// The indexes of the segments below this base offset are on stable storage.
     first_unsealed: Offset,
     /// The `acks=all` batches, which need an fsync if this is the only in-sync replica.
-    acks_all: FirstUnsynced,
+    acks_all: Unsynced,
     /// The batches for which the config requires an fsync on every replica.
-    required: FirstUnsynced,
+    required: Unsynced,
     dir: DirState,
     /// Files were created or removed since the last flush began.
     has_unsynced_names: bool,
@@ -123,10 +120,11 @@ impl Durability {
     pub(crate) fn new(end: LogEnd, dir: DirState) -> Self {
         Self {
             durable: SyncPoint::at(end, 0),
+            submitted: SyncPoint::at(end, 0),
             recovery_point: end.offset,
             first_unsealed: end.segment_base,
-            acks_all: FirstUnsynced::NONE,
-            required: FirstUnsynced::NONE,
+            acks_all: Unsynced::NONE,
+            required: Unsynced::NONE,
             dir,
             has_unsynced_names: false,
             has_unwritten_epochs: false,
@@ -167,7 +165,7 @@ impl Durability {
     /// Returns the offset of the first `acks=all` batch that is not durable.
     #[inline]
     pub(crate) fn first_unsynced_acks_all(&self) -> Option<Offset> {
-        Some(self.acks_all.get()).filter(|first| *first < Offset::MAX)
+        Some(self.acks_all.first).filter(|first| *first < Offset::MAX)
     }
 
     /// Records that this replica must fsync the batch at `offset` before it acknowledges it.
@@ -178,7 +176,7 @@ impl Durability {
     /// Returns the offset of the first batch whose required fsync is pending, or [`Offset::MAX`] if there is none.
     #[inline]
     pub(crate) fn first_required(&self) -> Offset {
-        self.required.get()
+        self.required.first
     }
 
     pub(crate) fn dir(&self) -> DirState {
@@ -222,18 +220,17 @@ impl Durability {
         if self.dir != DirState::Synced || self.has_unsynced_names {
             return None;
         }
-        Some(self.durable..self.point_in_durable_segment(end)?)
+        Some(self.submitted.max(self.durable)..self.point_in_durable_segment(end)?)
     }
 
-    /// Starts the fsync of the range that [`Durability::plan_commit`] has just returned.
-    pub(crate) fn begin_commit(&mut self) {
-        self.acks_all.begin_sync();
-        self.required.begin_sync();
+    /// Makes the next commit start at `point`. That is the end of the range that [`Durability::plan_commit`] has just
+    /// returned, or its start if the commit could not write it.
+    pub(crate) fn set_submitted(&mut self, point: SyncPoint) {
+        self.submitted = point;
     }
 
     /// Starts an fsync of the log's own files up to its `end`.
     pub(crate) fn begin_flush(&mut self, end: LogEnd) -> FlushPlan {
-        self.begin_commit();
         let syncs_dir = self.dir == DirState::Unsynced;
         if syncs_dir {
             self.dir = DirState::Synced;
@@ -250,8 +247,8 @@ impl Durability {
     pub(crate) fn end_sync(&mut self, end: SyncPoint) {
         debug_assert!(self.is_current(end), "the log was truncated during an fsync");
         self.durable = end;
-        self.acks_all.end_sync();
-        self.required.end_sync();
+        self.acks_all.remove_before(end.offset);
+        self.required.remove_before(end.offset);
         self.assert_invariants();
     }
 
@@ -303,7 +300,7 @@ impl Durability {
         self.durable = SyncPoint::at(end, self.truncations());
         self.recovery_point = end.offset;
         self.first_unsealed = end.segment_base;
-        self.required = FirstUnsynced::NONE;
+        self.required = Unsynced::NONE;
     }
 
     fn assert_invariants(&self) {
@@ -347,6 +344,25 @@ mod tests {
         state.end_sync(plan.end);
         assert_eq!(state.first_unsynced_acks_all(), Some(Offset(4)));
         assert_eq!((state.durable().offset, state.recovery_point()), (Offset(4), Offset(2)));
+    }
+
+    #[test]
+    fn a_commit_starts_where_the_running_one_ends() {
+        let mut state = synced();
+        let mut commit = |offset| {
+            state.require_sync(Offset(offset - 1));
+            let range = state.plan_commit(end(0, offset)).unwrap();
+            state.set_submitted(range.end);
+            range
+        };
+        let [first, second] = [commit(3), commit(4)];
+        assert_eq!(second.start, first.end);
+        state.set_submitted(second.start);
+        assert_eq!(state.plan_commit(end(0, 4)), Some(second.clone()));
+        state.end_sync(first.end);
+        assert_eq!(state.first_required(), Offset(3));
+        state.end_sync(second.end);
+        assert_eq!(state.first_required(), Offset::MAX);
     }
 
     #[test]

@@ -94,6 +94,11 @@ pub fn group_commits(out: &mut Exposition, path: &Path, totals: CommitTotals) {
     let help = "The time for which group commits waited for the disk.";
     let seconds = totals.duration.as_secs_f64();
     out.float_counter("barnabas_log_directory_commit_seconds_total", help, &labels, seconds);
+    let help = "The part of that time in which no other group commit could begin.";
+    let seconds = totals.serial_duration.as_secs_f64();
+    out.float_counter("barnabas_log_directory_commit_busy_seconds_total", help, &labels, seconds);
+    let help = "Bytes that group commits have made durable.";
+    out.counter("barnabas_log_directory_commit_bytes_total", help, &labels, totals.bytes);
     let help = "Bytes that were written to the journal as well as to their segments.";
     out.counter(
         "barnabas_log_directory_journaled_bytes_total",

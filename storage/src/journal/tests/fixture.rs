@@ -1,6 +1,7 @@
 //! A test fixture: a disk with a journal and partitions whose offsets equal file positions.
 
 use std::io::IoSlice;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use super::*;
@@ -31,6 +32,24 @@ pub(super) struct TestPartition {
 impl TestPartition {
     pub(super) fn path(&self) -> PathBuf {
         self.dir.join("00000000000000000000.log")
+    }
+
+    fn add_to(&self, frame: &mut Frame<'_>, range: Range<usize>) {
+        let dirty = DirtyRange {
+            key: self.key,
+            topic: &self.topic,
+            leader_epoch: Some(LeaderEpoch(0)),
+            segment_base: Offset(0),
+            position: range.start as u64,
+            bytes: range.len(),
+            base_offset: Offset(range.start as i64),
+            end_offset: Offset(range.end as i64),
+        };
+        let read = |buffer: &mut [u8]| {
+            buffer.copy_from_slice(&self.bytes[range]);
+            Ok(())
+        };
+        frame.add(&dirty, read).unwrap();
     }
 }
 
@@ -106,29 +125,31 @@ impl JournalFixture {
     ) -> Result<(), CommitError> {
         let mut frame = self.journal().begin_frame();
         for partition in &*partitions {
-            let dirty = DirtyRange {
-                key: partition.key,
-                topic: &partition.topic,
-                leader_epoch: Some(LeaderEpoch(0)),
-                segment_base: Offset(0),
-                position: partition.durable as u64,
-                bytes: partition.bytes.len() - partition.durable,
-                base_offset: Offset(partition.durable as i64),
-                end_offset: Offset(partition.bytes.len() as i64),
-            };
-            let new = &partition.bytes[partition.durable..];
-            frame
-                .add(&dirty, |buffer| {
-                    buffer.copy_from_slice(new);
-                    Ok(())
-                })
-                .unwrap();
+            partition.add_to(&mut frame, partition.durable..partition.bytes.len());
         }
         frame.commit()?;
         for partition in partitions {
             partition.durable = partition.bytes.len();
         }
         Ok(())
+    }
+
+    /// Allows frames to overlap, and writes the frame that opens the descriptors for that.
+    pub(super) fn allow_overlap(&self) -> Result<(), CommitError> {
+        self.journal().may_overlap.store(true, Ordering::Relaxed);
+        self.journal().begin_frame().commit()
+    }
+
+    /// Writes one frame for every `step` of the bytes that are not durable, until the journal is full.
+    pub(super) fn overlap(&self, partition: &TestPartition, step: usize) -> Vec<UnsyncedFrame<'_>> {
+        let write = |start| {
+            let mut frame = self.journal().begin_frame();
+            partition.add_to(&mut frame, start..partition.bytes.len().min(start + step));
+            let mut frame = frame.write().ok()?;
+            assert!(frame.admit_next());
+            Some(frame)
+        };
+        (partition.durable..partition.bytes.len()).step_by(step).map_while(write).collect()
     }
 
     /// Fsyncs the partition's segment.

@@ -22,6 +22,8 @@ enum ModelStep {
     Recreate(usize),
     CleanShutdown,
     PowerCut(PowerFailure, u64),
+    /// Five frames of a partition overlap, and the given one is fsynced if it exists, followed by a power failure.
+    Overlap(usize, usize, PowerFailure, u64),
     /// The given write or fsync of the next commit fails, followed by a power failure.
     FailureInCommit(Op, usize, PowerFailure, u64),
     /// The same during the replay after a power failure.
@@ -41,6 +43,8 @@ fn step() -> impl Strategy<Value = ModelStep> {
         1 => one.clone().prop_map(ModelStep::Note),
         1 => (one.clone(), 0..=100_usize).prop_map(|(p, percent)| ModelStep::Truncate(p, percent)),
         1 => (one.clone(), 1..500_usize).prop_map(|(p, bytes)| ModelStep::Replace(p, bytes)),
+        2 => (one.clone(), 0..8_usize, cut(), any::<u64>())
+            .prop_map(|(p, synced, cut, seed)| ModelStep::Overlap(p, synced, cut, seed)),
         1 => one.prop_map(ModelStep::Recreate),
         1 => Just(ModelStep::CleanShutdown),
         2 => (cut(), any::<u64>()).prop_map(|(cut, seed)| ModelStep::PowerCut(cut, seed)),
@@ -83,6 +87,11 @@ impl JournalModel {
                 self.fixture.mem.cut_power(*cut, *seed);
                 self.restart();
             }
+            ModelStep::Overlap(p, synced, cut, seed) => {
+                self.overlap(*p, *synced);
+                self.fixture.mem.cut_power(*cut, *seed);
+                self.restart();
+            }
             ModelStep::FailureInCommit(op, skip, cut, seed) => {
                 let rule = FaultRule { skip: *skip, ..FaultRule::next(*op, usize::MAX, Fault::Io) };
                 self.fixture.faulty.add(rule);
@@ -120,6 +129,19 @@ impl JournalModel {
             self.noted[number] = self.partitions[number].durable as i64;
         }
         Ok(())
+    }
+
+    fn overlap(&mut self, p: usize, synced: usize) {
+        if self.commit(&[p]).and_then(|()| self.fixture.allow_overlap()).is_err() {
+            return;
+        }
+        let partition = &mut self.partitions[p];
+        self.fixture.append(partition, 500);
+        if let Some(frame) = self.fixture.overlap(partition, 100).into_iter().nth(synced) {
+            frame.sync().unwrap();
+            partition.durable += 100 * (synced + 1);
+            self.noted[p] = partition.durable as i64;
+        }
     }
 
     fn note(&mut self, p: usize) {

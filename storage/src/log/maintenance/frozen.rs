@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::lock::{MutexGuard, rank};
+use crate::lock::{MutexGuard, RwLockWriteGuard, rank};
 use crate::log::Log;
 use crate::log::flush::retire;
 use crate::log::writer::{Writer, snapshot_of};
@@ -17,7 +17,7 @@ use crate::segment::Segment;
 use crate::segment::lazy_files::SegmentDir;
 
 type Guards<'a> = (
-    MutexGuard<'a, (), rank::LogSync>,
+    RwLockWriteGuard<'a, (), rank::LogSync>,
     MutexGuard<'a, (), rank::LogFiles>,
     MutexGuard<'a, (), rank::Maintenance>,
 );

@@ -131,10 +131,10 @@ fn a_wait_for_another_flush_is_a_long_call() {
         }
         call();
     }
-    fn flush_behind(log: &Log, lock: &IoMutex<(), impl rank::Rank>) {
+    fn flush_behind(log: &Log, guard: impl Sized) {
         let (sender, long_calls) = mpsc::channel();
         std::thread::scope(|scope| {
-            let _flushing = lock.lock();
+            let _flushing = guard;
             scope.spawn(|| {
                 LONG_CALLS.set(Some(sender));
                 set_blocking_hook(Some(report));
@@ -148,7 +148,7 @@ fn a_wait_for_another_flush_is_a_long_call() {
     let log = disk.create();
     append(&log, &batch(3, 0));
     log.flush().unwrap();
-    flush_behind(&log, &log.sync_lock);
-    flush_behind(&log, &log.file_lock);
-    flush_behind(&log, &log.maintenance_lock);
+    flush_behind(&log, log.exclude_syncs());
+    flush_behind(&log, log.file_lock.lock());
+    flush_behind(&log, log.maintenance_lock.lock());
 }

@@ -34,7 +34,7 @@ pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut DumpWriter<'_, W>) -> Resul
 
 fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Result<(), DumpError> {
     match listed {
-        JournalItem::Header(JournalHeader { is_open, generation, bytes_from }) => {
+        JournalItem::Header(JournalHeader { is_open, generation, bytes_from, .. }) => {
             let fields = [
                 ("open", Value::from(is_open)),
                 ("generation", Value::from(format!("{generation:016x}"))),

@@ -5,8 +5,8 @@
 //! state and any part of the rest that a disk might have written: any sectors, any length, and a prefix of the
 //! directory changes. Handles opened before the failure keep working on detached copies.
 //!
-//! [`MemFs::fail_writeback`] models a write error as Linux handles it: the bytes stay readable, one fsync fails, and
-//! no later one writes them. They vanish in a power failure, or with [`MemFs::evict_clean_pages`].
+//! [`MemFs::fail_writeback`] models a write error as Linux handles it: the bytes stay readable, one fsync of each
+//! descriptor fails, and no later one writes them. They vanish in a power failure, or with [`MemFs::evict_clean_pages`].
 //!
 //! | file | contents |
 //! |---|---|
@@ -163,7 +163,7 @@ impl Fs for MemFs {
             }
             (None, OpenMode::Read | OpenMode::ReadWrite) => return Err(ErrorKind::NotFound.into()),
         };
-        Ok(file)
+        Ok(file.open())
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

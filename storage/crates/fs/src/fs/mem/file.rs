@@ -5,6 +5,8 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -20,14 +22,23 @@ pub(super) struct MemFile {
     content: Mutex<Content>,
 }
 
+/// An open file. As on Linux, its next fsync reports the write errors that no fsync had reported when it was opened.
+#[derive(Debug)]
+struct Descriptor {
+    file: Arc<MemFile>,
+    reported_errors: AtomicU64,
+}
+
 #[derive(Debug, Default)]
 struct Content {
     live: Vec<u8>,
     synced: Vec<u8>,
     /// The changes that turn `synced` into `live`, oldest first, except for the bytes of failed writebacks.
     changes: Vec<FileChange>,
-    /// A writeback has failed, and no fsync has reported that yet.
-    has_write_error: bool,
+    /// The number of failed writebacks.
+    write_errors: u64,
+    /// The number of them that any fsync has reported.
+    reported_errors: u64,
     /// The bytes that cannot be read until one of them is written or truncated.
     bad_block: Option<Range<usize>>,
 }
@@ -54,9 +65,9 @@ impl MemFile {
 
     /// Forgets that the written bytes are unsynced. Changes of the length still reach the disk, as on ext4.
     pub(super) fn fail_writeback(&self) {
-        let Content { changes, has_write_error, .. } = &mut *self.content.lock();
+        let Content { changes, write_errors, .. } = &mut *self.content.lock();
         for write in changes.iter_mut().filter(|change| change.len_after >= change.len_before) {
-            *has_write_error |= !write.bytes.is_empty();
+            *write_errors += u64::from(!write.bytes.is_empty());
             write.bytes.clear();
         }
     }
@@ -66,7 +77,13 @@ impl MemFile {
     }
 
     pub(super) fn discard_write_error(&self) {
-        self.content.lock().has_write_error = false;
+        let mut content = self.content.lock();
+        content.reported_errors = content.write_errors;
+    }
+
+    pub(super) fn open(self: Arc<Self>) -> Arc<dyn File> {
+        let reported_errors = AtomicU64::new(self.content.lock().reported_errors);
+        Arc::new(Descriptor { file: self, reported_errors })
     }
 
     pub(super) fn evict(&self) {
@@ -161,22 +178,22 @@ impl FileChange {
     }
 }
 
-impl File for MemFile {
+impl File for Descriptor {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let position = position as usize;
         let mut bytes = Vec::new();
         parts.iter().for_each(|part| bytes.extend_from_slice(part));
         let written = bytes.len();
-        let mut content = self.content.lock();
+        let mut content = self.file.content.lock();
         let len_before = content.live.len();
         let len_after = len_before.max(position + written);
-        let at = self.clock.next();
+        let at = self.file.clock.next();
         content.change(FileChange { at, position, bytes, len_before, len_after });
         Ok(written)
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let content = self.content.lock();
+        let content = self.file.content.lock();
         let rest = content.live.get(position as usize..).unwrap_or_default();
         let start = position as usize;
         let mut len = rest.len().min(buf.len());
@@ -195,8 +212,10 @@ impl File for MemFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut content = self.content.lock();
-        if std::mem::take(&mut content.has_write_error) {
+        let mut content = self.file.content.lock();
+        content.reported_errors = content.write_errors;
+        if self.reported_errors.swap(content.write_errors, Ordering::Relaxed) < content.write_errors
+        {
             return Err(rustix::io::Errno::IO.into());
         }
         content.sync();
@@ -204,16 +223,16 @@ impl File for MemFile {
     }
 
     fn evict_clean_pages(&self) -> io::Result<()> {
-        self.evict();
+        self.file.evict();
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut content = self.content.lock();
+        let mut content = self.file.content.lock();
         let len_before = content.live.len();
         let len_after = len as usize;
         if len_before != len_after {
-            let at = self.clock.next();
+            let at = self.file.clock.next();
             let position = len_after;
             let bytes = vec![0; len_before.saturating_sub(len_after)];
             content.change(FileChange { at, position, bytes, len_before, len_after });
@@ -222,7 +241,7 @@ impl File for MemFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.size())
+        Ok(self.file.size())
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {

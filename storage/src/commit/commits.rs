@@ -1,0 +1,155 @@
+//! Tracks the running commits of a log directory, and decides when the next one begins. It does no I/O and reads no clock.
+//!
+//! A commit first *writes*, which only one does at a time, and then waits for the disk.
+
+use std::time::{Duration, Instant};
+
+use super::policy::{CommitPolicy, CommitSample, CommitSummary};
+
+/// The delay before retrying logs that another thread was flushing or truncating.
+const BUSY_RETRY: Duration = Duration::from_millis(1);
+
+/// The totals of the group commits of a log directory since startup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommitTotals {
+    pub commits: u64,
+    /// The time from the start to the end of each commit.
+    pub duration: Duration,
+    /// The part of that time in which no other commit could begin.
+    pub serial_duration: Duration,
+    /// The bytes of records that the commits have made durable.
+    pub bytes: u64,
+    /// The bytes of records in the journal's frames. These are written twice.
+    pub journaled_bytes: u64,
+}
+
+/// When the next commit may begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NextCommit {
+    Now,
+    /// The caller waits for this long or until it is woken, and then calls [`Commits::end_timer`].
+    After(Duration),
+}
+
+/// The facts about the start of a commit that its end needs.
+#[derive(Debug)]
+pub(super) struct RunningCommit {
+    start: Instant,
+    /// The requests that it covers.
+    requests: usize,
+    /// [`Commits::arrived`] at its start.
+    arrived: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    pub(super) policy: CommitPolicy,
+    totals: CommitTotals,
+    /// The number of fsync requests since startup, which wraps around. A producer causes one per batch.
+    arrived: usize,
+    /// The number of them since the last commit began.
+    requests: usize,
+    /// While a thread waits for a timeout, no other is woken before this number of `requests`.
+    awaited_requests: usize,
+    running: usize,
+    is_writing: bool,
+    /// Whether all logs of the last commit were busy.
+    is_blocked: bool,
+    last_start: Option<Instant>,
+    last_end: Option<Instant>,
+}
+
+impl Commits {
+    pub(super) fn totals(&self) -> CommitTotals {
+        self.totals
+    }
+
+    pub(super) fn running(&self) -> usize {
+        self.running
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        self.is_writing
+    }
+
+    pub(super) fn add_request(&mut self, is_repeated: bool) {
+        self.arrived = self.arrived.wrapping_add(usize::from(!is_repeated));
+        self.requests = self.requests.saturating_add(usize::from(!is_repeated));
+    }
+
+    /// Returns whether a queued log needs a thread that calls [`Commits::next`]. Otherwise, a running commit or a timer
+    /// leads to that call.
+    pub(super) fn needs_thread(&self) -> bool {
+        !self.is_writing
+            && self.requests >= self.awaited_requests
+            && (self.running == 0 || self.policy.overlap(self.running).is_some())
+    }
+
+    /// Returns whether the thread of a request should begin the next commit.
+    pub(super) fn is_inline(&self) -> bool {
+        self.running == 0 && !self.is_blocked && self.policy.is_inline()
+    }
+
+    /// Returns when the next commit may begin, or `None` if it must wait for a running one.
+    pub(super) fn next(&mut self, now: Instant) -> Option<NextCommit> {
+        if self.is_writing {
+            return None;
+        }
+        let (requests, since, timeout) = if self.is_blocked && self.requests == 0 {
+            (1, self.last_start, BUSY_RETRY)
+        } else if self.running > 0 {
+            (usize::MAX, self.last_start, self.policy.overlap(self.running)?)
+        } else {
+            let (requests, timeout) = self.policy.delay().unwrap_or_default();
+            (requests, self.last_end, timeout)
+        };
+        let left = since.map(|since| (since + timeout).saturating_duration_since(now));
+        match left.filter(|left| !left.is_zero() && self.requests < requests) {
+            Some(left) => {
+                self.awaited_requests = requests;
+                Some(NextCommit::After(left))
+            }
+            None => Some(NextCommit::Now),
+        }
+    }
+
+    pub(super) fn end_timer(&mut self) {
+        self.awaited_requests = 0;
+    }
+
+    pub(super) fn begin(&mut self, now: Instant) -> RunningCommit {
+        assert!(!self.is_writing, "one commit writes at a time");
+        self.is_writing = true;
+        self.running += 1;
+        self.awaited_requests = 0;
+        self.last_start = Some(now);
+        let requests = std::mem::take(&mut self.requests);
+        RunningCommit { start: now, requests, arrived: self.arrived }
+    }
+
+    /// Lets the next commit write. `is_blocked` tells whether all queued logs are busy.
+    pub(super) fn end_writing(&mut self, commit: &RunningCommit, is_blocked: bool, now: Instant) {
+        self.is_writing = false;
+        self.is_blocked = is_blocked;
+        self.totals.serial_duration += now - commit.start;
+    }
+
+    /// Records that the logs of `commit` are durable. Call it before their waiters cause new requests.
+    pub(super) fn record(&mut self, commit: &RunningCommit, summary: CommitSummary, now: Instant) {
+        let duration = now - commit.start;
+        let new_requests = self.arrived.wrapping_sub(commit.arrived);
+        let requests = commit.requests;
+        self.policy.record_commit(CommitSample { summary, duration, requests, new_requests });
+        self.last_end = Some(now);
+        self.totals.commits += u64::from(summary.logs > 0);
+        self.totals.duration += duration;
+        self.totals.bytes += summary.bytes;
+        self.totals.journaled_bytes += summary.journaled_bytes;
+    }
+
+    /// Records that the thread of a commit is free again.
+    pub(super) fn end(&mut self, _commit: RunningCommit) {
+        self.running -= 1;
+        self.awaited_requests = 0;
+    }
+}
