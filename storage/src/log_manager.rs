@@ -30,6 +30,7 @@
 //! | `checkpoint.rs` | checkpoint files |
 //! | `writeback.rs` | writing back dirty pages, and scheduling the checkpoints of logs |
 //! | `cleaning.rs`, `cleaner_threads.rs` | compaction scheduling, and the cleaner threads |
+//! | `formats.rs` | raising the format version of the log directories |
 //! | `describe.rs` | DescribeLogDirs and disk space |
 //! | `shutdown.rs` | clean shutdown |
 
@@ -41,6 +42,7 @@ mod delete;
 mod describe;
 pub(crate) mod dir_names;
 mod duplicates;
+mod formats;
 pub(crate) mod lost;
 mod moves;
 mod open;
@@ -190,6 +192,8 @@ struct SharedState {
     config: LogManagerConfig,
     producer_id_expiration_ms: AtomicI64,
     is_bucket_verified: AtomicBool,
+    /// [`LogManager::upgrade_formats`] has been called.
+    may_upgrade_formats: AtomicBool,
     closed: AtomicBool,
 }
 
@@ -223,6 +227,8 @@ struct ManagedDir {
     /// The result of the last periodic disk space check.
     last_space: Mutex<Option<DiskSpace>>,
     offline_reported: AtomicBool,
+    /// The directory has the latest format version, and may write its formats.
+    has_latest_format: AtomicBool,
     /// Its logs needed no recovery at startup.
     is_clean: bool,
     /// Startup has set a corrupt journal aside.

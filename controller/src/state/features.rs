@@ -52,7 +52,7 @@ const METADATA_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// The latest level of [`BARNABAS_VERSION`]. A node writes a format that the previous release cannot read only if the
 /// cluster has finalized the level that introduces it.
-const BARNABAS_VERSION_LATEST: i16 = 1;
+const BARNABAS_VERSION_LATEST: i16 = 2;
 
 /// The features that a new cluster has and that UpdateFeatures can change.
 pub const SUPPORTED: &[SupportedFeature] = &[
@@ -61,7 +61,7 @@ pub const SUPPORTED: &[SupportedFeature] = &[
         min: METADATA_VERSION_MIN,
         max: METADATA_VERSION_LATEST,
     },
-    // 1: the formats of the first release.
+    // 1: the formats of the first release. 2: format 2 of log directories.
     SupportedFeature { name: BARNABAS_VERSION, min: 1, max: BARNABAS_VERSION_LATEST },
     // 1: consumer groups with server-side assignment (KIP-848).
     SupportedFeature { name: GROUP_VERSION, min: 0, max: 1 },

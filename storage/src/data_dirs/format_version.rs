@@ -1,8 +1,11 @@
 //! The version of all of Barnabas's own formats in a log or metadata directory.
 //!
-//! The version is the end of the name of an empty file, `barnabas-format.v1`. It therefore cannot be torn, and one
-//! listing checks it. A directory gets the file before any other file of Barnabas, except for its reserved ID. A
+//! The version is the end of the name of an empty file, such as `barnabas-format.v1`. It therefore cannot be torn, and
+//! one listing checks it. A directory gets the file before any other file of Barnabas, except for its reserved ID. A
 //! directory without the file is new or Kafka's, or has lost the file.
+//!
+//! Every directory starts with version 1, because the node does not know its cluster's feature level yet. A log directory
+//! gets version 2 before its journal does.
 //!
 //! Builds from before the first release wrote the same file next to other formats. The first line of their
 //! `barnabas-meta-copy` identifies them, because it ends with a checksum.
@@ -15,8 +18,14 @@ use thiserror::Error;
 use super::meta_copy;
 use crate::fs::{DirEntry, Fs, OpenMode};
 
-/// The name of the file for the version that this release reads and writes.
-pub const FORMAT_FILE: &str = "barnabas-format.v1";
+/// The name of the file in a new directory.
+pub(super) const FIRST_FORMAT_FILE: &str = "barnabas-format.v1";
+
+/// The name of the file for the latest version that this release reads and writes.
+pub(super) const FORMAT_FILE: &str = "barnabas-format.v2";
+
+/// The names of the file for all versions that this release reads.
+pub const FORMAT_FILES: [&str; 2] = [FIRST_FORMAT_FILE, FORMAT_FILE];
 
 const FORMAT_FILE_PREFIX: &str = "barnabas-format.v";
 
@@ -64,7 +73,7 @@ pub(crate) fn check_listing(
 fn check_version(dir: &Path, entries: &[DirEntry]) -> Result<(), FormatVersionError> {
     // A folder with the prefix is a partition of a topic with such a name.
     let mut files = entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str());
-    match files.find(|name| name.starts_with(FORMAT_FILE_PREFIX) && *name != FORMAT_FILE) {
+    match files.find(|name| name.starts_with(FORMAT_FILE_PREFIX) && !FORMAT_FILES.contains(name)) {
         Some(found) => {
             Err(FormatVersionError::NewerRelease { dir: dir.to_owned(), found: found.to_owned() })
         }
@@ -72,12 +81,22 @@ fn check_version(dir: &Path, entries: &[DirEntry]) -> Result<(), FormatVersionEr
     }
 }
 
-/// Records the version in `dir`, which has passed [`check`]. The caller must fsync `dir` before it writes other files.
+/// Records the first version in `dir`, which has passed [`check`]. The caller must fsync `dir` before it writes other files.
 ///
 /// # Errors
 /// The file cannot be created.
 pub fn create(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    fs.open(&dir.join(FORMAT_FILE), OpenMode::Create).map(drop)
+    fs.open(&dir.join(FIRST_FORMAT_FILE), OpenMode::Create).map(drop)
+}
+
+/// Durably records the latest version in a formatted `dir`, so that earlier releases reject it.
+pub(crate) fn upgrade(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    let latest = dir.join(FORMAT_FILE);
+    if fs.exists(&latest)? {
+        return Ok(());
+    }
+    fs.rename(&dir.join(FIRST_FORMAT_FILE), &latest)?;
+    fs.sync_dir(dir)
 }
 
 #[cfg(test)]
@@ -99,8 +118,10 @@ mod tests {
             ".lock barnabas-directory-id",
             "meta.properties barnabas-directory-id",
             "meta.properties barnabas-meta-copy barnabas-journal",
-            "meta.properties __cluster_metadata-0/ barnabas-journal-0/ barnabas-format.v2-0/",
+            "meta.properties __cluster_metadata-0/ barnabas-journal-0/ barnabas-format.v3-0/",
             "meta.properties barnabas-format.v1 barnabas-journal __cluster_metadata-1/",
+            "meta.properties barnabas-format.v2 barnabas-journal",
+            "meta.properties barnabas-format.v1 barnabas-format.v2",
         ] {
             assert!(check_names(names).is_ok(), "{names}");
         }
@@ -108,7 +129,7 @@ mod tests {
 
     #[test]
     fn rejects_newer_releases() {
-        for names in ["barnabas-format.v2", "meta.properties barnabas-format.v1 barnabas-format.v2"]
+        for names in ["barnabas-format.v3", "meta.properties barnabas-format.v2 barnabas-format.v3"]
         {
             assert!(check_names(names).is_err(), "{names}");
         }

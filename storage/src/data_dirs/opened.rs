@@ -7,7 +7,7 @@ use protocol_codec::{BrokerId, Uuid};
 
 use super::config::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use super::error::{DataDirsError, unusable};
-use super::format_version::{self, FORMAT_FILE};
+use super::format_version::{self, FIRST_FORMAT_FILE, FORMAT_FILE};
 use super::meta_copy::{self, META_COPY_FILE, MetaCopy};
 use super::reserved_id::{self, RESERVED_ID_FILE, RESERVED_ID_TEMPORARY};
 use crate::TopicPartition;
@@ -43,7 +43,7 @@ impl Contents {
                 | RESERVED_ID_FILE
                 | RESERVED_ID_TEMPORARY
                 | "lost+found" => continue,
-                FORMAT_FILE => {
+                FIRST_FORMAT_FILE | FORMAT_FILE => {
                     contents.has_format_version = true;
                     continue;
                 }

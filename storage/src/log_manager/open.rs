@@ -64,6 +64,7 @@ impl DirResources {
             round_threads: round_threads(&config, dirs),
             shared: Arc::new(SharedState {
                 producer_id_expiration_ms: AtomicI64::new(config.producer_id_expiration_ms),
+                may_upgrade_formats: AtomicBool::new(false),
                 is_bucket_verified: AtomicBool::new(false),
                 closed: AtomicBool::new(false),
                 config,
@@ -221,6 +222,7 @@ impl ManagedDir {
             stale_high_watermarks: Mutex::default(),
             last_space: Mutex::default(),
             offline_reported: AtomicBool::new(false),
+            has_latest_format: AtomicBool::new(false),
             has_lost_journal,
             is_live_copy,
             durable_ends: started.durable_ends,

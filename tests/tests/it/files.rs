@@ -279,12 +279,12 @@ fn storage_info_shows_features_without_modifying_files() {
         let json = json.ok();
         assert!(
             text.contains(
-                "features       barnabas.version 1, group.version 1, metadata.version 33, share.version 2, \
+                "features       barnabas.version 2, group.version 1, metadata.version 33, share.version 2, \
                  streams.version 1, transaction.version 2\n"
             ),
             "{text}"
         );
-        let wanted = r#""metadata_version":33,"features":{"barnabas.version":1,"group.version":1,"metadata.version":33,"#;
+        let wanted = r#""metadata_version":33,"features":{"barnabas.version":2,"group.version":1,"metadata.version":33,"#;
         assert!(json.contains(wanted), "{json}");
     };
     check_info();

@@ -195,6 +195,21 @@ fn bucket_of_every_release_is_restored() {
     }
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn a_log_directory_gets_format_2_when_the_feature_level_is_raised() {
+    let fixture = FixtureNode::unpack(&frozen::releases().next().unwrap(), &[STOPPED]);
+    let data = fixture.node.data();
+    let formats = || [1, 2].map(|it| data.join(format!("barnabas-format.v{it}")).exists());
+    let broker = fixture.node.start();
+    assert_eq!(formats(), [true, false]);
+    let _ = fixture.cli().run("feature upgrade --all --yes", "").ok();
+    assert_eq!(formats(), [false, true]);
+    broker.kill();
+    fixture.node.start().stop();
+    assert_eq!(formats(), [false, true]);
+}
+
 /// With `BARNABAS_WRITE_FIXTURE=1`, this test first records the archive of [`NEXT`] if there is a new format.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]

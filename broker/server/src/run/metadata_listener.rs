@@ -14,6 +14,7 @@ use broker_replication::connectivity::Connectivity;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
+use controller::image::features::{BARNABAS_VERSION, LOG_FORMAT_2_LEVEL};
 use controller::{MetadataDelta, MetadataImage};
 use node_common::clock::Clock;
 use protocol_codec::BrokerId;
@@ -51,6 +52,7 @@ impl BrokerMetadataListener {
             return apply_to_replicas();
         }
         self.identity.apply_image(image);
+        catch_panic("applying the feature levels", || self.apply_features(image));
         catch_panic("applying ACL changes", || self.authorizer.on_metadata_update(image));
         let changed = |kind| delta.configs_changed.keys().any(move |r| r.kind == kind);
         if changed(ConfigResourceType::Broker) {
@@ -92,6 +94,14 @@ impl BrokerMetadataListener {
         }
         if let Some(components) = self.components.upgrade() {
             components.on_metadata_update(delta, image);
+        }
+    }
+
+    /// Enables what the cluster's level of `barnabas.version` allows. That level never decreases.
+    fn apply_features(&self, image: &MetadataImage) {
+        let level = image.features.level(BARNABAS_VERSION);
+        if level >= LOG_FORMAT_2_LEVEL {
+            self.replicas.logs().upgrade_formats();
         }
     }
 

@@ -159,7 +159,7 @@ fn file_groups(data: &Path) -> [Vec<PathBuf>; 3] {
     [
         vec![data.join("meta.properties"), file(data, "raft/db"), file(data, "reserve")],
         vec![data.join("barnabas-meta-copy"), file(data, "copy"), file(data, "origin")],
-        vec![data.join("barnabas-format.v1"), snapshot(data), file(data, "raft/conf")],
+        vec![data.join("barnabas-format.v2"), snapshot(data), file(data, "raft/conf")],
     ]
 }
 

@@ -17,7 +17,7 @@ use super::files_in;
 const FILES: &[(&str, &str, Range<usize>)] = &[
     ("*/meta.properties", "version=", 0..10),
     ("*/barnabas-meta-copy", "", 0..21),
-    ("*/barnabas-format.v1", "", 0..0),
+    ("*/barnabas-format.v*", "", 0..0),
     ("*/.kafka_cleanshutdown", "", 0..13),
     ("*/recovery-point-offset-checkpoint", "", 0..2),
     ("*/cleaner-offset-checkpoint", "", 0..2),
@@ -141,6 +141,8 @@ pub(super) fn versions(directory: &Path) -> Versions {
         let start = (0..=bytes.len()).find(|at| bytes[*at..].starts_with(marker.as_bytes()));
         let version = start.and_then(|start| bytes[start..].get(range.clone()));
         let version = version.unwrap_or_else(|| panic!("{name} has no version"));
+        // This file is empty, and has the version in its name.
+        let version = name.rsplit_once("/barnabas-format.").map_or(version, |it| it.1.as_bytes());
         found.insert(((*pattern).to_owned(), version.escape_ascii().to_string()));
         if *pattern == "*.log" {
             let folder = path.parent().unwrap().file_name().unwrap().to_str().unwrap();

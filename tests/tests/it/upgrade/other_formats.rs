@@ -1,7 +1,7 @@
 //! A node rejects data from a newer release or an unsupported build with a specific error, and does not modify that data.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use protocol_codec::records::crc32c;
@@ -56,7 +56,9 @@ fn assert_directory_is_rejected(node: &Node, expected: &str) {
 fn directory_of_a_newer_release_is_rejected_and_unchanged() {
     let fixture = FixtureNode::unpack(&current_fixture(), &[KILLED]);
     let data = fixture.node.data();
-    fs::rename(data.join("barnabas-format.v1"), data.join("barnabas-format.v2")).unwrap();
+    let is_format = |path: &PathBuf| path.file_stem().is_some_and(|it| it == "barnabas-format");
+    let format = files_in(&data).into_iter().find(is_format).unwrap();
+    fs::rename(format, data.join("barnabas-format.v3")).unwrap();
     assert_directory_is_rejected(&fixture.node, "was written by a newer release");
 }
 

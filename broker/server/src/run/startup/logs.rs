@@ -9,7 +9,7 @@ use broker_config::{BrokerConfig, KAFKA_LOG_DIR};
 use broker_import::ImportError;
 use node_common::clock::Clock;
 use node_common::systemd;
-use storage::data_dirs::format_version::FORMAT_FILE;
+use storage::data_dirs::format_version::FORMAT_FILES;
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::Fs;
 use storage::log_manager::{OpenError, RecoveryProgress};
@@ -49,7 +49,8 @@ pub fn check_former_default(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), St
     let Some(dir) = config.layers().implicit_log_dir() else { return Ok(()) };
     let former = Path::new(KAFKA_LOG_DIR);
     // A directory of Kafka lacks this file, and one that this user cannot read is not this node's.
-    if dir == KAFKA_LOG_DIR || !fs.exists(&former.join(FORMAT_FILE)).unwrap_or(false) {
+    let exists = |name: &str| fs.exists(&former.join(name)).unwrap_or(false);
+    if dir == KAFKA_LOG_DIR || !FORMAT_FILES.into_iter().any(exists) {
         return Ok(());
     }
     let id = |dir: &Path| MetaProperties::read(fs, dir).ok()??.directory_id;
