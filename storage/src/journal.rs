@@ -196,7 +196,7 @@ impl Journal {
                 file: IoMutex::new(JournalFile::new(header)),
                 descriptors: Mutex::default(),
                 is_closed: AtomicBool::new(false),
-                may_overlap: AtomicBool::new(std::env::var_os("X_SERIAL").is_none()),
+                may_overlap: AtomicBool::new(false),
                 dirty_table: Mutex::new(table),
                 erasure_requests: Mutex::new(Some(next_sequence..=next_sequence)),
             })

@@ -22,7 +22,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that versions Barnabas's own files, metadata records and messages between nodes.
 pub const BARNABAS_VERSION: &str = "barnabas.version";
 
-/// The level of [`BARNABAS_VERSION`] from which log directories have format 2.
+/// The level of [`BARNABAS_VERSION`] from which log directories have format 2, whose journal overlaps its fsyncs.
 pub const LOG_FORMAT_2_LEVEL: i16 = 2;
 
 /// Finalized levels by feature name. Features at level 0 have no entry.

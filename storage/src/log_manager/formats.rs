@@ -34,6 +34,9 @@ impl ManagedDir {
         if let Err(error) = format_version::upgrade(self.fs(), self.path()) {
             return self.log_dir().handle_write_error(&error, "cannot raise the format version");
         }
+        if let Some(journal) = self.context.sync_queue.journal() {
+            journal.allow_overlap();
+        }
         self.has_latest_format.store(true, Ordering::Release);
     }
 }

@@ -110,11 +110,11 @@ fn newer_metadata_folder_is_rejected() {
 fn newer_journal_is_rejected() {
     let fixture = FixtureNode::unpack(&current_fixture(), &[KILLED]);
     edit(&fixture.node.data().join("barnabas-journal"), |bytes| {
-        bytes[16..20].copy_from_slice(&2_u32.to_be_bytes());
+        bytes[16..20].copy_from_slice(&3_u32.to_be_bytes());
         let crc = crc32c(&bytes[..40]);
         bytes[40..44].copy_from_slice(&crc.to_be_bytes());
     });
-    let expected = "barnabas-journal has format 2, written by a newer release";
+    let expected = "barnabas-journal has format 3, written by a newer release";
     let folder = fixture.node.data().join(METADATA_DIR);
     assert_rejected(&fixture.node, expected, |path| !path.starts_with(&folder));
 }
