@@ -25,6 +25,9 @@ pub const BARNABAS_VERSION: &str = "barnabas.version";
 /// The level of [`BARNABAS_VERSION`] from which log directories have format 2, whose journal overlaps its fsyncs.
 pub const LOG_FORMAT_2_LEVEL: i16 = 2;
 
+/// The level of [`BARNABAS_VERSION`] from which a partition can have a slow replica.
+pub const SLOW_REPLICA_LEVEL: i16 = 2;
+
 /// Finalized levels by feature name. Features at level 0 have no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FeaturesImage {

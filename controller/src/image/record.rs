@@ -134,6 +134,9 @@ pub struct PartitionChange {
     /// Increments [`PartitionRegistration::possible_losses`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_possible_loss: bool,
+    /// `Some(None)` clears [`PartitionRegistration::slow_replica`].
+    #[serde(default, skip_serializing_if = "is_default", deserialize_with = "present")]
+    pub slow_replica: Option<Option<BrokerId>>,
 }
 
 /// Decodes a field that is present as `Some`, even if its value is nil.

@@ -85,6 +85,10 @@ pub struct PartitionRegistration {
     /// An upper bound for the number of events in which the partition has lost committed records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub possible_losses: i32,
+    /// A [holder](Self::is_holder) that has received the committed records, but may not have fsynced them. See "Slow
+    /// replicas" in docs/internals/cluster.md.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub slow_replica: Option<BrokerId>,
 }
 
 impl PartitionRegistration {
@@ -114,6 +118,11 @@ impl PartitionRegistration {
         self.is_in_isr_or_elr(broker_id) || self.last_known_elr.contains(&broker_id)
     }
 
+    /// Returns whether the broker's replica is the [slow one](Self::slow_replica).
+    pub fn is_slow(&self, broker_id: BrokerId) -> bool {
+        self.slow_replica == Some(broker_id)
+    }
+
     /// Returns whether the ELR or the last known ELR has members. The leader commits nothing until both are empty.
     pub fn has_elr(&self) -> bool {
         !self.eligible_leader_replicas.is_empty() || !self.last_known_elr.is_empty()
@@ -124,7 +133,10 @@ impl PartitionRegistration {
         let adding = &self.adding_replicas;
         let removing = &self.removing_replicas;
         let incomplete = &self.incomplete_replicas;
-        match isr_after_reassignment(&self.replicas, &self.isr, adding, removing, incomplete)?[..] {
+        let slow = self.slow_replica;
+        match isr_after_reassignment(&self.replicas, &self.isr, adding, removing, incomplete, slow)?
+            [..]
+        {
             [last] if !removing.is_empty() => Some(last),
             _ => None,
         }
@@ -170,6 +182,7 @@ impl PartitionRegistration {
             leader_epoch: change.leader.map_or(self.leader_epoch, |_| self.leader_epoch.next()),
             partition_epoch: self.partition_epoch + 1,
             possible_losses: self.possible_losses.saturating_add(change.is_possible_loss.into()),
+            slow_replica: change.slow_replica.unwrap_or(self.slow_replica),
         }
     }
 }
@@ -191,20 +204,23 @@ pub fn effective_min_isr(min_insync_replicas: Option<usize>, replicas: usize) ->
 /// Returns the ISR that remains when a reassignment completes, or `None` if there is no reassignment or a replica still
 /// has to catch up. Every added replica must be in the ISR. A reassignment that reduces the replication factor also
 /// waits for all remaining replicas, so that the ISR does not shrink more than necessary. So does one whose removals would
-/// leave the committed records on a single disk. No replica is removed while all remaining ISR members are `incomplete`.
+/// leave the committed records on a single disk. No replica is removed while all remaining ISR members are `incomplete`,
+/// or one of them is `slow`.
 pub(crate) fn isr_after_reassignment(
     replicas: &[BrokerId],
     isr: &[BrokerId],
     adding: &[BrokerId],
     removing: &[BrokerId],
     incomplete: &[BrokerId],
+    slow: Option<BrokerId>,
 ) -> Option<Vec<BrokerId>> {
     if adding.is_empty() && removing.is_empty() {
         return None;
     }
     let stays = |id: &&BrokerId| !removing.contains(id);
     let isr: Vec<BrokerId> = isr.iter().filter(stays).copied().collect();
-    if !removing.is_empty() && isr.iter().all(|id| incomplete.contains(id)) {
+    let keeps_slow = slow.is_some_and(|id| isr.contains(&id));
+    if !removing.is_empty() && (keeps_slow || isr.iter().all(|id| incomplete.contains(id))) {
         return None;
     }
     let leaves_one_copy = isr.len() == 1 && !removing.is_empty();

@@ -162,6 +162,7 @@ fn partition_registration(partition: PartitionRecord) -> PartitionRegistration {
         leader_epoch: LeaderEpoch(partition.leader_epoch),
         partition_epoch: partition.partition_epoch,
         possible_losses: 0,
+        slow_replica: None,
     }
 }
 
@@ -181,6 +182,7 @@ fn partition_change(change: PartitionChangeRecord) -> PartitionChange {
         last_known_elr: change.last_known_elr.map(broker_ids),
         incomplete_replicas: None,
         is_possible_loss: false,
+        slow_replica: None,
     }
 }
 

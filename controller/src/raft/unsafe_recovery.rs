@@ -93,7 +93,7 @@ impl UnsafeRecovery {
     /// Returns the data loss that the recovery causes for a partition.
     pub fn loss(&self, partition: &PartitionRegistration) -> DataLoss {
         let remaining = self.remaining(&partition.replicas);
-        if remaining.iter().any(|id| partition.is_in_isr_or_elr(*id)) {
+        if remaining.iter().any(|id| partition.is_in_isr_or_elr(*id) && !partition.is_slow(*id)) {
             DataLoss::Nothing
         } else if remaining.is_empty() {
             DataLoss::Everything
@@ -182,6 +182,8 @@ impl UnsafeRecovery {
         next.eligible_leader_replicas = eligible;
         next.eligible_leader_replicas.retain(|id| *id != leader);
         next.last_known_elr.clear();
+        // Unclean recovery would wait for the lost voters if this replica were the only one left.
+        next.slow_replica = None;
         next
     }
 

@@ -11,6 +11,7 @@ use super::partition_update::PartitionUpdate;
 use super::{Decide, Decision, DecisionContext, Flags, checked_broker, leadership};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::features::{BARNABAS_VERSION, SLOW_REPLICA_LEVEL};
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration};
 
@@ -35,6 +36,10 @@ pub struct IsrChange {
     pub is_repeated: bool,
     /// The new value of [`PartitionRegistration::incomplete_replicas`].
     pub incomplete: Vec<BrokerId>,
+    /// The new value of [`PartitionRegistration::slow_replica`]. The leader clears it only after that replica has fsynced
+    /// every committed record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_replica: Option<BrokerId>,
 }
 
 /// An ISR member with the broker epoch of its fetches (KIP-903). A broker that has restarted since may have lost
@@ -111,6 +116,7 @@ fn alter(
         return Err(ApiError::bare(ErrorCode::UnknownTopicOrPartition));
     };
     check(partition, broker_id, change)?;
+    check_slow_replica(image, partition, change)?;
     let config = context.rules.election(&image.configs, &topic.name);
     let eligible = check_eligible(image, &change.isr);
     if eligible.is_err() && change.is_repeated {
@@ -133,6 +139,7 @@ fn alter(
     update.leader_recovery_state = LEADER_RECOVERED;
     update.flushed = change.flushed;
     update.incomplete.clone_from(&change.incomplete);
+    update.slow = change.slow_replica;
     let Some(update) = update.build(topic_id, partition_id)? else {
         // The controller's min.insync.replicas is higher than the leader's. After a successful response the leader
         // would wait for a metadata change that never comes.
@@ -195,6 +202,22 @@ fn check(
         return reject(ErrorCode::InvalidRequest);
     }
     Ok(())
+}
+
+/// Checks that a newly marked replica leaves two other ISR members that have fsynced every committed record.
+fn check_slow_replica(
+    image: &MetadataImage,
+    partition: &PartitionRegistration,
+    change: &IsrChange,
+) -> Result<(), ApiError> {
+    let Some(slow) = change.slow_replica.filter(|id| !partition.is_slow(*id)) else {
+        return Ok(());
+    };
+    let is_valid = image.features.level(BARNABAS_VERSION) >= SLOW_REPLICA_LEVEL
+        && partition.slow_replica.is_none()
+        && change.isr.len() > 2
+        && change.isr.iter().any(|member| member.broker_id == slow);
+    if is_valid { Ok(()) } else { Err(ApiError::bare(ErrorCode::InvalidRequest)) }
 }
 
 /// Rejects replicas whose broker is fenced, is in controlled shutdown or has restarted since it fetched.

@@ -61,7 +61,7 @@ pub const SUPPORTED: &[SupportedFeature] = &[
         min: METADATA_VERSION_MIN,
         max: METADATA_VERSION_LATEST,
     },
-    // 1: the formats of the first release. 2: format 2 of log directories.
+    // 1: the formats of the first release. 2: format 2 of log directories, and slow replicas.
     SupportedFeature { name: BARNABAS_VERSION, min: 1, max: BARNABAS_VERSION_LATEST },
     // 1: consumer groups with server-side assignment (KIP-848).
     SupportedFeature { name: GROUP_VERSION, min: 0, max: 1 },

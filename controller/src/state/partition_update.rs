@@ -4,7 +4,8 @@
 //! A replica that leaves the ISR joins the ELR until the remaining ISR can protect the committed records: it has
 //! at least `min.insync.replicas` members, and either two members or one that has fsynced its log. An ISR or ELR
 //! member that restarts uncleanly joins the last known ELR under the same condition. The leader commits nothing
-//! while either list has members, so each member had every committed record.
+//! while either list has members, so each member had every committed record. A slow replica may not have fsynced those
+//! records, so it does not count towards the size of the ISR here.
 //!
 //! Invariants: the ISR, the ELR and the last known ELR are disjoint sets of replicas; the leader is in the ISR; a
 //! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
@@ -56,6 +57,8 @@ pub(super) struct PartitionUpdate<'a> {
     pub(super) isr: Vec<BrokerId>,
     /// See [`PartitionRegistration::incomplete_replicas`].
     pub(super) incomplete: Vec<BrokerId>,
+    /// See [`PartitionRegistration::slow_replica`].
+    pub(super) slow: Option<BrokerId>,
     /// A replica that may have lost data and is no longer eligible.
     pub(super) lost: Option<BrokerId>,
     /// The leader has fsynced every committed record.
@@ -89,6 +92,7 @@ impl<'a> PartitionUpdate<'a> {
             removing: current.removing_replicas.clone(),
             isr: current.isr.clone(),
             incomplete: current.incomplete_replicas.clone(),
+            slow: current.slow_replica,
             lost: None,
             flushed: false,
             recovery: None,
@@ -113,6 +117,9 @@ impl<'a> PartitionUpdate<'a> {
         self.incomplete.retain(|id| self.replicas.contains(id));
         self.compute_elr();
         self.elect();
+        // A replica that is no holder returns to the ISR only after it has fsynced the committed records.
+        let holders = [&self.isr, &self.elr, &self.last_known_elr];
+        self.slow = self.slow.filter(|id| holders.iter().any(|ids| ids.contains(id)));
         self.check(topic_id, partition_id)?;
         self.assert_election();
         let current = self.current;
@@ -136,6 +143,7 @@ impl<'a> PartitionUpdate<'a> {
                 .then_some(self.leader_recovery_state),
             // Even an ELR member is elected by recovery if its log directory is gone.
             is_possible_loss: self.recovery.is_some(),
+            slow_replica: (self.slow != current.slow_replica).then_some(self.slow),
         };
         let nothing = PartitionChange { topic_id, partition_id, ..PartitionChange::default() };
         Ok((change != nothing).then_some(change))
@@ -227,8 +235,8 @@ impl<'a> PartitionUpdate<'a> {
     /// If only one ISR member would remain, the removed replicas hold the second copy of its newest records. That member
     /// therefore becomes the leader first, and the reassignment completes when it reports an fsync.
     fn complete_reassignment(&mut self) {
-        let Self { replicas, isr, adding, removing, incomplete, .. } = &*self;
-        let isr = isr_after_reassignment(replicas, isr, adding, removing, incomplete);
+        let Self { replicas, isr, adding, removing, incomplete, slow, .. } = &*self;
+        let isr = isr_after_reassignment(replicas, isr, adding, removing, incomplete, *slow);
         let Some(isr) = isr else { return };
         if let [last] = isr[..]
             && !self.removing.is_empty()
@@ -247,9 +255,9 @@ impl<'a> PartitionUpdate<'a> {
     fn is_isr_sufficient(&self) -> bool {
         let min = self.config.min_insync_replicas;
         let replicas = self.replicas.len().saturating_sub(self.adding.len());
+        let members = self.isr.iter().filter(|id| Some(**id) != self.slow).count();
         // The leader's own file may allow it to commit alone, and only then does it report an fsync.
-        self.isr.len() >= effective_min_isr(min.or(Some(1)), replicas)
-            && (self.isr.len() >= 2 || self.flushed)
+        members >= effective_min_isr(min.or(Some(1)), replicas) && (members >= 2 || self.flushed)
     }
 
     /// Computes the ELR and the last known ELR. Both are empty once the ISR is sufficient.
@@ -323,6 +331,7 @@ impl<'a> PartitionUpdate<'a> {
         } else {
             self.elr.clear();
             self.last_known_elr.clear();
+            self.slow = None;
             self.leader_recovery_state = LEADER_RECOVERING;
         }
     }

@@ -176,7 +176,8 @@ pub(crate) fn cancel(
             ),
         ));
     }
-    if drops_holder && !is_unclean && partition.isr.iter().copied().filter(stays).count() < 2 {
+    let copies = partition.isr.iter().filter(|id| stays(id) && !partition.is_slow(**id)).count();
+    if drops_holder && !is_unclean && copies < 2 {
         let original: Vec<BrokerId> = partition.replicas.iter().copied().filter(stays).collect();
         return reassign(image, topic, requested.partition_id, partition, &original, context);
     }

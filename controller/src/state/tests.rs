@@ -26,6 +26,7 @@ mod mirrors;
 mod parse;
 mod print;
 mod schedule;
+mod slow_replicas;
 mod tier;
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! A *holder* is a member of the ISR, the ELR or the last known ELR. Every holder had all committed records when
 //! it left the ISR, and nothing has been committed since. If only one of them lost data, the most complete holder
-//! therefore has every committed record.
+//! therefore has every committed record. A slow replica may not have fsynced those records, so it is no holder here.
 //!
 //! | reports of the holders | election |
 //! |---|---|
@@ -182,7 +182,7 @@ impl RecoveryReplica {
         });
         RecoveryReplica {
             id,
-            is_holder: partition.is_holder(id),
+            is_holder: partition.is_holder(id) && !partition.is_slow(id),
             is_new: partition.adding_replicas.contains(&id),
             is_active: image.brokers.is_active(id),
             log,

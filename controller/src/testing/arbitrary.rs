@@ -54,20 +54,23 @@ fn resource() -> impl Strategy<Value = ConfigResource> {
 fn partition() -> impl Strategy<Value = PartitionRegistration> {
     let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids(), ids());
     let numbers = (optional_id(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000, 0..3);
-    (replicas, numbers).prop_map(|(lists, numbers)| PartitionRegistration {
-        replicas: lists.0,
-        directories: lists.1,
-        isr: lists.2,
-        removing_replicas: lists.3,
-        adding_replicas: lists.4,
-        eligible_leader_replicas: lists.5,
-        last_known_elr: lists.6,
-        incomplete_replicas: lists.7,
-        leader: numbers.0,
-        leader_recovery_state: numbers.1,
-        leader_epoch: LeaderEpoch(numbers.2),
-        partition_epoch: numbers.3,
-        possible_losses: numbers.4,
+    (replicas, numbers, optional_id()).prop_map(|(lists, numbers, slow_replica)| {
+        PartitionRegistration {
+            replicas: lists.0,
+            directories: lists.1,
+            isr: lists.2,
+            removing_replicas: lists.3,
+            adding_replicas: lists.4,
+            eligible_leader_replicas: lists.5,
+            last_known_elr: lists.6,
+            incomplete_replicas: lists.7,
+            leader: numbers.0,
+            leader_recovery_state: numbers.1,
+            leader_epoch: LeaderEpoch(numbers.2),
+            partition_epoch: numbers.3,
+            possible_losses: numbers.4,
+            slow_replica,
+        }
     })
 }
 
@@ -78,6 +81,7 @@ fn change() -> impl Strategy<Value = PartitionChange> {
         option::of(any::<i8>()),
         option::of(vec(uuid(), 0..3)),
         any::<bool>(),
+        option::of(optional_id()),
     );
     (uuid(), any::<i32>(), lists, others).prop_map(|(topic_id, partition_id, lists, others)| {
         let mut lists = lists.into_iter();
@@ -96,6 +100,7 @@ fn change() -> impl Strategy<Value = PartitionChange> {
             leader_recovery_state: others.1,
             directories: others.2,
             is_possible_loss: others.3,
+            slow_replica: others.4,
         }
     })
 }

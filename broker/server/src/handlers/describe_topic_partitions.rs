@@ -184,6 +184,8 @@ fn describe(
         |replica: &&BrokerId| !image.brokers.is_active(**replica) || is_offline(**replica);
     let leader = partition.leader.filter(|leader| !is_offline(*leader) && !local.is_leader_stale);
     let error = if leader.is_none() { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
+    // Operators choose an unclean election by this list, and a slow replica may have lost committed records.
+    let last_known = partition.last_known_elr.iter().filter(|id| !partition.is_slow(**id));
     DescribeTopicPartitionsResponsePartition {
         error_code: error.into(),
         partition_index: index,
@@ -192,7 +194,7 @@ fn describe(
         replica_nodes: BrokerId::list_to_wire(&partition.replicas),
         isr_nodes: BrokerId::list_to_wire(&partition.isr),
         eligible_leader_replicas: Some(BrokerId::list_to_wire(&partition.eligible_leader_replicas)),
-        last_known_elr: Some(BrokerId::list_to_wire(&partition.last_known_elr)),
+        last_known_elr: Some(last_known.map(|id| id.0).collect()),
         offline_replicas: partition.replicas.iter().filter(offline).map(|id| id.0).collect(),
     }
 }

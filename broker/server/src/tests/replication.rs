@@ -202,6 +202,7 @@ async fn reassigned_replica_is_removed() {
         resign: false,
         is_repeated: false,
         incomplete: Vec::new(),
+        slow_replica: None,
     }];
     let command = AlterPartition { broker_id, broker_epoch, partitions };
     fixture.node.broker().controller().submit(command).await.unwrap().unwrap();

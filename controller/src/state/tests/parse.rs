@@ -425,7 +425,7 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> AnyComma
     })
 }
 
-/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [resign] [repeated] [leader-epoch=+N] [partition-epoch=-N]`,
+/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [resign] [repeated] [slow=BROKER] [leader-epoch=+N] [partition-epoch=-N]`,
 /// the epochs being relative to the current ones.
 fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
     let (name, partition_id) = words[0].rsplit_once('-').unwrap();
@@ -448,12 +448,14 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
         resign: words.contains(&"resign"),
         is_repeated: words.contains(&"repeated"),
         incomplete: Vec::new(),
+        slow_replica: None,
     };
     for word in
         words[2..].iter().filter(|word| !["stale", "flushed", "resign", "repeated"].contains(word))
     {
         match word.split_once('=').unwrap() {
             ("incomplete", ids) => change.incomplete = ids.split(',').map(number).collect(),
+            ("slow", id) => change.slow_replica = Some(number(id)),
             ("leader-epoch", by) => change.leader_epoch.0 += number::<i32>(by),
             ("partition-epoch", by) => change.partition_epoch += number::<i32>(by),
             (other, _) => panic!("unknown {other}"),

@@ -274,6 +274,9 @@ fn show_topic(image: &MetadataImage, name: &str, out: &mut String) {
         for (name, ids) in lists.into_iter().filter(|(_, ids)| !ids.is_empty()) {
             write!(out, " {name} {ids:?}").unwrap();
         }
+        if let Some(id) = partition.slow_replica {
+            write!(out, " slow {id}").unwrap();
+        }
         if partition.leader_recovery_state == LEADER_RECOVERING {
             out.push_str(" recovering");
         }

@@ -291,6 +291,7 @@ impl World {
             resign: false,
             is_repeated: false,
             incomplete: Vec::new(),
+            slow_replica: None,
         };
         let broker_id = state.leader.unwrap();
         let broker_epoch = self.epoch(broker_id);
