@@ -25,7 +25,8 @@ impl SyncQueue {
     ) -> QueueGuard<'a> {
         let journal = self.journal().expect("only a queue with a journal has logs to commit");
         let logs = queue.take_commit_group();
-        let running = queue.commits.begin(Instant::now());
+        let start = Instant::now();
+        let running = queue.commits.begin(start);
         let path = path.unwrap_or(queue.commits.policy.path());
         let flush_step = queue.commits.policy.flush_step();
         drop(queue);
@@ -41,7 +42,11 @@ impl SyncQueue {
             self.end_writing(&running, &mut commit);
         }
         or_fail(journal, &logs, || commit.finish());
-        self.shared.queue.lock().commits.record(&running, commit.summary, Instant::now());
+        let end = Instant::now();
+        self.shared.queue.lock().commits.record(&running, commit.summary, end);
+        if commit.summary.bytes > 0 {
+            journal.dir().note_commit(end - start);
+        }
         if !is_overlapping {
             self.end_writing(&running, &mut commit);
         }

@@ -9,10 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
+use std::time::Duration;
 
 use protocol_codec::Offset;
 
@@ -41,6 +43,8 @@ pub struct LogDir {
     /// Bytes appended since startup.
     appended: AtomicU64,
     ticks: AtomicU32,
+    /// See [`LogDir::fsync_micros`]. It is 0 before the first commit.
+    fsync_micros: AtomicU32,
     /// The number of partition directories that were created since startup.
     created_dirs: AtomicU64,
     /// The value of `created_dirs` that the last fsync of this directory has covered, or `None` before the first one.
@@ -85,6 +89,22 @@ impl LogDir {
 
     pub(crate) fn count_truncation_below_high_watermark(&self) {
         self.truncations_below_high_watermark.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the usual duration of the recent group commits in microseconds, or `None` before the first one.
+    #[inline]
+    pub fn fsync_micros(&self) -> Option<NonZeroU32> {
+        NonZeroU32::new(self.fsync_micros.load(Ordering::Relaxed))
+    }
+
+    /// Moves [`LogDir::fsync_micros`] towards `duration` by at most a quarter. Unlike an average, it thus follows the
+    /// median, and one long stall hardly changes it. Of two concurrent calls, one may have no effect.
+    pub(crate) fn note_commit(&self, duration: Duration) {
+        let sample = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX).max(1);
+        let usual = self.fsync_micros().map_or(sample, NonZeroU32::get);
+        let step = usual.div_ceil(4);
+        let next = sample.clamp(usual - step, usual.saturating_add(step));
+        self.fsync_micros.store(next, Ordering::Relaxed);
     }
 
     /// Returns the checksums of the sealed files.
@@ -349,6 +369,18 @@ pub(crate) fn is_transient(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_fsync_time_follows_a_slower_disk_but_not_a_stall() {
+        let dir = LogDir::new("/a");
+        assert_eq!(dir.fsync_micros(), None);
+        let after = |commits: usize, millis: u64| {
+            (0..commits).for_each(|_| dir.note_commit(Duration::from_millis(millis)));
+            dir.fsync_micros().unwrap().get()
+        };
+        let times = [after(1, 1), after(1, 60_000), after(1, 1), after(20, 50), after(20, 1)];
+        assert_eq!(times, [1_000, 1_250, 1_000, 50_000, 1_000]);
+    }
 
     #[test]
     fn full_disk_is_transient_and_io_error_is_permanent() {

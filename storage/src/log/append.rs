@@ -9,7 +9,8 @@
 //! config requires is queued, and holds back [`Log::acknowledgeable_end`].
 //!
 //! The high watermark of a leader also stops at the first batch whose required fsync is pending, so the fsyncs of all
-//! replicas overlap. A leader whose caller does not wait for the high watermark fsyncs for `flush.messages` in the append.
+//! replicas overlap. A [`CommitLimit`](crate::CommitLimit) can change that rule while one replica is slow. A leader whose
+//! caller does not wait for the high watermark fsyncs for `flush.messages` in the append.
 
 use std::io::IoSlice;
 use std::slice;
@@ -160,7 +161,7 @@ impl Log {
         if let Some(charge) = charge {
             writer.producers.set_charge(producer.producer_id, charge);
         }
-        if acks == RequiredAcks::All {
+        if acks == RequiredAcks::All || writer.commit.commits_only_durable() {
             writer.sync_if_required(base_offset, &config);
         }
         let position = writer.active.size() - info.size;

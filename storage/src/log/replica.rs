@@ -186,8 +186,13 @@ impl Log {
 
 fn apply_committed(log: &Log, mut writer: Writer<'_>, limit: CommitLimit) {
     let log_end = writer.next_offset;
+    let was_syncing_all = writer.commit.commits_only_durable();
     if !writer.commit.set_limit(limit, log_end) {
         return;
+    }
+    if writer.commit.commits_only_durable() && !was_syncing_all && log.durable_end() < log_end {
+        // The earlier appends without `acks=all` have requested no fsync.
+        log.request_sync();
     }
     let before = log.high_watermark();
     writer.publish_high_watermark();

@@ -271,7 +271,10 @@ impl<'a> Writer<'a> {
     /// be published yet.
     #[inline]
     pub(super) fn sync_if_required(&mut self, offset: Offset, config: &LogConfig) {
-        if config.durability == Durability::Fsync || self.unflushed.is_full(config) {
+        if config.durability == Durability::Fsync
+            || self.unflushed.is_full(config)
+            || self.commit.commits_only_durable()
+        {
             self.durability.require_sync(offset);
             self.log.request_sync();
         }

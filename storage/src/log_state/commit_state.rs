@@ -23,6 +23,11 @@ pub enum CommitLimit {
     /// At least two replicas are in sync, and all have the records below this offset. On a follower that has not
     /// diverged, this is the leader's high watermark.
     UpTo(Offset),
+    /// Like `UpTo` on a leader, which also fsyncs each record before it commits it, whatever its `acks`. Its copy stands in
+    /// for that of a slow replica.
+    DurableUpTo(Offset),
+    /// Like `UpTo` on a leader, which does not wait for its own fsyncs, because enough followers have made theirs.
+    UnsyncedUpTo(Offset),
 }
 
 /// The role of this replica.
@@ -92,6 +97,28 @@ impl CommitState {
         matches!(self.limit, CommitLimit::SoleReplica | CommitLimit::SoleReplicaUpTo(_))
     }
 
+    /// Returns whether every record needs a local fsync before it is committed.
+    #[inline]
+    pub(crate) fn commits_only_durable(&self) -> bool {
+        matches!(self.limit, CommitLimit::DurableUpTo(_))
+    }
+
+    /// Returns the offset up to which this replica's own disk allows commits. `by_config` is the one that its config
+    /// allows.
+    #[inline]
+    pub(crate) fn own_end(
+        &self,
+        by_config: Offset,
+        durable_end: Offset,
+        log_end: Offset,
+    ) -> Offset {
+        match self.limit {
+            CommitLimit::DurableUpTo(_) => by_config.min(durable_end),
+            CommitLimit::UnsyncedUpTo(_) => log_end,
+            _ => by_config,
+        }
+    }
+
     pub(crate) fn become_leader(&mut self, epoch: LeaderEpoch, is_copying: bool) {
         self.role = ReplicaRole::Leader { epoch, is_copying, has_resigned: false };
         self.restart_at(self.high_watermark);
@@ -116,6 +143,10 @@ impl CommitState {
             (ReplicaRole::Leader { .. }, CommitLimit::UpTo(offset)) => {
                 CommitLimit::UpTo(offset.min(log_end))
             }
+            (_, CommitLimit::DurableUpTo(offset)) => CommitLimit::DurableUpTo(offset.min(log_end)),
+            (_, CommitLimit::UnsyncedUpTo(offset)) => {
+                CommitLimit::UnsyncedUpTo(offset.min(log_end))
+            }
             (_, limit) => limit,
         };
         std::mem::replace(&mut self.limit, limit) != limit
@@ -128,6 +159,7 @@ impl CommitState {
             CommitLimit::SoleReplica => first_unsynced.unwrap_or(end),
             CommitLimit::SoleReplicaUpTo(offset) => offset.min(first_unsynced.unwrap_or(end)),
             CommitLimit::UpTo(offset) => offset,
+            CommitLimit::DurableUpTo(offset) | CommitLimit::UnsyncedUpTo(offset) => offset,
         };
         self.high_watermark = self.high_watermark.max(committed.min(end));
     }
@@ -141,7 +173,11 @@ impl CommitState {
     /// advances that of a sole replica.
     pub(crate) fn restart_at(&mut self, high_watermark: Offset) {
         self.high_watermark = high_watermark;
-        if let CommitLimit::UpTo(offset) | CommitLimit::SoleReplicaUpTo(offset) = &mut self.limit {
+        if let CommitLimit::UpTo(offset)
+        | CommitLimit::SoleReplicaUpTo(offset)
+        | CommitLimit::DurableUpTo(offset)
+        | CommitLimit::UnsyncedUpTo(offset) = &mut self.limit
+        {
             *offset = high_watermark;
         }
     }

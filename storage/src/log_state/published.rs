@@ -113,6 +113,7 @@ impl PublishedOffsets {
             ReplicaRole::Leader { .. } => state.next_offset.min(state.durability.first_required()),
             ReplicaRole::Follower { .. } => state.next_offset,
         };
+        let end = state.commit.own_end(end, state.durability.durable().offset, state.next_offset);
         state.commit.advance(end, state.durability.first_unsynced_acks_all());
         if let Err(violation) = self.check_high_watermark(state, partition) {
             // The checkpoint must not store the wrong value.

@@ -243,6 +243,38 @@ fn a_leader_commits_only_after_its_required_fsync() {
 }
 
 #[test]
+fn a_slow_leader_commits_before_its_fsync_only_up_to_the_limit() {
+    let disk = TestDisk::with(|config| config.durability = Durability::Fsync);
+    let log = disk.create();
+    log.set_committed(CommitLimit::UpTo(Offset(0)));
+    append_all(&log, &batch(2, 0));
+    let waits = wait_for(&log, 2);
+    log.set_committed(CommitLimit::UnsyncedUpTo(Offset(9)));
+    assert!(waits.try_recv().unwrap().is_ok());
+    append_all(&log, &batch(2, 0));
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(0), Offset(2)));
+    log.set_committed(CommitLimit::DurableUpTo(Offset(4)));
+    assert_eq!(log.high_watermark(), Offset(2));
+    log.context().sync_queue.run_pending();
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(4), Offset(4)));
+}
+
+#[test]
+fn a_leader_with_a_slow_follower_fsyncs_the_records_of_any_acks() {
+    let disk = TestDisk::with(|config| config.durability = Durability::Fsync);
+    let log = disk.create();
+    log.set_committed(CommitLimit::UpTo(Offset(0)));
+    // The first append precedes the new kind of limit, and the second one follows it.
+    for end in [Offset(2), Offset(4)] {
+        append(&log, &batch(2, 0));
+        log.set_committed(CommitLimit::DurableUpTo(end));
+        assert_eq!(log.high_watermark(), end - 2);
+        log.context().sync_queue.run_pending();
+        assert_eq!(log.high_watermark(), end);
+    }
+}
+
+#[test]
 fn a_follower_acknowledges_only_after_its_required_fsync() {
     let source = TestDisk::new();
     let leader = source.create();
