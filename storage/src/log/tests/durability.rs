@@ -245,13 +245,13 @@ fn a_leader_commits_only_after_its_required_fsync() {
 #[test]
 fn a_slow_leader_commits_before_its_fsync_only_up_to_the_limit() {
     let disk = TestDisk::with(|config| config.durability = Durability::Fsync);
-    let log = disk.create();
+    let log = disk.create().lead_alone(0);
     log.set_committed(CommitLimit::UpTo(Offset(0)));
-    append_all(&log, &batch(2, 0));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 2);
     log.set_committed(CommitLimit::UnsyncedUpTo(Offset(9)));
     assert!(waits.try_recv().unwrap().is_ok());
-    append_all(&log, &batch(2, 0));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
     assert_eq!((log.durable_end(), log.high_watermark()), (Offset(0), Offset(2)));
     log.set_committed(CommitLimit::DurableUpTo(Offset(4)));
     assert_eq!(log.high_watermark(), Offset(2));
@@ -262,11 +262,11 @@ fn a_slow_leader_commits_before_its_fsync_only_up_to_the_limit() {
 #[test]
 fn a_leader_with_a_slow_follower_fsyncs_the_records_of_any_acks() {
     let disk = TestDisk::with(|config| config.durability = Durability::Fsync);
-    let log = disk.create();
+    let log = disk.create().lead_alone(0);
     log.set_committed(CommitLimit::UpTo(Offset(0)));
     // The first append precedes the new kind of limit, and the second one follows it.
     for end in [Offset(2), Offset(4)] {
-        append(&log, &batch(2, 0));
+        log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
         log.set_committed(CommitLimit::DurableUpTo(end));
         assert_eq!(log.high_watermark(), end - 2);
         log.context().sync_queue.run_pending();
