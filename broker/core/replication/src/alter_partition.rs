@@ -71,7 +71,7 @@ fn isr_change(entry: &QueuedProposal, image: &MetadataImage) -> IsrChange {
         resign: entry.proposal.resign,
         is_repeated: entry.proposal.is_repeated,
         incomplete: entry.proposal.incomplete.clone(),
-        slow_replica: None,
+        slow_replica: entry.proposal.slow_replica,
     }
 }
 

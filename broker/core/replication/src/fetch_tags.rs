@@ -2,6 +2,9 @@
 //!
 //! A default value is not encoded.
 
+use std::num::NonZeroU32;
+
+use broker_config::Durability;
 use protocol_codec::Offset;
 use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
 use storage::{Log, may_be_compacted};
@@ -20,6 +23,11 @@ pub struct FollowerTags {
     pub is_repair: bool,
     /// The ID of the stream in which the follower expects its records, or 0 if each read starts at the fetch offset.
     pub stream: i32,
+    /// The usual time of the follower's fsyncs. It is set only if the records before the fetch offset are fsynced, and the
+    /// follower's config allows a slow replica.
+    pub fsync_micros: Option<NonZeroU32>,
+    /// The log end offset of a slow replica, whose fetch offset is what it has fsynced. It is zero on other replicas.
+    pub received: Offset,
 }
 
 /// The state of a leader's log, in its response.
@@ -34,11 +42,22 @@ pub struct LeaderTags {
     pub must_recopy: bool,
 }
 
+/// Returns the usual time of the fsyncs of `log`, if its config allows a slow replica. With a weaker durability it cannot
+/// stand in for one, and `flush.messages` demands the fsync of every replica.
+#[inline]
+pub(crate) fn fsync_micros(log: &Log) -> Option<NonZeroU32> {
+    let config = log.config();
+    let is_allowed = config.durability == Durability::Fsync && config.flush_messages == i64::MAX;
+    log.dir().fsync_micros().filter(|_| is_allowed)
+}
+
 impl FollowerTags {
-    /// Returns the tags for `log`, except that the fetcher sets `is_disk_full` and `stream`.
-    pub(crate) fn of(log: &Log, health: Health) -> Self {
+    /// Returns the tags for a fetch of `log` from `offset`, except that the fetcher sets `is_disk_full`, `stream` and
+    /// `received`.
+    pub(crate) fn of(log: &Log, offset: Offset, health: Health) -> Self {
         let removal_offset = may_be_compacted(log).then(|| log.removal_offset());
-        Self { removal_offset, health, ..Self::default() }
+        let fsync_micros = fsync_micros(log).filter(|_| offset <= log.durable_end());
+        Self { removal_offset, health, fsync_micros, ..Self::default() }
     }
 
     #[inline]
@@ -49,6 +68,8 @@ impl FollowerTags {
             health: Health::from_wire(partition.barnabas_health),
             is_repair: partition.barnabas_repair,
             stream: partition.barnabas_stream,
+            fsync_micros: NonZeroU32::new(partition.barnabas_fsync_micros.cast_unsigned()),
+            received: Offset(partition.barnabas_received_offset),
         }
     }
 
@@ -61,6 +82,8 @@ impl FollowerTags {
             barnabas_health: self.health as i8,
             barnabas_repair: self.is_repair,
             barnabas_stream: self.stream,
+            barnabas_fsync_micros: self.fsync_micros.map_or(0, |it| it.get().cast_signed()),
+            barnabas_received_offset: self.received.0,
             ..FetchPartition::default()
         }
     }

@@ -17,11 +17,13 @@
 //!   holds the second copy of the committed records.
 //! - A leader that a reassignment will leave alone in the ISR stops committing and fsyncs its log. Only then does the
 //!   controller remove the other replicas.
+//! - The high watermark waits for the fsync of each ISR member, except for the one that `slow.rs` skips.
 //!
 //! A follower is caught up if it has all records that the leader had at the follower's previous fetch. It joins the ISR
 //! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`. With records in flight, one
 //! round trip spans several fetches, so the offset to reach stays the same until the follower has acknowledged it.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use controller::command::InSyncReplica;
@@ -38,11 +40,14 @@ mod incomplete;
 mod invariants;
 mod recopy;
 mod resignation;
+mod slow;
 mod view;
 
 pub use idle_fetch::{IdleFetch, LastFetch};
 use incomplete::IncompleteReplicas;
 use recopy::Recopy;
+use slow::SlowReplica;
+pub(crate) use slow::{OwnDisk, OwnFsync};
 pub use view::ReadableReplica;
 
 /// How long the high watermark waits for a follower that is about to join. Without this wait, a follower that trails a
@@ -73,6 +78,7 @@ pub(crate) struct LeaderState {
     /// A follower has two entries while it moves the partition to another fetch session.
     idle_fetches: Vec<Arc<idle_fetch::Link>>,
     incomplete: IncompleteReplicas,
+    slow: SlowReplica,
     change: PendingIsr,
     /// The reasons for the last proposal.
     proposal_reasons: Vec<IsrReason>,
@@ -102,6 +108,10 @@ struct FollowerState {
     broker_epoch: i64,
     /// The follower's log end offset, if known.
     end: Option<Offset>,
+    /// The offset before which the follower has all records, fsynced or not. It is at least `end`.
+    received: Offset,
+    /// See [`FollowerTags::fsync_micros`].
+    fsync_micros: Option<NonZeroU32>,
     /// The follower's log start offset, if known.
     log_start: Option<Offset>,
     health: Health,
@@ -130,6 +140,9 @@ pub(crate) struct RegisteredState<'a> {
     pub last_remaining: Option<BrokerId>,
     /// The replicas that are damaged or lack fsynced records.
     pub incomplete: &'a [BrokerId],
+    pub slow: Option<BrokerId>,
+    /// The replicas that a reassignment is removing.
+    pub removing: &'a [BrokerId],
 }
 
 /// A fetch from a follower whose log matches the leader's up to `offset`.
@@ -181,6 +194,7 @@ pub(crate) struct IsrProposal {
     pub is_repeated: bool,
     /// The replicas that are damaged or lack fsynced records.
     pub incomplete: Vec<BrokerId>,
+    pub slow_replica: Option<BrokerId>,
 }
 
 /// An ISR change that has arrived with the metadata.
@@ -224,6 +238,8 @@ impl FollowerState {
             id,
             broker_epoch: -1,
             end: None,
+            received: Offset::ZERO,
+            fsync_micros: None,
             log_start: None,
             health: Health::Intact,
             recopy: Recopy::None,
@@ -255,6 +271,8 @@ impl FollowerState {
         self.log_start = fetch.log_start;
         self.health = fetch.tags.health;
         self.end = Some(fetch.offset);
+        self.received = fetch.tags.received.min(log_end).max(fetch.offset);
+        self.fsync_micros = fetch.tags.fsync_micros;
         self.fetched_ms = now_ms;
     }
 
@@ -287,6 +305,7 @@ impl LeaderState {
             followers: Vec::new(),
             idle_fetches: Vec::new(),
             incomplete: IncompleteReplicas::default(),
+            slow: SlowReplica::default(),
             change: PendingIsr::None,
             proposal_reasons: Vec::new(),
             backoff_until_ms: now_ms,
@@ -318,6 +337,7 @@ impl LeaderState {
         self.isr = registered.isr.to_vec();
         self.has_elr = registered.has_elr;
         self.incomplete.registered = registered.incomplete.to_vec();
+        self.slow.apply_metadata(registered, now_ms);
         self.is_last_remaining = registered.last_remaining == Some(self.node_id);
         self.is_flushed = false;
         let others = registered.replicas.iter().filter(|id| **id != self.node_id);
@@ -391,7 +411,7 @@ impl LeaderState {
             self.is_in_maximal_isr(follower.id)
                 || follower.is_about_to_join(self.epoch_start, now_ms)
         });
-        let slowest = awaited.map(|follower| follower.end.unwrap_or_default()).min();
+        let slowest = awaited.map(|it| self.committable_end(it).unwrap_or_default()).min();
         let limit = slowest.map(|end| end.max(log.high_watermark));
         if is_alone {
             return CommitLimit::Alone { limit: limit.unwrap_or(Offset::MAX) };
@@ -439,7 +459,9 @@ impl LeaderState {
             }
             reasons.extend(reason);
         }
-        if reasons.is_empty() && !self.is_flushed && !self.must_report_incomplete() {
+        let changes_mark = self.propose_mark(log, !reasons.is_empty());
+        if reasons.is_empty() && !changes_mark && !self.is_flushed && !self.must_report_incomplete()
+        {
             return None;
         }
         self.incomplete.proposed = self.incomplete_replicas();
@@ -463,6 +485,7 @@ impl LeaderState {
             resign,
             is_repeated: false,
             incomplete,
+            slow_replica: self.slow.proposed,
         };
         self.assert_proposal(&proposal);
         proposal

@@ -97,6 +97,7 @@ pub(crate) fn resign(
         resign: true,
         is_repeated: false,
         incomplete: registration.incomplete_replicas.clone(),
+        slow_replica: registration.slow_replica,
     };
     if !proposal.isr.is_empty() {
         tracing::warn!(partition = %partition.topic_partition(), "Resigning, because the store has not supplied the lost producer state");

@@ -16,7 +16,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicI8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Wake;
 
@@ -63,6 +63,8 @@ pub struct ReplicaContext {
     pub start_checkpoint: Notify,
     pub repairs: Repairs,
     pub isr_counters: IsrCounters,
+    /// Whether the cluster's feature level lets a leader mark a slow replica.
+    pub may_mark_slow: AtomicBool,
 }
 
 /// ISR change counters for the partitions that this broker leads.

@@ -3,6 +3,7 @@
 //!
 //! A panic in one component does not keep the others from being updated.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use broker_component::{Components, TopicExtension, apply_extensions};
@@ -14,7 +15,7 @@ use broker_replication::connectivity::Connectivity;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
-use controller::image::features::{BARNABAS_VERSION, LOG_FORMAT_2_LEVEL};
+use controller::image::features::{BARNABAS_VERSION, LOG_FORMAT_2_LEVEL, SLOW_REPLICA_LEVEL};
 use controller::{MetadataDelta, MetadataImage};
 use node_common::clock::Clock;
 use protocol_codec::BrokerId;
@@ -103,6 +104,7 @@ impl BrokerMetadataListener {
         if level >= LOG_FORMAT_2_LEVEL {
             self.replicas.logs().upgrade_formats();
         }
+        self.replicas.context().may_mark_slow.store(level >= SLOW_REPLICA_LEVEL, Ordering::Relaxed);
     }
 
     /// Returns the config for the logs of a topic. No log is served, compacted or expired with any other config.

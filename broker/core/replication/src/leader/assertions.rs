@@ -28,7 +28,7 @@ impl LeaderState {
             "nothing may be committed while a reassignment waits for the leader's fsync"
         );
         debug_assert!(
-            self.followers.iter().all(|it| it.end >= Some(limit) || !self.is_in_maximal_isr(it.id)),
+            self.followers.iter().all(|it| self.committable_end(it) >= Some(limit) || !self.is_in_maximal_isr(it.id)),
             "a proposed ISR member must have the records below the commit limit {limit}: {self:?}"
         );
     }

@@ -59,7 +59,8 @@ impl LeaderState {
         id: BrokerId,
         committed: Offset,
     ) -> Result<(), Violation> {
-        let end = self.followers.iter().find(|it| it.id == id).and_then(|it| it.end);
+        let follower = self.followers.iter().find(|it| it.id == id);
+        let end = follower.and_then(|it| self.committable_end(it));
         ensure_invariant!(
             end >= Some(committed),
             partition,

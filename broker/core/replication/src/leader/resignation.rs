@@ -36,6 +36,7 @@ impl LeaderState {
             .map(|it| InSyncReplica { broker_id: it.id, broker_epoch: it.broker_epoch })
             .collect();
         self.incomplete.proposed = self.incomplete_replicas();
+        self.slow.proposed = self.slow.marked;
         self.change = PendingIsr::InFlight(isr.clone());
         Some(self.proposal(isr))
     }

@@ -2,6 +2,7 @@
 
 mod progress;
 mod replica_health;
+mod slow_replicas;
 
 use super::*;
 
@@ -97,6 +98,8 @@ fn registered<'a>(
         has_elr,
         last_remaining: None,
         incomplete: &[],
+        slow: None,
+        removing: &[],
     }
 }
 

@@ -41,6 +41,7 @@ impl LeaderState {
         self.change == PendingIsr::None
             && !self.has_elr
             && !self.is_last_remaining
+            && self.slow.marked.is_none()
             && self.incomplete.registered.is_empty()
             && !self.must_report_incomplete()
             && log.high_watermark == log.end

@@ -42,6 +42,7 @@ pub(crate) fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
         start_checkpoint: Default::default(),
         repairs: Default::default(),
         isr_counters: Default::default(),
+        may_mark_slow: AtomicBool::new(true),
     };
     shared.epoch.set(1);
     let registration = PartitionRegistration {

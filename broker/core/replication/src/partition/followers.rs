@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use controller::image::topics::PartitionRegistration;
 use controller::image::topics::effective_min_isr;
@@ -10,10 +11,10 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic, repair};
 
 use super::Partition;
-use crate::fetch_tags::LeaderTags;
+use crate::fetch_tags::{LeaderTags, fsync_micros};
 use crate::leader::{
     self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
-    LeaderState, ProposalResult, ReadableReplica, RegisteredState,
+    LeaderState, OwnDisk, OwnFsync, ProposalResult, ReadableReplica, RegisteredState,
 };
 use crate::repair::Health;
 
@@ -217,8 +218,22 @@ impl Partition {
     pub(crate) fn check_isr(self: &Arc<Self>) {
         self.isr_check.begin();
         let activity = format_args!("checking the ISR of {}", self.topic_partition());
-        if catch_panic(activity, || self.run_isr_update()) != Some(true) {
+        let check = || {
+            self.compare_fsyncs();
+            self.run_isr_update()
+        };
+        if catch_panic(activity, check) != Some(true) {
             self.schedule_isr_check();
+        }
+    }
+
+    /// Looks for a slow replica, or confirms the marked one.
+    fn compare_fsyncs(&self) {
+        let may_mark = self.shared.may_mark_slow.load(Ordering::Relaxed);
+        let Some(log) = self.log.as_ref().filter(|_| may_mark && !self.is_hung()) else { return };
+        if let Some(state) = &mut *self.followers.lock() {
+            let now_ms = self.shared.clock.monotonic_ms();
+            state.compare_fsyncs(own_disk(log), log.log_end_offset(), self.min_isr(log), now_ms);
         }
     }
 
@@ -260,17 +275,14 @@ impl Partition {
             self.shared.isr_changes.push(self.clone(), proposal);
             return false;
         }
+        let own_fsync = state.update_skipped(|| own_disk(log), min_isr, now_ms);
         let limit = state.committed(before, min_isr, now_ms);
         if let Err(violation) = state.check_commit(&self.topic_partition, limit, before) {
             log.stop(&violation);
             return false;
         }
         state.assert_limit(limit, before, min_isr);
-        log.set_committed(match limit {
-            leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
-            leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
-            leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
-        });
+        log.set_committed(log_limit(limit, own_fsync));
         self.flush_if_awaited(log, state, min_isr);
         if self.is_hung() {
             // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
@@ -294,13 +306,16 @@ impl Partition {
 
     /// Requests the fsync that the controller waits for, if any, and records its completion.
     fn flush_if_awaited(self: &Arc<Self>, log: &Arc<Log>, state: &mut LeaderState, min_isr: usize) {
-        if let Some(target) = state.flush_target(offsets(log), min_isr) {
+        let target = state.flush_target(offsets(log), min_isr);
+        if target.is_some() || state.is_clearing_own_mark() {
             let partition = Arc::downgrade(self);
             log.after_next_sync(move || {
                 if let Some(partition) = partition.upgrade() {
                     partition.update_hwm_and_isr();
                 }
             });
+        }
+        if let Some(target) = target {
             log.request_sync();
             if log.durable_end() >= target {
                 state.flushed();
@@ -380,6 +395,23 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
         has_elr: registration.has_elr(),
         last_remaining: registration.last_remaining_replica(),
         incomplete: &registration.incomplete_replicas,
+        slow: registration.slow_replica,
+        removing: &registration.removing_replicas,
+    }
+}
+
+fn own_disk(log: &Log) -> OwnDisk {
+    OwnDisk { fsync_micros: fsync_micros(log), durable_end: log.durable_end() }
+}
+
+#[inline]
+fn log_limit(limit: leader::CommitLimit, own_fsync: OwnFsync) -> CommitLimit {
+    match (limit, own_fsync) {
+        (leader::CommitLimit::Alone { limit: Offset::MAX }, _) => CommitLimit::SoleReplica,
+        (leader::CommitLimit::Alone { limit }, _) => CommitLimit::SoleReplicaUpTo(limit),
+        (leader::CommitLimit::UpTo(end), OwnFsync::ByConfig) => CommitLimit::UpTo(end),
+        (leader::CommitLimit::UpTo(end), OwnFsync::All) => CommitLimit::DurableUpTo(end),
+        (leader::CommitLimit::UpTo(end), OwnFsync::None) => CommitLimit::UnsyncedUpTo(end),
     }
 }
 

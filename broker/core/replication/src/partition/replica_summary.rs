@@ -19,6 +19,10 @@ pub struct ReplicaSummary {
     pub(crate) is_electable_here: bool,
     /// Whether a reassignment is adding replicas.
     pub is_adding: bool,
+    /// Whether the partition has a slow replica.
+    has_slow: bool,
+    /// Whether this broker's replica is the slow one.
+    pub(crate) is_slow_here: bool,
 }
 
 impl ReplicaSummary {
@@ -35,14 +39,17 @@ impl ReplicaSummary {
             is_electable_here: isr.contains(&node_id)
                 || registration.eligible_leader_replicas.contains(&node_id),
             is_adding: adding > 0,
+            has_slow: registration.slow_replica.is_some(),
+            is_slow_here: registration.is_slow(node_id),
         }
     }
 
     #[inline]
     pub(super) fn is_enough(self, min_insync_replicas: Option<usize>) -> bool {
         let required = effective_min_isr(min_insync_replicas, self.replicas);
-        // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing.
-        let clears_elr = self.in_sync == 1 && required <= 1;
+        // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing. So does
+        // one that waits for the fsync of a slow replica.
+        let clears_elr = self.in_sync == 1 && required <= 1 || self.has_slow;
         self.in_sync >= required && (!self.has_elr || clears_elr)
     }
 
@@ -57,6 +64,8 @@ impl ReplicaSummary {
             | (u64::from(self.is_in_sync_here) << 34)
             | (u64::from(self.is_electable_here) << 35)
             | (u64::from(self.is_adding) << 36)
+            | (u64::from(self.has_slow) << 37)
+            | (u64::from(self.is_slow_here) << 38)
     }
 
     /// Decodes the result of `pack`, and ignores the higher bits.
@@ -71,6 +80,8 @@ impl ReplicaSummary {
             is_in_sync_here: flag(34),
             is_electable_here: flag(35),
             is_adding: flag(36),
+            has_slow: flag(37),
+            is_slow_here: flag(38),
         }
     }
 }

@@ -33,6 +33,21 @@ fn min_isr_is_capped_at_the_replica_count() {
     assert!(is_enough(&[0], &[0], 2) && !is_enough(&[0], &[], 2));
 }
 
+/// The leader clears the ELR after one fsync of the slow replica.
+#[test]
+fn writes_wait_instead_of_failing_while_the_mark_of_a_slow_replica_is_cleared() {
+    let registration = PartitionRegistration {
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[0, 1]),
+        eligible_leader_replicas: vec![BrokerId(2)],
+        slow_replica: Some(BrokerId(1)),
+        ..PartitionRegistration::default()
+    };
+    let summary = ReplicaSummary::new(&registration, BrokerId(1));
+    assert_eq!(ReplicaSummary::unpack(summary.pack()), summary);
+    assert!(summary.is_slow_here && summary.is_enough(Some(2)) && !summary.is_enough(Some(3)));
+}
+
 /// The controller may elect the ELR member, regardless of this node's `min.insync.replicas`.
 #[test]
 fn nothing_is_committed_without_an_eligible_replica() {

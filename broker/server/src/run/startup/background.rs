@@ -55,6 +55,7 @@ pub(super) fn replica_manager(
         start_checkpoint: Notify::new(),
         repairs: Repairs::default(),
         isr_counters: IsrCounters::default(),
+        may_mark_slow: false.into(),
     };
     (0..recovery.damaged_journals).for_each(|_| shared.repairs.record(RepairKind::Journal));
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))

@@ -55,7 +55,7 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
         last_fetched_epoch: log.epoch_for_offset(end - 1),
         // The leader relies on this offset for DeleteRecords.
         log_start_offset: log.durable_start_offset(),
-        tags: FollowerTags::of(log, partition.health()),
+        tags: FollowerTags::of(log, end, partition.health()),
     })
 }
 

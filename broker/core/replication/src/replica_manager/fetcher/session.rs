@@ -138,6 +138,8 @@ mod tests {
             health: crate::repair::Health::Intact,
             is_repair: false,
             stream: 0,
+            fsync_micros: None,
+            received: Offset::ZERO,
         },
     };
 

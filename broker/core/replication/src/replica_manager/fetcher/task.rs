@@ -401,6 +401,10 @@ impl PartitionFetchState {
             reporter.report(&self.partition);
         }
         position.tags.stream = id?.get();
+        if self.partition.replication().is_slow_here {
+            // A stream continues only a log that the leader has compared, so these records are the leader's.
+            position.tags.received = end.1;
+        }
         Some(position.encode())
     }
 

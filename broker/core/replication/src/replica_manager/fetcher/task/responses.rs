@@ -107,8 +107,10 @@ impl ReplicaFetcher {
                 followed.stream.advance(end, Offset::from_wire(data.barnabas_next_offset));
                 let transfer = Transfer::received(bytes, end - start, Offset(data.high_watermark));
                 self.source.lane.record(&self.node, &self.replicas, partition, transfer);
+                // A slow replica reports its records at once, and that fetch then waits for their fsync.
+                let is_slow = partition.replication().is_slow_here;
                 match self.source.lane.throttle_time(&self.node, &self.replicas, partition) {
-                    Duration::ZERO if followed.await_fsync(&self.reporter, None) => {
+                    Duration::ZERO if !is_slow && followed.await_fsync(&self.reporter, None) => {
                         self.window.defer_acknowledgement();
                     }
                     Duration::ZERO => self.session.touch(key),
