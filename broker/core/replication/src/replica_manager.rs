@@ -156,6 +156,11 @@ impl ReplicaManager {
         &self.shared.isr_counters
     }
 
+    /// Returns the number of local replicas that their leaders have marked as slow.
+    pub fn slow_replicas(&self) -> usize {
+        self.topics().partitions().filter(|partition| partition.replication().is_slow_here).count()
+    }
+
     /// Returns the replica fetchers.
     pub fn fetchers(&self) -> &ReplicaFetchers {
         &self.fetchers

@@ -98,6 +98,8 @@ fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Resp
         barnabas_damaged_replicas: state(|it| it.repairs.damaged_replicas() as u64),
         barnabas_unreachable_brokers: replicas
             .map_or(-1, |_| (broker.connectivity().unreachable_count() as u64).cast_signed()),
+        barnabas_slow_replicas: replicas
+            .map_or(-1, |_| (broker.replicas().slow_replicas() as u64).cast_signed()),
         api_keys: api_keys(context),
         supported_features: known.filter(may_name).map(supported).collect(),
         finalized_features_epoch: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),

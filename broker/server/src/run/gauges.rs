@@ -153,6 +153,9 @@ fn replica_activity(broker: &Broker, out: &mut Exposition) {
     let repairs = &broker.replicas().context().repairs;
     let counts = RepairKind::ALL.map(|kind| (kind.label(), repairs.count(kind)));
     kafka::repairs(out, &counts, repairs.damaged_replicas());
+    let help =
+        "Replicas on this broker whose fsyncs are so slow that commits do not wait for them.";
+    out.gauge("barnabas_slow_replicas", help, &[], broker.replicas().slow_replicas() as f64);
     kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
 }
 

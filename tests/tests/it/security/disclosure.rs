@@ -29,11 +29,12 @@ fn api_versions_reports_the_clock_and_the_state_only_after_authentication() {
             response.barnabas_repairs,
             response.barnabas_damaged_replicas,
             response.barnabas_unreachable_brokers,
+            response.barnabas_slow_replicas,
         ]
         .map(|value| value != -1)
     };
-    assert_eq!(reported(Client::connect(&broker.bootstrap())), [false; 6]);
-    assert_eq!(reported(Client::connect_as(&secured.admin(), &broker.bootstrap())), [true; 6]);
+    assert_eq!(reported(Client::connect(&broker.bootstrap())), [false; 7]);
+    assert_eq!(reported(Client::connect_as(&secured.admin(), &broker.bootstrap())), [true; 7]);
     broker.stop();
 }
 

@@ -1,4 +1,4 @@
-//! Checks for damaged replicas and for broken links, which Barnabas brokers report in tagged
+//! Checks for damaged or slow replicas and for broken links, which Barnabas brokers report in tagged
 //! fields of ApiVersions.
 
 use protocol_codec::messages::api_versions::Response;
@@ -24,6 +24,14 @@ pub(super) fn evaluate(id: i32, state: &Response) -> Vec<Finding> {
             state.barnabas_unreachable_brokers
         );
         findings.push(Finding::problem(Check::Cluster, message));
+    }
+    if state.barnabas_slow_replicas > 0 {
+        let message = format!(
+            "broker {id} fsyncs much more slowly than the other brokers, so commits do not wait for the fsyncs of \
+             {} of its replicas; check its disks, and see docs/operate/durability.md#one-slow-disk",
+            state.barnabas_slow_replicas
+        );
+        findings.push(Finding::advice(Check::Disks, message));
     }
     if state.barnabas_repairs > 0 {
         let message = format!(
