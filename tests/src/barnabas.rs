@@ -85,8 +85,13 @@ impl Node {
     /// Runs the broker under a wrapper such as a tracer, which must exec it. The broker's command line is appended.
     #[must_use]
     pub fn run_by(mut self, words: &[&str]) -> Self {
-        self.runner = words.iter().map(ToString::to_string).collect();
+        self.set_runner(words);
         self
+    }
+
+    /// Like [`Node::run_by`], for the next startup.
+    pub fn set_runner(&mut self, words: &[&str]) {
+        self.runner = words.iter().map(ToString::to_string).collect();
     }
 
     /// Returns the log directory.

@@ -13,6 +13,7 @@ use rustix::process::Signal;
 
 use crate::barnabas::{Barnabas, Node, print_end_of_log};
 use crate::clock::Clock;
+use crate::disk::FsyncDelay;
 use crate::kafka;
 use crate::network::{self, Network};
 use crate::ports::free_port;
@@ -185,6 +186,11 @@ impl Cluster {
     /// Selects the binary for a node's next startup.
     pub fn set_binary(&mut self, id: i32, binary: &Path) {
         self.members[index(id)].node.set_binary(binary);
+    }
+
+    /// Applies `delay` to a node's fsyncs from its next startup on. The node then has neither its own clock nor a network.
+    pub fn delay_fsyncs(&mut self, id: i32, delay: &FsyncDelay) {
+        self.members[index(id)].node.set_runner(&delay.runner().each_ref().map(String::as_str));
     }
 
     /// Returns the wall clock of a node.

@@ -1,4 +1,4 @@
-//! By default, every in-sync replica fsyncs a record before it is acknowledged.
+//! By default, every in-sync replica fsyncs a record before it is acknowledged, except for one with a slow disk.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,9 +10,11 @@ use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs::{self, TOPIC};
 use tests::coordinator::wait_for_coordinator;
-use tests::disk::{DiskLimits, LoopDisk, SlowDisk};
+use tests::disk::{DiskLimits, FsyncDelay, LoopDisk, SlowDisk};
 use tests::environment::barnabas_binary;
+use tests::metrics::{scrape, value};
 use tests::numbered::NumberedProducer;
+use tests::ports::free_port;
 use tests::process::TEST_TIMEOUT;
 use tests::runbook::{on_every_replica, partitions, read_all};
 use tests::tool::{ToolOutput, output_of};
@@ -205,7 +207,9 @@ fn a_pending_fsync_delays_only_the_topics_that_need_it() {
     // The disk must be dropped before the cluster.
     let mut disk = disk;
     let topics = [("followed", [1, 2, 3]), ("led", [3, 1, 2])];
-    let mut fsynced = topics.map(|(topic, ids)| create(&cluster, topic, &ids, &[FSYNC]));
+    // Otherwise this disk could count as slow, because it is emulated.
+    let all_three = [FSYNC, ("min.insync.replicas", "3")];
+    let mut fsynced = topics.map(|(topic, ids)| create(&cluster, topic, &ids, &all_three));
     let mut others = [("a", [1, 2, 3]), ("b", [3, 1, 2])]
         .map(|(topic, ids)| create(&cluster, topic, &ids, &[FSYNC_IF_ALONE]));
     wait_for_configs(&cluster, "barrier");
@@ -271,6 +275,93 @@ fn fsynced_writes_continue_while_one_disk_hangs_or_is_full() {
     let bootstrap = cluster.bootstrap();
     for ((topic, _), load) in topics.iter().zip(&loads) {
         on_every_replica(&bootstrap, topic, |_| load.check(&bootstrap));
+    }
+}
+
+/// A cluster in which each node has its own fsync delay.
+struct DelayedCluster {
+    cluster: Cluster,
+    delays: [FsyncDelay; 3],
+    http: [String; 3],
+}
+
+impl DelayedCluster {
+    fn start() -> Self {
+        let mut cluster = Cluster::new(&[("barnabas.disk.hang.timeout.ms", "3600000")]);
+        let delays = NODES.map(|_| FsyncDelay::default());
+        let http = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
+        for (index, id) in NODES.into_iter().enumerate() {
+            cluster.delay_fsyncs(id, &delays[index]);
+            cluster.configure(id, "barnabas.http.listeners", &format!("http://{}", http[index]));
+        }
+        cluster.start_all();
+        Self { cluster, delays, http }
+    }
+
+    /// Returns the number of slow replicas on a node.
+    fn marks(&self, id: usize) -> usize {
+        value(&scrape(&self.http[id - 1]), "barnabas_slow_replicas").expect("the metric") as usize
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn writes_do_not_wait_for_the_fsyncs_of_one_slow_replica() {
+    const SLOW: Duration = Duration::from_millis(200);
+    let mut nodes = DelayedCluster::start();
+    let cluster = &nodes.cluster;
+    let topics = [("followed", [1, 2, 3]), ("led", [3, 1, 2])];
+    let mut loads = topics.map(|(topic, ids)| create(cluster, topic, &ids, &[FSYNC]));
+    let mut flushed = create(cluster, "flushed", &NODES, &[("flush.messages", "1")]);
+    wait_for_configs(cluster, "barrier");
+
+    nodes.delays[2].set(SLOW);
+    wait_until("node 3 is marked as a follower and as a leader", || {
+        send(&mut flushed, 1);
+        loads.iter_mut().for_each(produce);
+        (nodes.marks(3) == 2).then_some(())
+    });
+    flushed.finish();
+
+    nodes.delays[2].set(Duration::from_secs(3600));
+    let before = flushed.acked();
+    for _ in 0..3 {
+        send(&mut flushed, 1);
+        loads.iter_mut().for_each(produce);
+    }
+    assert_eq!(flushed.acked(), before);
+    nodes.delays[2].set(SLOW);
+    assert_eq!(topics.map(|(topic, _)| isr_size(cluster, topic)), [3; 2]);
+    let report = cli(&cluster.bootstrap(), "doctor").stdout;
+    let report = report.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(report.contains("broker 3 fsyncs much more slowly"), "{report}");
+
+    // The slow replica is the second copy now.
+    nodes.cluster.kill(2);
+    loads.iter_mut().for_each(produce);
+    wait_until("the marks are cleared", || (nodes.marks(3) == 0).then_some(()));
+    nodes.delays[2].set(Duration::ZERO);
+    loads.iter().for_each(|load| load.check(&nodes.cluster.bootstrap_of(1)));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn equally_slow_disks_and_one_stall_mark_no_replica() {
+    const SLOW: Duration = Duration::from_millis(20);
+    /// A mark needs three seconds.
+    const OBSERVED: Duration = Duration::from_secs(4);
+    let nodes = DelayedCluster::start();
+    let mut load = create(&nodes.cluster, "equal", &NODES, &[FSYNC]);
+    nodes.delays.iter().for_each(|delay| delay.set(SLOW));
+    (0..20).for_each(|_| produce(&mut load));
+
+    nodes.delays[2].set(Duration::from_secs(1));
+    produce(&mut load);
+    nodes.delays[2].set(SLOW);
+    let end = Instant::now() + OBSERVED;
+    while Instant::now() < end {
+        produce(&mut load);
+        assert_eq!([1, 2, 3].map(|id| nodes.marks(id)), [0; 3]);
     }
 }
 
