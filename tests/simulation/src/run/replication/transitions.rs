@@ -45,7 +45,8 @@ fn check_fencing(
 }
 
 /// A replica leaves an ISR below `min.insync.replicas` only for the ELR (KIP-966), so that many replicas have each
-/// committed record. A leader that may have lost records starts a new epoch (KIP-101).
+/// committed record. Beside a slow replica, two others must remain. A leader that may have lost records starts a new epoch
+/// (KIP-101).
 fn check_elr(
     plan: &Plan,
     old: &PartitionRegistration,
@@ -56,7 +57,9 @@ fn check_elr(
         return if keeps_epoch { Err("may reuse offsets in one epoch".to_owned()) } else { Ok(()) };
     }
     let is_forgotten = |id: &&BrokerId| new.has_replica(**id) && !new.is_holder(**id);
+    let relies_on_slow = new.isr.len() <= 2 && new.isr.iter().any(|id| new.is_slow(*id));
     match old.isr.iter().find(is_forgotten) {
+        Some(id) if relies_on_slow => Err(format!("replaces broker {id} with a slow replica")),
         Some(id) if new.isr.len() < new.effective_min_isr(Some(plan.min_insync_replicas)) => {
             Err(format!("does not move broker {id} to its ELR"))
         }

@@ -74,6 +74,7 @@ const NEEDS: &[Needs] = &[
     (replicas::<1, 1>, &[PowerFailure, SlowDisk], "AcknowledgesUnsynced"),
     (replicas::<1, 1>, &[Shutdown], "SnapshotKeepsLastBatch"),
     (replicas::<2, 2>, &[PowerOutage, ReplaceNode, SlowDisk], "FollowerReportsUnsynced LeaderCommitsUnsynced"),
+    (replicas::<3, 2>, &[PowerOutage, SlowDisk], "CountsSlowReplica"),
     (|it| replicas::<3, 2>(it) && !it.has(Reassign), &[DamageFile], "AcceptsShortSegment"),
     (replicated, &[SlowDisk], "SlowDiskCountsAsHung"),
     (redundant, &[FullDisk, DeleteRecords], "FullFollowersStopFetching FullReplicasLeaveIsr"),
