@@ -106,7 +106,7 @@ pub(crate) struct Durability {
     first_unsealed: Offset,
     /// The `acks=all` batches, which need an fsync if this is the only in-sync replica.
     acks_all: Unsynced,
-    /// The batches for which the config requires an fsync on every replica.
+    /// The batches for which the config requires an fsync on this replica.
     required: Unsynced,
     dir: DirState,
     /// Files were created or removed since the last flush began.

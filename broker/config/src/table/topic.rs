@@ -20,9 +20,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Whether requests to delete the topic fail, even those of super users."),
     string("barnabas.durability").default("fsync").one_of(DURABILITIES)
         .falls_back_to(&["barnabas.durability"]).implemented(
-        "The guarantee of an acks=all response. fsync: every in-sync replica fsyncs the records, so they survive a \
-         power failure of all machines. fsync-if-alone: only a single in-sync replica fsyncs them, so they survive \
-         that of any one machine. kafka: they are in the page cache of all in-sync replicas."),
+        "The guarantee of an acks=all response. fsync: every in-sync replica except a slow one fsyncs the records, so \
+         they survive a power failure of all machines. fsync-if-alone: only a single in-sync replica fsyncs them, so \
+         they survive that of any one machine. kafka: they are in the page cache of all in-sync replicas."),
     list("barnabas.leader.racks").default("").implemented(
         "The racks of the topic's preferred leaders, so that producers there cause no traffic between zones. Any \
          in-sync replica may still lead after a failure. An empty list allows all racks."),

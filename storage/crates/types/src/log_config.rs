@@ -129,7 +129,7 @@ pub enum Durability {
     Kafka,
     /// The records survive a power failure of any one machine.
     FsyncIfAlone,
-    /// Every in-sync replica has fsynced the records, so they survive a power failure of all machines.
+    /// Every in-sync replica except a slow one has fsynced the records, so they survive a power failure of all machines.
     Fsync,
 }
 
