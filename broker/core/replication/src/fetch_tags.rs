@@ -43,11 +43,14 @@ pub struct LeaderTags {
 }
 
 /// Returns the usual time of the fsyncs of `log`, if its config allows a slow replica. With a weaker durability it cannot
-/// stand in for one, and `flush.messages` demands the fsync of every replica.
+/// stand in for one, and `flush.messages` demands the fsync of every replica. After a power failure, an automatic unclean
+/// election would choose the slow replica if it returned first.
 #[inline]
 pub(crate) fn fsync_micros(log: &Log) -> Option<NonZeroU32> {
     let config = log.config();
-    let is_allowed = config.durability == Durability::Fsync && config.flush_messages == i64::MAX;
+    let is_allowed = config.durability == Durability::Fsync
+        && config.flush_messages == i64::MAX
+        && !config.unclean_leader_election_enable;
     log.dir().fsync_micros().filter(|_| is_allowed)
 }
 

@@ -132,3 +132,23 @@ async fn a_leader_awaits_a_fetch_of_each_in_sync_follower_once_per_epoch() {
     let alone = PartitionRegistration { replicas: vec![BrokerId(0)], ..metadata(0, 2, &[0]) };
     assert!(!awaits_after(alone));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_reports_its_fsync_time_only_if_its_config_allows_a_slow_replica() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    append_one_record(log);
+    log.request_sync();
+    log.context().sync_queue.run_pending();
+    let fsync =
+        || LogConfig { durability: broker_config::Durability::Fsync, ..LogConfig::default() };
+    for (config, is_reported) in [
+        (fsync(), true),
+        (LogConfig { flush_messages: 1, ..fsync() }, false),
+        (LogConfig { unclean_leader_election_enable: true, ..fsync() }, false),
+    ] {
+        log.update_config(config);
+        assert_eq!(crate::fetch_tags::fsync_micros(log).is_some(), is_reported);
+    }
+}
