@@ -1,11 +1,17 @@
 //! Marks a replica whose fsyncs are much slower than all others, so that commits do not wait for them. It can be the leader.
-//! "Slow replicas" in docs/internals/cluster.md explains why no record can be lost.
 //!
 //! Invariants:
 //!
 //! - A replica's fsync is skipped only while the metadata has its mark, and at least two other ISR members fsync each record.
 //! - The leader stops skipping before it proposes to clear the mark, and does not resume under the same mark. It proposes
 //!   that only once the replica has fsynced every committed record.
+//! - The controller does not count the slow replica. If only one other ISR member remains, the departing one joins the ELR,
+//!   which blocks commits until the mark is cleared. A reassignment that keeps the slow replica waits too.
+//! - Unclean recovery compares the unmarked members of the ISR and both ELRs. The slow replica wins only if it provably has
+//!   their records, because a power failure can also undo its truncations.
+//!
+//! Unclean recovery thus has two logs that contained every committed record, and one disk may be lost. Electing the slow
+//! replica from the ISR or the ELR is safe, because a broker leaves both after a power failure.
 //!
 //! Only a partition that receives records gets and keeps a mark, so an idle one causes no metadata changes. The limits
 //! below allow a busy one two changes in 13 seconds, unless its ISR changes too.
@@ -54,7 +60,6 @@ pub(super) struct SlowReplica {
 pub(crate) struct OwnDisk {
     /// See [`crate::fetch_tags::fsync_micros`].
     pub fsync_micros: Option<NonZeroU32>,
-    pub durable_end: Offset,
 }
 
 /// The records that the leader must fsync before it commits them.
@@ -120,7 +125,6 @@ impl LeaderState {
         let slow = &mut self.slow;
         slow.is_clearing |= must_end;
         slow.skipped = (do_all_fsync && !slow.is_clearing).then_some(id);
-        slow.own_durable_end = own.durable_end;
         if slow.skipped == Some(self.node_id) { OwnFsync::None } else { OwnFsync::All }
     }
 
@@ -128,6 +132,11 @@ impl LeaderState {
     #[inline]
     pub(crate) fn is_clearing_own_mark(&self) -> bool {
         self.slow.is_clearing && self.slow.marked == Some(self.node_id)
+    }
+
+    /// Records what the leader has fsynced. Call it before each proposal while [`LeaderState::is_clearing_own_mark`].
+    pub(crate) fn set_own_durable_end(&mut self, end: Offset) {
+        self.slow.own_durable_end = end;
     }
 
     /// Returns the offset up to which a follower allows commits, if it has fetched.

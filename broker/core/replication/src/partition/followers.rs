@@ -314,6 +314,8 @@ impl Partition {
                     partition.update_hwm_and_isr();
                 }
             });
+            // An fsync that has ended before this point does not run the callback.
+            state.set_own_durable_end(log.durable_end());
         }
         if let Some(target) = target {
             log.request_sync();
@@ -401,7 +403,7 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
 }
 
 fn own_disk(log: &Log) -> OwnDisk {
-    OwnDisk { fsync_micros: fsync_micros(log), durable_end: log.durable_end() }
+    OwnDisk { fsync_micros: fsync_micros(log) }
 }
 
 #[inline]

@@ -36,7 +36,7 @@ impl Disks {
     }
 
     fn own(&self) -> OwnDisk {
-        OwnDisk { fsync_micros: self.micros(0), durable_end: Offset(self.own_durable_end) }
+        OwnDisk { fsync_micros: self.micros(0) }
     }
 
     fn fetch(&mut self, id: i32, fsynced: i64, received: i64) {
@@ -59,6 +59,7 @@ impl Disks {
         let own = self.own();
         let Scenario { leader, log, min_isr } = &mut self.scenario;
         let own_fsync = leader.update_skipped(|| own, *min_isr, self.now_ms);
+        leader.set_own_durable_end(Offset(self.own_durable_end));
         let limit = leader.committed(*log, *min_isr, self.now_ms);
         leader.assert_limit(limit, *log, *min_isr);
         let (CommitLimit::UpTo(end) | CommitLimit::Alone { limit: end }) = limit;
