@@ -234,9 +234,13 @@ impl ReplicaFetchers {
         self.lanes.store(u32::try_from(lanes.max(1)).unwrap_or(u32::MAX), Ordering::Release);
     }
 
-    /// Assigns a partition to the fetcher for `leader` and its current lane. Does not wait.
+    /// Assigns a partition to the fetcher for `leader` and its current lane, unless its leader has changed. Does not wait.
     pub(crate) fn follow(&self, leader: BrokerId, partition: &Arc<Partition>) {
         let mut leaders = self.leaders.lock();
+        // A repair can race with a leader change, and must not replace the assignment for the new leader.
+        if partition.leadership().leader != Some(leader) {
+            return;
+        }
         let fetchers = leaders.entry(leader).or_default();
         let lanes = self.lanes.load(Ordering::Acquire);
         let assignment = fetchers.assign(partition.progress().fetcher(), leader, lanes);
@@ -362,6 +366,8 @@ mod tests {
     use std::sync::atomic::AtomicUsize;
 
     use super::*;
+    use crate::partition::fixture;
+    use crate::write_mode::WriteMode;
 
     const LEADER: BrokerId = BrokerId(1);
 
@@ -386,6 +392,19 @@ mod tests {
         assert_eq!(fetchers.assign(Some(first), LEADER, 4), first);
         let moved = FetcherAssignment { leader: BrokerId(2), ..first };
         assert_eq!(fetchers.assign(Some(moved), LEADER, 4).number, first.number + 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_call_for_the_previous_leader_does_not_stop_the_replication() {
+        let logs = fixture::open_logs();
+        let partition = fixture::lead(&logs);
+        let fetchers = ReplicaFetchers::default();
+        for leader in [1, 2] {
+            partition.update(&fixture::metadata(leader, leader, &[0, 1, 2]), WriteMode::default());
+            fetchers.follow(BrokerId(leader), &partition);
+            fetchers.follow(LEADER, &partition);
+            assert_eq!(source_of(&partition).map(|it| it.leader), Some(BrokerId(leader)));
+        }
     }
 
     #[test]
