@@ -182,12 +182,15 @@ impl UnsafeRecovery {
         next.eligible_leader_replicas = eligible;
         next.eligible_leader_replicas.retain(|id| *id != leader);
         next.last_known_elr.clear();
-        // Unclean recovery would wait for the lost voters if this replica were the only one left.
-        next.slow_replica = None;
+        // The slow replica has still not fsynced. But without another holder, unclean recovery would wait for the lost voters.
+        let holders = next.isr.len() + next.eligible_leader_replicas.len();
+        next.slow_replica =
+            partition.slow_replica.filter(|id| holders > 1 && next.is_in_isr_or_elr(*id));
         next
     }
 
-    /// Prefers the last leader, then this node, which is certain to be running, and then brokers that were last active.
+    /// Prefers the replicas that have fsynced in place of a slow one, then the last leader, then this node, which is certain
+    /// to be running, and then brokers that were last active.
     fn choose_leader(
         &self,
         candidates: &[BrokerId],
@@ -198,7 +201,12 @@ impl UnsafeRecovery {
             Some(leader) => leader == id,
         };
         let is_active = |id| self.image.brokers.is_active(id);
-        let rank = |id: &BrokerId| (!led_last(*id), *id != self.local.node_id, !is_active(*id));
+        let stands_in = |id: BrokerId| {
+            partition.slow_replica.is_some_and(|slow| slow != id) && partition.is_holder(id)
+        };
+        let rank = |&id: &BrokerId| {
+            (!stands_in(id), !led_last(id), id != self.local.node_id, !is_active(id))
+        };
         candidates.iter().copied().min_by_key(rank)
     }
 

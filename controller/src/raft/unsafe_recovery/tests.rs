@@ -93,3 +93,22 @@ fn epochs_exceed_a_lost_raise_of_a_mirror() {
     let recovered = recovery.without_lost_voters(&partition(&[3], &[3], &[], 3));
     assert!(recovered.leader_epoch > LeaderEpoch(1_001_000));
 }
+
+/// Broker 4 is the slow replica. It leads only if no other holder remains, and then loses its mark.
+#[test]
+fn a_slow_replica_yields_to_a_complete_one() {
+    let image = MetadataImage::default();
+    let recovery = UnsafeRecovery { local: voter(3), image, lost_voters: broker_ids(&[1, 2]) };
+    let recover = |isr: &[i32], last_known_elr: &[i32], leader| {
+        let next = recovery.without_lost_voters(&PartitionRegistration {
+            last_known_elr: broker_ids(last_known_elr),
+            slow_replica: Some(BrokerId(4)),
+            ..partition(&[1, 2, 3, 4, 5], isr, &[], leader)
+        });
+        (BrokerId::to_wire(next.leader), next.slow_replica.is_some())
+    };
+    assert_eq!(recover(&[], &[4, 1, 5], -1), (5, false));
+    assert_eq!(recover(&[], &[4, 1, 2], -1), (4, false));
+    assert_eq!(recover(&[1, 4, 5], &[], 4), (5, true));
+    assert_eq!(recover(&[1, 2, 4], &[], 1), (4, false));
+}
