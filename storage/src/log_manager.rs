@@ -192,7 +192,7 @@ struct SharedState {
     config: LogManagerConfig,
     producer_id_expiration_ms: AtomicI64,
     is_bucket_verified: AtomicBool,
-    /// [`LogManager::upgrade_formats`] has been called.
+    /// [`LogManager::allow_format_upgrade`] has been called.
     may_upgrade_formats: AtomicBool,
     closed: AtomicBool,
 }

@@ -92,16 +92,19 @@ pub fn create(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
 /// Durably records the latest version in a formatted `dir`, so that earlier releases reject it.
 pub(crate) fn upgrade(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let latest = dir.join(FORMAT_FILE);
-    if fs.exists(&latest)? {
-        return Ok(());
+    if !fs.exists(&latest)? {
+        fs.rename(&dir.join(FIRST_FORMAT_FILE), &latest)?;
     }
-    fs.rename(&dir.join(FIRST_FORMAT_FILE), &latest)?;
+    // An earlier attempt may have ended between the rename and this fsync.
     fs.sync_dir(dir)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op};
 
     /// A name that ends with a slash is a folder.
     fn check_names(names: &str) -> Result<(), FormatVersionError> {
@@ -125,6 +128,17 @@ mod tests {
         ] {
             assert!(check_names(names).is_ok(), "{names}");
         }
+    }
+
+    #[test]
+    fn a_repeated_upgrade_fsyncs_the_directory() {
+        let fs = FaultyFs::new(Arc::new(MemFs::new()));
+        let dir = Path::new("/");
+        create(&fs, dir).unwrap();
+        fs.add(FaultRule::next(Op::SyncDir, 1, Fault::NoDescriptor));
+        upgrade(&fs, dir).unwrap_err();
+        upgrade(&fs, dir).unwrap();
+        assert_eq!([Op::Rename, Op::SyncDir].map(|op| fs.count(op)), [1, 2]);
     }
 
     #[test]

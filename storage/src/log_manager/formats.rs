@@ -8,27 +8,19 @@ use super::{LogManager, ManagedDir};
 use crate::data_dirs::format_version;
 
 impl LogManager {
-    /// Gives each log directory the latest format, which earlier releases reject. A directory that is hung or full gets it
-    /// in a later tick. Call it from one thread, after each startup.
-    pub fn upgrade_formats(&self) {
-        if !self.shared.may_upgrade_formats.load(Ordering::Acquire) && !self.is_closed() {
-            self.dirs.iter().for_each(ManagedDir::upgrade_format);
-            // The ticks start their retries only now, so that no two threads rename the same file.
-            self.shared.may_upgrade_formats.store(true, Ordering::Release);
-        }
+    /// Lets the ticks give each log directory the latest format, which earlier releases reject. It does no I/O, so that a
+    /// hung disk cannot block the caller. Call it after each startup.
+    pub fn allow_format_upgrade(&self) {
+        self.shared.may_upgrade_formats.store(true, Ordering::Release);
     }
 }
 
 impl ManagedDir {
-    /// Repeats an upgrade that [`LogManager::upgrade_formats`] could not complete.
-    pub(super) fn retry_format_upgrade(&self) {
-        if self.shared.may_upgrade_formats.load(Ordering::Acquire) {
-            self.upgrade_format();
-        }
-    }
-
-    fn upgrade_format(&self) {
-        if self.has_latest_format.load(Ordering::Acquire) || !self.is_working() {
+    /// Raises the format version if that is allowed. A directory that is hung or full gets it in a later tick.
+    pub(super) fn upgrade_format(&self) {
+        let is_due = self.shared.may_upgrade_formats.load(Ordering::Acquire)
+            && !self.has_latest_format.load(Ordering::Acquire);
+        if !is_due || !self.is_working() {
             return;
         }
         if let Err(error) = format_version::upgrade(self.fs(), self.path()) {

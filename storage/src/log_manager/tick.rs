@@ -79,7 +79,7 @@ impl ManagedDir {
         catch_panic("the closing of deleted files", || {
             self.log_dir().retired().revoke_due(now.wall_ms, self.log_dir().needs_space())
         });
-        catch_panic("the upgrade of the format", || self.retry_format_upgrade());
+        catch_panic("the upgrade of the format", || self.upgrade_format());
         catch_panic("journal maintenance", || self.maintain_journal(recovery_points));
         catch_panic("the purge of earlier logs", || self.retry_purges());
         if recovery_points {

@@ -21,6 +21,7 @@ use tempfile::TempDir;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::clock::Clock;
+use tests::cluster::wait_until;
 use tests::environment::workspace;
 use tests::mirror::{CONFIG_DIR_KEY, Sources};
 use tests::registry::Registry;
@@ -204,7 +205,7 @@ fn a_log_directory_gets_format_2_when_the_feature_level_is_raised() {
     let broker = fixture.node.start();
     assert_eq!(formats(), [true, false]);
     let _ = fixture.cli().run("feature upgrade --all --yes", "").ok();
-    assert_eq!(formats(), [false, true]);
+    wait_until("the directory has format 2", || (formats() == [false, true]).then_some(()));
     broker.kill();
     fixture.node.start().stop();
     assert_eq!(formats(), [false, true]);

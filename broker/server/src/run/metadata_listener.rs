@@ -102,7 +102,7 @@ impl BrokerMetadataListener {
     fn apply_features(&self, image: &MetadataImage) {
         let level = image.features.level(BARNABAS_VERSION);
         if level >= LOG_FORMAT_2_LEVEL {
-            self.replicas.logs().upgrade_formats();
+            self.replicas.logs().allow_format_upgrade();
         }
         self.replicas.context().may_mark_slow.store(level >= SLOW_REPLICA_LEVEL, Ordering::Relaxed);
     }

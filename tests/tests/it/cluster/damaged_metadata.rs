@@ -188,7 +188,10 @@ fn each_damage_heals(choose: fn(&Cluster) -> i32) {
             // `durable` shows which copy is outdated, so it is damaged alone.
             let paths = file_groups(&data).into_iter().nth(group);
             let paths = paths.unwrap_or_else(|| vec![file(&data, "durable")]);
-            let old: Vec<_> = paths.iter().map(|path| fs::read(path).unwrap()).collect();
+            // A node raises the format version shortly after its start.
+            let old: Vec<_> = wait_until("the files exist", || {
+                paths.iter().map(|path| fs::read(path).ok()).collect()
+            });
             let topic = format!("before-{kind}-{group}");
             create_topic(&cluster, id, &topic);
             wait_for_topic(&cluster, id, &topic);

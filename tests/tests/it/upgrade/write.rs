@@ -106,6 +106,8 @@ fn write_first_run(fixture: &mut FixtureNode) {
     let client = &mut fixture.admin();
     let admin = format!("--user admin --password {} --sasl-mechanism PLAIN", password("admin"));
     let _ = fixture.cli_with(&admin).run("profile create fixture --use", "").ok();
+    let format = fixture.node.data().join("barnabas-format.v2");
+    wait_until("the directory has format 2", || format.exists().then_some(()));
     write_access_rules(client);
     write_topics(fixture, client);
     let mut size = 1_000_000;
