@@ -111,6 +111,9 @@ impl SyncQueue {
 
     /// Creates a queue that commits through `journal`, if any.
     pub fn with(journal: Option<Arc<Journal>>) -> Self {
+        if let Some(journal) = journal.as_ref().filter(|_| policy::KNOBS.serial) {
+            journal.keep_serial();
+        }
         let shared = QueueShared { journal, ..QueueShared::default() };
         Self { shared: Arc::new(shared) }
     }

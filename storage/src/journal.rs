@@ -19,6 +19,7 @@
 //!   `partition.metadata` are durable before that.
 //! - Frames are written one at a time, and an fsync covers all earlier frames. Each frame tells which of them were not
 //!   durable yet, so replay can distinguish a torn frame from corruption.
+//! - A frame counts as durable only after its own fsync and those of all earlier frames have succeeded.
 //! - Before a segment is truncated or replaced, its bytes in the journal are durably *invalidated*
 //!   ([`Journal::invalidate_all`]). Replay skips deleted segments and recreated topics, which have a new ID.
 //! - A replica that returns to a log directory has the same ID as before, so its earlier entries are invalidated
@@ -67,7 +68,7 @@ use thiserror::Error;
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::fs::{File, Fs, OpenMode, rewrite_at};
-use crate::lock::{IoMutex, Mutex, rank};
+use crate::lock::{Condvar, IoMutex, Mutex, rank};
 use crate::random_id::random_uuid;
 use dirty_table::DirtyTable;
 use file::JournalFile;
@@ -134,7 +135,10 @@ pub struct Journal {
     /// No more writes are allowed, after a clean shutdown or a failed write or fsync.
     is_closed: AtomicBool,
     may_overlap: AtomicBool,
+    is_serial: AtomicBool,
     dirty_table: Mutex<DirtyTable>,
+    /// Wakes the frames that wait for the fsync of an earlier one. Its mutex is `dirty_table`.
+    frame_ended: Condvar,
     erasure_requests: Mutex<erase::Requests>,
 }
 
@@ -197,7 +201,9 @@ impl Journal {
                 descriptors: Mutex::default(),
                 is_closed: AtomicBool::new(false),
                 may_overlap: AtomicBool::new(false),
+                is_serial: AtomicBool::new(false),
                 dirty_table: Mutex::new(table),
+                frame_ended: Condvar::new(),
                 erasure_requests: Mutex::new(Some(next_sequence..=next_sequence)),
             })
         });
@@ -211,7 +217,13 @@ impl Journal {
     /// Lets later frames be written while earlier ones are being fsynced. This needs version 2 of the format, and an operating
     /// system that reports a write error to each descriptor.
     pub(crate) fn allow_overlap(&self) {
-        self.may_overlap.store(cfg!(target_os = "linux"), Ordering::Relaxed);
+        let is_serial = self.is_serial.load(Ordering::Relaxed);
+        self.may_overlap.store(cfg!(target_os = "linux") && !is_serial, Ordering::Relaxed);
+    }
+
+    /// Makes later calls of [`Self::allow_overlap`] do nothing, for the knob `X_SERIAL`.
+    pub(crate) fn keep_serial(&self) {
+        self.is_serial.store(true, Ordering::Relaxed);
     }
 
     /// Returns the sequence number of the newest written frame. The segments already contain all bytes of the frames up

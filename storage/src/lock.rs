@@ -17,10 +17,11 @@ mod tests;
 
 use std::marker::PhantomData;
 use std::ops::{Deref, DerefMut};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::WaitTimeoutResult;
 
+use crate::fs::watch::{Latency, run_blocking};
 pub(crate) use held::{Held, check_outside_scope};
 pub use io_mutex::IoMutex;
 pub(crate) use io_mutex::{lock_exclusive, lock_shared};
@@ -192,23 +193,24 @@ impl Condvar {
         self.0.wait_for(before_wait(guard), timeout)
     }
 
+    /// Locks `mutex` after the disk I/O that other threads have begun. Once `is_running` is false, it must stay false.
+    ///
+    /// A wait goes through the thread's blocking hook. It depends on no deferred fsync, so a `GroupCommitScope` allows it.
     #[track_caller]
-    pub(crate) fn wait_while<T, R: Rank>(
+    pub(crate) fn lock_after_io<'a, T, R: Rank>(
         &self,
-        guard: &mut MutexGuard<'_, T, R>,
-        condition: impl FnMut(&mut T) -> bool,
-    ) {
-        self.0.wait_while(before_wait(guard), condition);
-    }
-
-    #[track_caller]
-    pub(crate) fn wait_while_until<T, R: Rank>(
-        &self,
-        guard: &mut MutexGuard<'_, T, R>,
-        condition: impl FnMut(&mut T) -> bool,
-        deadline: Instant,
-    ) {
-        self.0.wait_while_until(before_wait(guard), condition, deadline);
+        mutex: &'a Mutex<T, R>,
+        is_running: impl Fn(&T) -> bool,
+    ) -> MutexGuard<'a, T, R> {
+        let guard = mutex.lock();
+        if !is_running(&guard) {
+            return guard;
+        }
+        drop(guard);
+        run_blocking(Latency::Long, || {
+            self.0.wait_while(&mut mutex.0.lock(), |state| is_running(state));
+        });
+        mutex.lock()
     }
 }
 

@@ -153,3 +153,106 @@ impl Commits {
         self.awaited_requests = 0;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::NextCommit::{After, Now};
+    use super::*;
+
+    const FAST: Duration = Duration::from_micros(100);
+    const SLOW: Duration = Duration::from_millis(4);
+
+    /// Returns the state after many commits of one log, and the time at which the last one has ended.
+    fn steady(duration: Duration, requests: usize, bytes: u64) -> (Commits, Instant) {
+        let mut commits = Commits::default();
+        let mut now = Instant::now();
+        for _ in 0..100 {
+            (0..requests).for_each(|_| commits.add_request(false));
+            let commit = commits.begin(now);
+            now += duration;
+            commits.record(&commit, CommitSummary { bytes, journaled_bytes: 0, logs: 1 }, now);
+            commits.end_writing(&commit, false, now);
+            commits.end(commit);
+        }
+        (commits, now)
+    }
+
+    /// Begins a commit that has written, and waits for the disk.
+    fn written(commits: &mut Commits, now: Instant) -> RunningCommit {
+        let commit = commits.begin(now);
+        commits.end_writing(&commit, false, now);
+        commit
+    }
+
+    #[test]
+    fn one_commit_writes_at_a_time() {
+        let (mut commits, now) = steady(SLOW, 1, 100);
+        assert_eq!((commits.needs_thread(), commits.next(now)), (true, Some(Now)));
+        commits.begin(now);
+        assert_eq!((commits.needs_thread(), commits.next(now + SLOW)), (false, None));
+    }
+
+    #[test]
+    fn commits_do_not_overlap_on_a_fast_disk_or_in_the_segments() {
+        for (duration, bytes) in [(FAST, 100), (SLOW, 100_000)] {
+            let (mut commits, now) = steady(duration, 1, bytes);
+            let commit = written(&mut commits, now);
+            assert_eq!((commits.needs_thread(), commits.next(now + SLOW)), (false, None));
+            commits.end(commit);
+            assert_eq!((commits.needs_thread(), commits.next(now + SLOW)), (true, Some(Now)));
+        }
+    }
+
+    #[test]
+    fn commits_on_a_slow_disk_overlap_at_intervals_up_to_a_limit() {
+        let (mut commits, mut now) = steady(SLOW, 1, 100);
+        written(&mut commits, now);
+        while let Some(next) = commits.next(now) {
+            let After(interval) = next else { panic!("the commits have no interval") };
+            commits.add_request(false);
+            assert!(!commits.needs_thread(), "the timer leads to the next commit");
+            commits.end_timer();
+            now += interval;
+            assert_eq!((commits.needs_thread(), commits.next(now)), (true, Some(Now)));
+            written(&mut commits, now);
+            assert!(commits.running() <= crate::journal::OVERLAPPING_FRAMES_MAX);
+        }
+        assert!(commits.running() > 1 && !commits.needs_thread());
+    }
+
+    #[test]
+    fn a_delay_ends_with_the_awaited_requests_or_its_timeout() {
+        let (mut commits, now) = steady(SLOW, 5, 80_000);
+        let Some(After(timeout)) = commits.next(now) else { panic!("there is no delay") };
+        assert_eq!(commits.next(now + timeout), Some(Now));
+        for _ in 0..5 {
+            commits.add_request(true);
+            assert!(!commits.needs_thread(), "a repeated request does not count");
+            commits.add_request(false);
+        }
+        assert_eq!((commits.needs_thread(), commits.next(now)), (true, Some(Now)));
+    }
+
+    #[test]
+    fn busy_logs_are_retried_after_a_pause_or_with_the_next_request() {
+        let (mut commits, now) = steady(FAST, 1, 100);
+        let commit = commits.begin(now);
+        commits.end_writing(&commit, true, now);
+        commits.end(commit);
+        assert!(!commits.is_inline());
+        assert_eq!(commits.next(now), Some(After(BUSY_RETRY)));
+        assert_eq!(commits.next(now + BUSY_RETRY), Some(Now));
+        commits.add_request(false);
+        assert_eq!((commits.needs_thread(), commits.next(now)), (true, Some(Now)));
+    }
+
+    #[test]
+    fn only_a_lone_request_on_a_fast_and_idle_disk_commits_inline() {
+        assert!(!steady(SLOW, 1, 100).0.is_inline());
+        assert!(!steady(FAST, 2, 100).0.is_inline());
+        let (mut commits, now) = steady(FAST, 1, 100);
+        assert!(commits.is_inline());
+        written(&mut commits, now);
+        assert!(!commits.is_inline());
+    }
+}

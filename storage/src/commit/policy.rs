@@ -22,6 +22,8 @@ pub(crate) struct Knobs {
     pub step: u64,
     pub delay: bool,
     pub gap_us: f64,
+    pub serial: bool,
+    pub short: bool,
 }
 pub(crate) static KNOBS: std::sync::LazyLock<Knobs> = std::sync::LazyLock::new(|| {
     let get = |name: &str, default: f64| {
@@ -37,6 +39,8 @@ pub(crate) static KNOBS: std::sync::LazyLock<Knobs> = std::sync::LazyLock::new(|
         inline_us: get("X_INLINE_US", 1000.0),
         step: get("X_STEP", 1.0) as u64,
         delay: get("X_DELAY", 1.0) > 0.0,
+        serial: get("X_SERIAL", 0.0) > 0.0,
+        short: get("X_SHORT", 0.0) > 0.0,
     }
 });
 

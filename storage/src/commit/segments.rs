@@ -68,8 +68,6 @@ impl SegmentSyncs {
     /// Runs the remaining fsyncs and waits for those of other threads. Returns whether all have succeeded.
     pub(crate) fn finish(&self) -> bool {
         self.run();
-        let mut progress = self.progress.lock();
-        self.finished.wait_while(&mut progress, |progress| progress.unfinished > 0);
-        !progress.has_failed
+        !self.finished.lock_after_io(&self.progress, |progress| progress.unfinished > 0).has_failed
     }
 }

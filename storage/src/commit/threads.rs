@@ -5,7 +5,9 @@ use std::time::Instant;
 use std::{io, thread};
 
 use super::commits::NextCommit;
+use super::policy::KNOBS;
 use super::{PendingSyncs, QueueGuard, SyncQueue};
+use crate::fs::watch::with_short_calls;
 use crate::journal::OVERLAPPING_FRAMES_MAX;
 use crate::lock::check_outside_scope;
 
@@ -78,7 +80,11 @@ impl SyncQueue {
     pub(super) fn commit_here_or_wake<'a>(&'a self, mut queue: QueueGuard<'a>) {
         let has_threads = !queue.committers.threads.is_empty();
         if has_threads && !queue.to_commit.is_empty() && queue.commits.is_inline() {
-            queue = self.commit(queue, false, None);
+            queue = if KNOBS.short {
+                with_short_calls(move || self.commit(queue, false, None))
+            } else {
+                self.commit(queue, false, None)
+            };
         }
         self.wake_committer(queue);
     }

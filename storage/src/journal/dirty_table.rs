@@ -51,6 +51,8 @@ pub(super) struct DirtyTable {
     next_sequence: u64,
     /// The first frame that is not known to be durable.
     first_unsynced: u64,
+    /// Whether the newest frame was written before an earlier one was durable.
+    is_newest_overlapping: bool,
     /// The tail in the newest durable frame.
     recorded_tail: u64,
     partitions: HashMap<PartitionKey, PartitionEntry>,
@@ -77,6 +79,7 @@ impl DirtyTable {
         let mut table = Self {
             next_sequence: next,
             first_unsynced: next,
+            is_newest_overlapping: false,
             recorded_tail: tail,
             partitions: HashMap::new(),
             needs: BTreeSet::new(),
@@ -115,6 +118,16 @@ impl DirtyTable {
 
     pub(super) fn has_unwritten(&self) -> bool {
         !self.unwritten.is_empty()
+    }
+
+    /// Returns whether all frames before `sequence` are durable.
+    pub(super) fn is_synced_before(&self, sequence: u64) -> bool {
+        self.first_unsynced >= sequence
+    }
+
+    /// Returns whether all frames are durable, but a replay would take damage to several of them for a torn write.
+    pub(super) fn has_unconfirmed_frames(&self) -> bool {
+        self.is_newest_overlapping && self.is_synced_before(self.next_sequence)
     }
 
     /// Returns the bookkeeping that the next frame must carry in addition to its own entries.
@@ -162,6 +175,7 @@ impl DirtyTable {
         assert_eq!(sequence, self.next_sequence, "one frame is written at a time");
         self.ring.push(sequence, slot, bytes);
         self.next_sequence += 1;
+        self.is_newest_overlapping = draft.order.unsynced > 0;
         if !self.needs.is_empty() {
             self.schedule.on_frame(bytes);
         }
@@ -170,7 +184,7 @@ impl DirtyTable {
         }
     }
 
-    /// Records that a frame is durable. All earlier ones then are too, even if their own fsyncs end later.
+    /// Records that a frame is durable, like all earlier ones. [`Self::restart`] may have dropped it meanwhile.
     pub(super) fn on_frame_synced(&mut self, FrameOrder { sequence, tail, .. }: FrameOrder) {
         if sequence < self.first_unsynced {
             return;
@@ -233,8 +247,8 @@ impl DirtyTable {
         }
     }
 
-    /// Records that frame `sequence` invalidates earlier bytes of the partition. If it `covers_all` segments, the
-    /// partition becomes clean.
+    /// Records that the durable frame `sequence` invalidates earlier bytes of the partition. If it `covers_all` segments,
+    /// the partition becomes clean.
     pub(super) fn mark_invalidated(
         &mut self,
         key: PartitionKey,
@@ -294,6 +308,7 @@ impl DirtyTable {
         self.ring.clear();
         self.recorded_tail = self.next_sequence;
         self.first_unsynced = self.next_sequence;
+        self.is_newest_overlapping = false;
         self.mentions.clear();
         self.removed.clear();
         for (key, entry) in &mut self.partitions {

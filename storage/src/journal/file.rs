@@ -3,15 +3,21 @@
 //! Each frame uses its own descriptor from its write until the end of its fsync. Linux reports a write error once to each
 //! descriptor that was open at the time, so one fsync cannot consume the error that belongs to another. The descriptors
 //! also limit the overlap: the frame that takes the last one keeps the lock until it has returned it.
+//!
+//! A failed flush of the device's cache is reported only to the fsync that has requested it. A later fsync would retry that
+//! flush, so a frame also waits for the results of all earlier ones.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::Offset;
 use thiserror::Error;
 
-use super::format::{BLOCK_BYTES, FrameOrder, JournalHeader, OVERLAPPING_VERSION, in_blocks};
+use super::format::{
+    BLOCK_BYTES, FrameOrder, JournalHeader, OVERLAPPING_VERSION, PartitionKey, in_blocks,
+};
 use super::ring::FrameAllocation;
 use super::{Journal, new_generation};
 use crate::data_dirs::log_dir::is_transient;
@@ -73,13 +79,25 @@ impl Drop for PanicGuard<'_> {
     }
 }
 
-/// A frame that has been written.
+/// An entry of a frame that invalidates earlier bytes of a partition.
+#[derive(Clone, Copy)]
+pub(super) struct Invalidation {
+    pub(super) key: PartitionKey,
+    pub(super) durable_end: Offset,
+    /// All segments are invalidated, so the partition becomes clean.
+    pub(super) covers_all: bool,
+}
+
+/// A frame that has been written. Dropping it before it is durable closes the journal, and fails the later frames.
 #[must_use = "the frame is not durable"]
 pub(crate) struct UnsyncedFrame<'a> {
     guard: PanicGuard<'a>,
     lock: Option<MutexGuard<'a, JournalFile, rank::JournalFile>>,
     descriptor: Arc<dyn File>,
     order: FrameOrder,
+    /// The dirty table learns of these once they are durable, because it then lets the segments change.
+    invalidated: Vec<Invalidation>,
+    is_durable: bool,
 }
 
 impl<'a> UnsyncedFrame<'a> {
@@ -88,29 +106,60 @@ impl<'a> UnsyncedFrame<'a> {
         lock: MutexGuard<'a, JournalFile, rank::JournalFile>,
         descriptor: Arc<dyn File>,
         order: FrameOrder,
+        invalidated: Vec<Invalidation>,
     ) -> Self {
-        Self { guard, lock: Some(lock), descriptor, order }
+        Self { guard, lock: Some(lock), descriptor, order, invalidated, is_durable: false }
     }
 
     /// Lets the next frame be written during this one's fsync if that is possible, and returns whether it is.
     pub(crate) fn admit_next(&mut self) -> bool {
-        if !self.guard.0.descriptors.lock().is_empty() {
+        // The next frame must not be drafted from a table that lacks the invalidations.
+        if self.invalidated.is_empty() && !self.guard.0.descriptors.lock().is_empty() {
             self.lock = None;
         }
         self.lock.is_none()
     }
 
-    /// Makes this frame and all earlier ones durable.
+    /// Makes this frame durable. It waits for the earlier frames, so this thread must not own any of them.
     pub(crate) fn sync(mut self) -> Result<(), CommitError> {
         let journal = self.guard.0;
-        let synced = self.descriptor.sync_data().map_err(|error| journal.fail("sync", error));
-        journal.descriptors.lock().push(self.descriptor);
-        synced?;
-        journal.dirty_table.lock().on_frame_synced(self.order);
+        let sequence = self.order.sequence;
+        self.sync_file()?;
+        let mut table = journal.frame_ended.lock_after_io(&journal.dirty_table, |table| {
+            !table.is_synced_before(sequence) && !journal.is_closed()
+        });
+        if journal.is_closed() {
+            let source = io::Error::other("a concurrent write or fsync of the file has failed");
+            return Err(journal.io_error("sync", source));
+        }
+        table.on_frame_synced(self.order);
+        for &Invalidation { key, durable_end, covers_all } in &self.invalidated {
+            table.mark_invalidated(key, durable_end, covers_all, sequence);
+        }
+        drop(table);
+        self.is_durable = true;
         if let Some(state) = &mut self.lock {
             journal.open_more_descriptors(state);
         }
         Ok(())
+    }
+
+    /// Fsyncs the file through this frame's descriptor.
+    pub(super) fn sync_file(&self) -> Result<(), CommitError> {
+        self.descriptor.sync_data().map_err(|error| self.guard.0.fail("sync", error))
+    }
+}
+
+impl Drop for UnsyncedFrame<'_> {
+    fn drop(&mut self) {
+        let journal = self.guard.0;
+        if !self.is_durable {
+            // The lock keeps a waiter from missing the wakeup.
+            let _table = journal.dirty_table.lock();
+            journal.is_closed.store(true, Ordering::SeqCst);
+        }
+        journal.descriptors.lock().push(Arc::clone(&self.descriptor));
+        journal.frame_ended.notify_all();
     }
 }
 

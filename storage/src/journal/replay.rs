@@ -1,13 +1,18 @@
 //! Journal replay after an unclean shutdown, before any log is opened.
 //!
 //! Replay finds and verifies all live frames, writes their bytes to each segment, and fsyncs it. That includes the
-//! bytes that a segment already has, because they may be only in the page cache ([`rewrite_at`]). Replay deletes and
-//! truncates nothing, so an interrupted one can be repeated. The caller closes the journal afterwards.
+//! bytes that a segment already has, because they may be only in the page cache ([`rewrite_at`]). Replay erases only
+//! the *orphans*, which follow a torn frame, so an interrupted one can be repeated. The caller then invalidates the bytes.
 //!
 //! Bytes are skipped if their segment or partition directory is missing (its name was durable, so it has been deleted
 //! since), if the directory has another topic ID, or if a later frame invalidates them. After `kill -9` a deletion may
 //! exist only in the page cache. It is fsynced before the bytes are invalidated, or a later power failure could bring
 //! the file back without them.
+//!
+//! If the erasure of an orphan has failed, the page cache may show zeros while the disk still has the frame. Replay
+//! therefore evicts the journal's pages first, which is only a best effort. An orphan can still be replayed after this
+//! coincidence: its erasure fails, the node restarts without a reboot, a cache of the kernel or the device keeps the zeros,
+//! and the power fails when the new frames end just before the orphan's number and have not overwritten it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
@@ -22,7 +27,7 @@ use super::JournalError;
 use super::dirty_table::DurableEndNote;
 use super::format::{
     self, BLOCK_BYTES, Entry, EntryHead, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
-    JournalHeaderError, PartitionKey, in_blocks,
+    JournalHeaderError, OVERLAPPING_VERSION, PartitionKey, in_blocks,
 };
 use super::ring::FrameLocation;
 use crate::data_dirs::log_dir::LogDir;
@@ -134,9 +139,21 @@ pub(super) fn replay(
     header: JournalHeader,
 ) -> Result<ReplayResult, JournalError> {
     let replay = JournalReader::open(fs, dir.path(), path)?;
+    if header.version == OVERLAPPING_VERSION {
+        replay.file.sync_data().map_err(|error| replay.io_error(error))?;
+        if let Err(error) = replay.file.evict_clean_pages() {
+            tracing::debug!(%error, "Failed to evict the journal from the page cache");
+        }
+    }
     let mut found = replay.scan(header.generation)?;
     let live = replay.live_range(&found)?;
     let orphans = found.split_off(&live.end);
+    if !orphans.is_empty() {
+        tracing::warn!(
+            path = %path.display(), torn_frame = live.end, later_frames = orphans.len(),
+            "Discarding the journal frames after a torn one. This is expected after a power failure; otherwise, check the disk"
+        );
+    }
     let frames: Vec<_> = found.split_off(&live.start).into_values().collect();
     replay.settle(&frames, orphans.values())?;
     let (segments, ends, removed) = replay.ranges_to_replay(&frames, header.bytes_from)?;

@@ -7,7 +7,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Journal;
 use super::dirty_table::{DurableEndNote, FrameDraft};
-use super::file::{CommitError, JournalFile, PanicGuard, UnsyncedFrame};
+use super::file::{CommitError, Invalidation, JournalFile, PanicGuard, UnsyncedFrame};
 use super::format::{EntryHead, EntryKind, FRAME_HEAD_BYTES, PartitionKey, finish_frame};
 use super::ring::{FrameAllocation, FrameRing};
 use crate::data_dirs::log_dir::is_transient;
@@ -44,14 +44,6 @@ pub(crate) struct Frame<'a> {
     invalidated: Vec<Invalidation>,
     /// The frame frees space, so it may use the reserve.
     uses_reserve: bool,
-}
-
-#[derive(Clone, Copy)]
-struct Invalidation {
-    key: PartitionKey,
-    durable_end: Offset,
-    /// All segments are invalidated, so the partition becomes clean.
-    covers_all: bool,
 }
 
 impl Journal {
@@ -130,9 +122,12 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the pending durable end offsets.
+    /// Writes the pending durable end offsets. After a burst of overlapping frames, it also records that those are durable.
     pub(crate) fn write_durable_ends(&self) -> Result<(), CommitError> {
         while self.has_unwritten_ends() {
+            self.begin_frame().commit()?;
+        }
+        if self.dirty_table.lock().has_unconfirmed_frames() {
             self.begin_frame().commit()?;
         }
         Ok(())
@@ -230,7 +225,7 @@ impl<'a> Frame<'a> {
             CommitError::Full
         })?;
         self.record(&draft, slot, bytes);
-        Ok(UnsyncedFrame::new(self.guard, self.file, descriptor, draft.order))
+        Ok(UnsyncedFrame::new(self.guard, self.file, descriptor, draft.order, self.invalidated))
     }
 
     fn allocate(
@@ -287,9 +282,6 @@ impl<'a> Frame<'a> {
             table.on_frame_written(draft, slot, bytes);
             for (key, topic, end, bytes) in &self.dirtied {
                 table.mark_dirty(*key, topic, *end, *bytes, draft.order.sequence);
-            }
-            for &Invalidation { key, durable_end, covers_all } in &self.invalidated {
-                table.mark_invalidated(key, durable_end, covers_all, draft.order.sequence);
             }
         }
         if self.file.buffer.capacity() > BUFFER_KEPT_BYTES.max(64 * self.file.buffer.len()) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::{LogManager, ManagedDir};
+use crate::journal::CommitError;
 use crate::log::{Log, LogJob, Maintenance};
 use crate::segment_change::ChangeError;
 use crate::threads::for_each;
@@ -89,8 +90,10 @@ impl ManagedDir {
                 Some((log.journal()?.1, Arc::clone(&log.topic_partition().topic)))
             })
             .collect();
-        if let Err(error) = journal.invalidate_many(&keys) {
-            tracing::debug!(%error, "Failed to invalidate the journal entries of several logs at once");
+        match journal.invalidate_many(&keys) {
+            // Each log frees space in a full journal, and repeats its invalidation.
+            Ok(()) | Err(CommitError::Full) => {}
+            Err(error) => self.log_dir().take_offline(&error.to_string()),
         }
     }
 }

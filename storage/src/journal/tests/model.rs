@@ -22,7 +22,7 @@ enum ModelStep {
     Recreate(usize),
     CleanShutdown,
     PowerCut(PowerFailure, u64),
-    /// Five frames of a partition overlap, and the given one is fsynced if it exists, followed by a power failure.
+    /// Five frames of a partition overlap, and those up to the given one are fsynced if it exists. Then the power fails.
     Overlap(usize, usize, PowerFailure, u64),
     /// The given write or fsync of the next commit fails, followed by a power failure.
     FailureInCommit(Op, usize, PowerFailure, u64),
@@ -137,8 +137,9 @@ impl JournalModel {
         }
         let partition = &mut self.partitions[p];
         self.fixture.append(partition, 500);
-        if let Some(frame) = self.fixture.overlap(partition, 100).into_iter().nth(synced) {
-            frame.sync().unwrap();
+        let mut frames = self.fixture.overlap(partition, 100);
+        if synced < frames.len() {
+            frames.drain(..=synced).for_each(|frame| frame.sync().unwrap());
             partition.durable += 100 * (synced + 1);
             self.noted[p] = partition.durable as i64;
         }

@@ -12,7 +12,7 @@
 //! | file | treatment |
 //! |---|---|
 //! | segments | the journal's ranges and the batches from the durable end offset on are written again |
-//! | the journal | the header and the newest frame are written again; earlier frames were fsynced before that one |
+//! | the journal | the header, the newest frame and the frames that were not durable before it are written again |
 //! | `partition.metadata` | written again unless the log has a recovery point |
 //! | leader epochs | written again if the log extends beyond its checkpointed recovery point |
 //! | indexes | rebuilt for the scanned segments |
