@@ -102,16 +102,27 @@ pub(super) fn walk<E: From<ReadError>>(
     })
 }
 
-/// Returns whether the next `count` records of both streams are equal after their timestamps. It stops at the first
-/// difference, so the shorter stream bounds the work.
-pub(super) fn have_same_content(
-    mut ours: Decompressor<'_>,
-    mut theirs: Decompressor<'_>,
-    count: i32,
+/// Returns whether each of the `our_count` records of `ours` is among the `their_count` records of `theirs`, with the same
+/// offset delta, key, value and headers. It stops at the first difference.
+pub(super) fn is_subset(
+    (mut ours, our_count): (Decompressor<'_>, i32),
+    (mut theirs, mut their_count): (Decompressor<'_>, i32),
 ) -> Result<bool, ReadError> {
-    for _ in 0..count {
-        let mut left = skip_timestamp(&mut ours)?;
-        if left != skip_timestamp(&mut theirs)? {
+    for _ in 0..our_count {
+        let (offset_delta, mut left) = read_offset_delta(&mut ours)?;
+        let their_left = loop {
+            if their_count <= 0 {
+                return Ok(false);
+            }
+            their_count -= 1;
+            let (their_delta, rest) = read_offset_delta(&mut theirs)?;
+            if their_delta == offset_delta {
+                break rest;
+            }
+            let mut body = RecordBody { input: &mut theirs, left: rest };
+            body.skip(i32::try_from(rest).unwrap_or(i32::MAX), "the record")?;
+        };
+        if left != their_left {
             return Ok(false);
         }
         while left > 0 {
@@ -129,13 +140,14 @@ pub(super) fn have_same_content(
     Ok(true)
 }
 
-/// Reads a record up to its offset delta, and returns the number of its remaining bytes.
-fn skip_timestamp(input: &mut Decompressor<'_>) -> Result<usize, ReadError> {
+/// Reads a record up to its key, and returns its offset delta and the number of its remaining bytes.
+fn read_offset_delta(input: &mut Decompressor<'_>) -> Result<(i32, usize), ReadError> {
     let mut body = RecordBody { input, left: MAX_VARINT_LEN };
     body.left = usize::try_from(body.varint()?).unwrap_or(0);
     body.byte()?;
     body.varlong()?;
-    Ok(body.left)
+    let offset_delta = body.varint()?;
+    Ok((offset_delta, body.left))
 }
 
 /// Checks one record like `RecordView::read`, but returns only the fields that validation needs.

@@ -5,6 +5,8 @@
 //! its timestamps. The records differ only if they were repaired or recompressed. Otherwise they are written directly
 //! from the request buffer, as `[head, payload]`.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 
 use super::batch::{Batch, BatchView};
@@ -12,7 +14,7 @@ use super::compression::{Decompressor, compress};
 use super::header::{
     BATCH_OVERHEAD, BatchError, BatchHeader, Compression, LOG_OVERHEAD, NO_TIMESTAMP, TimestampType,
 };
-use super::stream::{ReadError, have_same_content};
+use super::stream::{DecompressLimits, ReadError, is_subset, walk};
 
 /// A record batch that has passed validation.
 #[derive(Clone, Debug)]
@@ -124,21 +126,47 @@ impl ValidatedBatch {
         self.decompressed_bytes
     }
 
-    /// Returns whether both batches have the same keys, values and headers. Their timestamps and compression may differ.
+    /// Returns whether `other` has each record of this batch, with the same offset delta, key, value and headers. Their
+    /// timestamps and compression may differ. A compacted batch is a subset of the batch that was produced.
     ///
     /// # Errors
     /// A batch is malformed, or decompresses to more than `limit` bytes.
-    pub fn has_same_content(&self, other: &Self, limit: usize) -> Result<bool, ReadError> {
-        let count = self.header.records_count;
-        Ok(count == other.header.records_count
-            && (self.payload == other.payload
-                || have_same_content(self.records(limit)?, other.records(limit)?, count)?))
+    pub fn is_subset_of(&self, other: &Self, limit: usize) -> Result<bool, ReadError> {
+        Ok(self.payload == other.payload || is_subset(self.records(limit)?, other.records(limit)?)?)
     }
 
-    fn records(&self, limit: usize) -> Result<Decompressor<'_>, ReadError> {
+    /// Returns whether the timestamp of any record differs from `time_ms` by at most `tolerance_ms`.
+    ///
+    /// # Errors
+    /// The batch is malformed, or decompresses to more than `limit` bytes.
+    pub fn has_timestamp_near(
+        &self,
+        time_ms: i64,
+        tolerance_ms: u64,
+        limit: usize,
+    ) -> Result<bool, ReadError> {
+        let is_near = |timestamp: i64| timestamp.abs_diff(time_ms) <= tolerance_ms;
+        if is_near(self.header.max_timestamp) {
+            return Ok(true);
+        }
+        let mut is_found = false;
+        let limits = DecompressLimits { total: limit, record: limit };
+        let count = self.header.records_count;
+        walk::<ReadError>(&self.payload, self.codec(), count, limits, None, |record| {
+            is_found = is_near(self.header.timestamp_of(record.timestamp_delta));
+            Ok(if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(is_found)
+    }
+
+    /// Returns the stream of the records, and their number.
+    fn records(&self, limit: usize) -> Result<(Decompressor<'_>, i32), ReadError> {
+        Ok((Decompressor::new(self.codec(), &self.payload, limit)?, self.header.records_count))
+    }
+
+    fn codec(&self) -> Compression {
         // Validation has rejected an unknown compression.
-        let kind = self.header.attributes.compression().unwrap_or(Compression::None);
-        Ok(Decompressor::new(kind, &self.payload, limit)?)
+        self.header.attributes.compression().unwrap_or(Compression::None)
     }
 
     /// Copies the batch into one buffer with this base offset and leader epoch. Mainly for tests.
@@ -188,12 +216,35 @@ mod tests {
         };
         let original = build(Compression::Gzip, 0, 1);
         for kind in [Compression::None, Compression::Gzip, Compression::Lz4, Compression::Zstd] {
-            let compare = |last| original.has_same_content(&build(kind, 900, last), usize::MAX);
+            let compare = |last| original.is_subset_of(&build(kind, 900, last), usize::MAX);
             assert_eq!([compare(1), compare(2)], [Ok(true), Ok(false)], "{kind:?}");
         }
         let shorter = ValidatedBatch::internal(&batch()).unwrap();
-        assert_eq!(original.has_same_content(&shorter, usize::MAX), Ok(false));
-        assert!(original.has_same_content(&build(Compression::Zstd, 0, 1), 100).is_err());
+        assert_eq!(original.is_subset_of(&shorter, usize::MAX), Ok(false));
+        assert!(original.is_subset_of(&build(Compression::Zstd, 0, 1), 100).is_err());
+    }
+
+    #[test]
+    fn the_records_of_a_compacted_batch_are_compared_by_offset() {
+        let compacted = |offset, value: &[u8]| {
+            let mut builder = BatchBuilder::new().compression(Compression::Gzip, None);
+            builder.skip_to(offset).unwrap();
+            builder.append(0, None, Some(value), &[]).unwrap();
+            ValidatedBatch::internal(&builder.build().unwrap()).unwrap()
+        };
+        let whole = ValidatedBatch::internal(&batch()).unwrap();
+        let cases = [(0, b"a", true), (1, b"b", true), (1, b"a", false), (2, b"b", false)];
+        for (offset, value, expected) in cases {
+            assert_eq!(compacted(offset, value).is_subset_of(&whole, usize::MAX), Ok(expected));
+        }
+        assert_eq!(whole.is_subset_of(&compacted(0, b"a"), usize::MAX), Ok(false));
+    }
+
+    #[test]
+    fn the_timestamp_of_any_record_can_be_near() {
+        let valid = ValidatedBatch::internal(&batch()).unwrap();
+        let is_near = |time_ms: &i64| valid.has_timestamp_near(*time_ms, 1, usize::MAX).unwrap();
+        assert_eq!((0..20).filter(is_near).collect::<Vec<i64>>(), [4, 5, 6, 8, 9, 10]);
     }
 
     #[test]

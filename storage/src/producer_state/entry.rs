@@ -221,6 +221,17 @@ impl ProducerStateEntry {
         found.filter(|retained| !batch.is_transactional || is_open(retained))
     }
 
+    /// Returns the timestamp of a record in the retained batch that ends at `last_offset`. It is the max timestamp, unless
+    /// this replica has read the batch after its compaction.
+    ///
+    /// Returns `None` if a later batch has the same one, because a [snapshot](super::snapshot) lowers the timestamps of
+    /// earlier batches to that of the last.
+    pub fn record_timestamp(&self, last_offset: Offset) -> Option<i64> {
+        let mut batches = self.batches().iter();
+        let timestamp = batches.find(|batch| batch.last_offset == last_offset)?.timestamp;
+        batches.all(|later| later.timestamp != timestamp).then_some(timestamp)
+    }
+
     /// Returns whether a retained batch has a record with this sequence.
     pub(super) fn has_sequence(&self, sequence: i32) -> bool {
         let mut batches = self.batches().iter();

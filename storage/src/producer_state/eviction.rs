@@ -115,8 +115,8 @@ impl ProducerStateEntry {
         entry
     }
 
-    /// Returns whether the producer may be evicted.
-    pub(super) fn is_idle(&self) -> bool {
+    /// Returns whether the time for a retry has passed, so that the producer may be evicted. No wall clock affects this.
+    pub fn is_idle(&self) -> bool {
         self.idle_checks >= IDLE_FROM && self.current_txn_first_offset.is_none()
     }
 }

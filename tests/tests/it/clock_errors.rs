@@ -1,6 +1,7 @@
 //! A wrong system clock must not delete data, and doubt about a clock may only postpone the expiry of older data.
 
 mod paused_groups;
+mod retries;
 
 use std::fs;
 use std::path::Path;

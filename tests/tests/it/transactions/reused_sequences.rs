@@ -31,6 +31,13 @@ fn send(client: &mut Client, request: &produce::Request) -> i16 {
     retry_transient(|| client.call(9, request).responses[0].partition_responses[0].error_code)
 }
 
+fn delete_two_records(client: &mut Client) {
+    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+    let topics = vec![delete_records::DeleteRecordsTopic { name: TOPIC.into(), partitions }];
+    let deleted = client.call(2, &delete_records::Request { topics, timeout_ms: 30_000 });
+    assert_eq!(deleted.topics[0].partitions[0].low_watermark, 2);
+}
+
 /// Sends the idempotent batch, its retries, and other records in its place.
 #[track_caller]
 fn assert_only_retries_are_acknowledged(client: &mut Client) {
@@ -84,14 +91,34 @@ fn the_timestamp_identifies_the_retry_of_deleted_records() {
     let _ = create_topic(&mut client, TOPIC, 1, &[]);
     let original = idempotent(Compression::None, 0, b"100");
     assert_eq!(send(&mut client, &original), 0);
-    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
-    let topics = vec![delete_records::DeleteRecordsTopic { name: TOPIC.into(), partitions }];
-    let deleted = client.call(2, &delete_records::Request { topics, timeout_ms: 30_000 });
-    assert_eq!(deleted.topics[0].partitions[0].low_watermark, 2);
+    delete_two_records(&mut client);
 
     assert_eq!(send(&mut client, &original), 0);
     assert_eq!(send(&mut client, &idempotent(Compression::None, 900, b"100")), 0);
     assert_eq!(send(&mut client, &idempotent(Compression::None, 3_600_000, b"900")), REUSED);
+    assert_eq!(latest(&mut client, 0), 2);
+}
+
+/// A producer snapshot stores no timestamp above that of the last batch.
+#[test]
+fn deleted_records_with_falling_timestamps_can_be_retried_after_a_restart() {
+    let node = Node::new().with(FUTURE_TIMESTAMPS.0, FUTURE_TIMESTAMPS.1);
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut client, TOPIC, 1, &[]);
+    let batch = |sequence: i32, time: i64, value: u8| {
+        let builder = BatchBuilder::new().producer(7, 0, sequence);
+        produce_request(builder, (TOPIC, &[0]), &[(time, vec![value])])
+    };
+    let originals = [batch(0, TIME + 3_600_000, 0), batch(1, TIME, 1)];
+    assert_eq!(originals.each_ref().map(|request| send(&mut client, request)), [0, 0]);
+    delete_two_records(&mut client);
+    broker.stop();
+
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    assert_eq!(originals.each_ref().map(|request| send(&mut client, request)), [0, 0]);
+    assert_eq!(send(&mut client, &batch(1, TIME + 3_600_000, 9)), REUSED);
     assert_eq!(latest(&mut client, 0), 2);
 }
 

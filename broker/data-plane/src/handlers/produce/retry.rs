@@ -2,18 +2,22 @@
 //!
 //! The original is read from the log, so this needs no state and works on every replica. Only keys, values and headers
 //! count, because KafkaJS gives a retry new timestamps, and a topic can change both timestamps and compression.
+//!
+//! If records of the original are gone, those that remain must match, and the batch must be in time for a retry. The
+//! client's own timestamps show that if both are known, and otherwise the producer's idle time does. A `LogAppendTime`
+//! shows nothing, because the clocks of brokers can differ and jump.
 
 use broker_replication::error_mapping::ToErrorCode;
 use node_common::blocking;
 use protocol_codec::ProducerId;
-use protocol_codec::records::{BatchHeader, ValidatedBatch};
+use protocol_codec::records::{BatchHeader, TimestampType, ValidatedBatch};
 use storage::producer_state::ProducerStateError;
 use storage::{AppendInfo, Log, ProducerBatch};
 
 use super::rejection::BatchRejection;
 use crate::broker::Broker;
 
-/// The time within which a producer must retry, which is also how long a broker remembers it when memory is short.
+/// How far a client's timestamps may move in a retry. It is the default of `barnabas.producer.id.min.idle.ms`.
 const RETRY_WINDOW_MS: u64 = 15 * 60 * 1000;
 
 /// Returns whether `log` has a batch of which `batch` may be a retry.
@@ -33,11 +37,7 @@ pub(super) fn check(
 ) -> Result<(), BatchRejection> {
     let header = batch.header();
     let limit = usize::try_from(broker.config().max_decompressed_batch_bytes).unwrap_or(usize::MAX);
-    let compare = || read(log, original, header)?.has_same_content(batch, limit).ok();
-    // The producer's state keeps the max timestamp after the records are gone.
-    let is_recent =
-        || original.log_append_time_ms.abs_diff(header.max_timestamp) <= RETRY_WINDOW_MS;
-    if blocking::allow(compare).unwrap_or_else(is_recent) {
+    if blocking::allow(|| is_retry(log, batch, original, limit)) {
         return Ok(());
     }
     let producer_id = ProducerId(header.producer_id);
@@ -46,10 +46,34 @@ pub(super) fn check(
     Err(rejection.with_log_start(log))
 }
 
-/// Returns the original of `retry`, unless it is deleted, compacted, damaged or only in tiered storage.
+/// Returns whether `batch` counts as a retry of `original`. It decompresses at most `limit` bytes of each.
+fn is_retry(log: &Log, batch: &ValidatedBatch, original: &AppendInfo, limit: usize) -> bool {
+    let header = batch.header();
+    let stored = read(log, original, header);
+    if let Some(stored) = &stored {
+        match stored.is_subset_of(batch, limit) {
+            Ok(false) => return false,
+            Ok(true) if stored.header().records_count == header.records_count => return true,
+            Ok(true) | Err(_) => {}
+        }
+    }
+    let Some(producer) = log.producer(ProducerId(header.producer_id)) else { return false };
+    let is_create_time =
+        |it: &ValidatedBatch| it.header().attributes.timestamp_type() == TimestampType::CreateTime;
+    // The topic's timestamp type may have changed since the original.
+    let has_client_times = is_create_time(batch) && stored.as_ref().is_none_or(is_create_time);
+    match producer.record_timestamp(original.last_offset).filter(|_| has_client_times) {
+        Some(time_ms) => batch.has_timestamp_near(time_ms, RETRY_WINDOW_MS, limit).unwrap_or(false),
+        None => !producer.is_idle(),
+    }
+}
+
+/// Returns what compaction has left of the original of `retry`, unless it is deleted, damaged or only in tiered storage.
 fn read(log: &Log, original: &AppendInfo, retry: &BatchHeader) -> Option<ValidatedBatch> {
     let slices = log.read(original.base_offset, 1, original.last_offset + 1, true).ok()?;
     let stored = ValidatedBatch::internal(&slices.to_bytes().ok()?).ok()?;
-    let identity = |it: &BatchHeader| (it.producer_id, it.base_sequence, it.records_count);
+    let identity = |it: &BatchHeader| {
+        (it.producer_id, it.producer_epoch, it.base_sequence, it.last_offset_delta)
+    };
     (identity(stored.header()) == identity(retry)).then_some(stored)
 }
