@@ -41,6 +41,13 @@ pub(crate) struct Switch<'a> {
     segments: Vec<Arc<Segment>>,
 }
 
+impl Switch<'_> {
+    /// Keeps the log in the source. The caller has given the source directory its name back.
+    pub(crate) fn cancel(&mut self) {
+        self.frozen.cancel_switch();
+    }
+}
+
 impl LogCopy {
     /// Flushes the log and copies its small files. Returns `None` if the log has lost or rewritten records since the
     /// last pass, in which case the copy must catch up again.

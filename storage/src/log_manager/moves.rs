@@ -8,14 +8,16 @@
 //! | 4 | the copy is renamed to `<partition>` | nothing to do |
 //! | 5 | the `-moved` directory is deleted, after the metadata has named the destination | the same |
 //!
-//! Appends are blocked from the end of step 2 until step 4 is durable. A move that runs out of space before step 3 is done
-//! empties its copy, because producers need the space more, and returns to its queue.
+//! Appends are blocked from the end of step 2 until step 4 is durable. A move that runs out of space empties its copy, because
+//! producers need the space more, and returns to its queue. In step 4, it first undoes step 3. If that finds no space either,
+//! the destination goes offline.
 //!
 //! Invariants:
 //!
 //! - At most one directory has the partition's name, and it holds the complete log. This also holds for a build
 //!   without moves, which ignores the other two names.
-//! - A copy becomes the log only together with the `-moved` directory of the same ID, which never becomes a log again.
+//! - A copy becomes the log only together with the `-moved` directory of the same ID. Once appends are unblocked or the
+//!   process has ended, that directory never becomes a log again.
 //! - Until step 5, the source keeps the `-moved` directory and the log's recovery point. If the destination is offline
 //!   at startup, the partition is therefore offline instead of being recreated empty in the source.
 //!

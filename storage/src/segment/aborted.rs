@@ -174,8 +174,10 @@ impl Segment {
             Ok(len) => len,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Err(_) if expected.is_some() => return Ok(self.on_damaged_aborted()),
-            // A segment without aborted transactions has no file.
-            Err(_) if self.has_index_files(fs)? => return Ok(TxnIndexState::NONE),
+            // A segment without aborted transactions has no file. A cancelled move hides all files for a moment.
+            Err(_) if self.has_index_files(fs)? && !fs.exists(&self.path(TXN_INDEX_SUFFIX))? => {
+                return Ok(TxnIndexState::NONE);
+            }
             Err(_) => return Ok(TxnIndexState::Stale),
         };
         // Each entry is smaller than its marker.

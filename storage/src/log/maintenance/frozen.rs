@@ -63,6 +63,30 @@ impl<'a> FrozenLog<'a> {
         }
     }
 
+    /// Discards what readers have concluded from missing files, after the old directory has regained its name. As after a
+    /// switch, a failed read then retries on new segments.
+    pub(crate) fn cancel_switch(&mut self) {
+        let log = self.log;
+        let first_unsealed = self.snapshot().first_unsealed;
+        let dir = &log.location.get().segment_dir;
+        let mut segments = log.segment_list().to_vec();
+        let mut replaced = Vec::new();
+        for segment in &mut segments {
+            // An unsealed segment must keep its open file for the next fsync, and the switch has loaded its indexes.
+            if segment.base_offset() < first_unsealed
+                && let Ok(reloaded) = segment.copied_to(log.fs(), Arc::clone(dir), true)
+            {
+                reloaded.inherit_health(segment);
+                replaced.push(std::mem::replace(segment, Arc::new(reloaded)));
+            } else if segment.is_suspect() {
+                // A running inspection must start over.
+                segment.note_rewritten(0);
+            }
+        }
+        self.writer.set_segments(segments);
+        retire(log, &replaced);
+    }
+
     /// Makes the log use `segments`, which are durable in the log directory at `destination`. Returns the new peer.
     pub(crate) fn switch(
         &mut self,

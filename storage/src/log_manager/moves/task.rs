@@ -1,6 +1,6 @@
 //! Runs one move in small steps, and commits it. The parent module describes the steps on disk.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use super::leftovers::Leftover;
 use super::{LogMove, MoveLogError};
+use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, OffsetEntry, RECOVERY_POINT_CHECKPOINT,
     REPLICATION_CHECKPOINT,
@@ -78,6 +79,16 @@ impl MoveFailure {
 
 fn unavailable(dir: &ManagedDir) -> MoveFailure {
     MoveLogError::DirUnavailable(dir.path().to_owned()).into()
+}
+
+/// Durably gives the source of a move its name back. Returns `false` if it certainly keeps the name `moved_path`. After an
+/// I/O error, `source` is offline and only the next startup can determine the name.
+fn restore(source: &ManagedDir, moved_path: &Path, partition: &TopicPartition) -> bool {
+    let is_renamed = matches!(source.rename(moved_path, |_| partition.dir_name()), Ok(Some(_)));
+    if is_renamed {
+        source.sync_entries();
+    }
+    is_renamed || !source.is_online()
 }
 
 impl MoveTask {
@@ -228,6 +239,15 @@ impl LogManager {
         };
         match destination.rename(&log_move.future_path, |_| partition.dir_name()) {
             Ok(Some(_)) => destination.sync_entries(),
+            // Such a rename has changed nothing, and no record has been appended since the commit.
+            Err(error)
+                if is_out_of_space(&error.source) && restore(source, &moved_path, partition) =>
+            {
+                frozen.cancel();
+                // Until the name is durable, a startup may complete the move, so the copy must stay intact.
+                log_move.is_committing.store(!source.is_online(), Ordering::SeqCst);
+                return Err(error.into());
+            }
             // The move is committed, so the log is unavailable until the next startup has renamed the copy.
             _ => destination.log_dir().take_offline(&format!("cannot create {}", path.display())),
         }

@@ -1,6 +1,7 @@
 //! Tests that a move which runs out of space resumes by itself.
 
 use super::*;
+use crate::fs::PowerFailure;
 
 /// Returns the files of the copy in `/b`.
 fn copied_files(machine: &Machine) -> Vec<String> {
@@ -75,4 +76,89 @@ fn a_postponed_move_is_skipped_until_it_is_due() {
     task.defer_until(1_000);
     assert!(manager.next_move((A, B), 999).is_none());
     assert!(manager.next_move((A, B), 1_000).is_some());
+}
+
+/// Makes the renames of all paths fail that contain `path`.
+fn fail_renames(faulty: &FaultyFs, path: &str, fault: Fault) {
+    let rule = FaultRule::next(Op::Rename, usize::MAX, fault);
+    faulty.add(FaultRule { path_contains: path.to_owned(), ..rule });
+}
+
+/// Runs a move from `/a` to `/b` whose last rename fails. `on_sync` runs before each fsync after the commit has started.
+fn fail_last_rename(
+    machine: &Machine,
+    manager: &Arc<LogManager>,
+    fault: Fault,
+    on_sync: impl Fn() + Send + Sync + 'static,
+) -> MoveStep {
+    let mut task = start_move(manager, A, B);
+    let mem = machine.mem.clone();
+    let faulty = machine.faulty.clone();
+    let has_started = AtomicBool::new(false);
+    // An earlier rule would make the destination report no free space.
+    machine.faulty.on_each_sync(move || {
+        if !mem.exists(Path::new("/a/orders-0")).unwrap()
+            && !has_started.swap(true, Ordering::Relaxed)
+        {
+            fail_renames(&faulty, "/b/orders-0", fault);
+        }
+        if has_started.load(Ordering::Relaxed) {
+            on_sync();
+        }
+    });
+    let step = attempt(manager, &mut task);
+    machine.faulty.on_each_sync(|| {});
+    step
+}
+
+#[test]
+fn a_move_whose_last_rename_lacks_space_returns_to_its_source_and_resumes() {
+    let (machine, manager, log) = started_with_records();
+    let mut expected = records(&log);
+    let images: Arc<Mutex<Vec<MemFs>>> = Arc::default();
+    let mem = machine.mem.clone();
+    let taken = Arc::clone(&images);
+    let step = fail_last_rename(&machine, &manager, Fault::NoSpace, move || {
+        let mut taken = taken.lock();
+        taken.push(mem.copy());
+        taken.extend(PowerFailure::ALL.iter().map(|kind| mem.after_power_failure(*kind, 1)));
+    });
+    assert_eq!(step, MoveStep::Postponed { reports_space: false });
+    assert_eq!(copies(&machine), ["/a", "/b-future"]);
+    assert_eq!(copied_files(&machine), ["partition.metadata"]);
+    assert!(manager.all_online() && records(&log) == expected);
+    for image in std::mem::take(&mut *images.lock()) {
+        assert_eq!(records(&open_log(&machine_with(image).start().0, A).unwrap()), expected);
+    }
+
+    put_durably(&manager, &log, 15..16);
+    expected.insert(15, 15);
+    let crashed = machine_with(machine.mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
+    assert_eq!(records(&open_log(&crashed.start().0, A).unwrap()), expected);
+
+    machine.faulty.heal();
+    manager.dirs[B].check_disk_space();
+    finish(&manager, &mut manager.next_move((A, B), 0).unwrap());
+    assert_eq!((log.dir().path(), manager.move_status().failures), (Path::new("/b"), 0));
+    machine.crash(manager);
+    assert_eq!(records(&open_log(&machine.start().0, B).unwrap()), expected);
+}
+
+#[test]
+fn an_io_error_in_the_last_rename_or_its_reversal_takes_that_directory_offline() {
+    for (last, reversal, offline) in [
+        (Fault::Io, Fault::Io, B),
+        (Fault::NoSpace, Fault::Io, A),
+        (Fault::NoSpace, Fault::NoSpace, B),
+    ] {
+        let (machine, manager, log) = started_with_records();
+        let expected = records(&log);
+        fail_renames(&machine.faulty, "/a/orders-0.", reversal);
+        assert_eq!(fail_last_rename(&machine, &manager, last, || {}), MoveStep::Ended);
+        let is_online = [A, B].map(|index| manager.dirs[index].is_online());
+        assert_eq!(is_online, [A, B].map(|index| index != offline), "{last:?} {reversal:?}");
+        machine.faulty.heal();
+        machine.crash(manager);
+        assert_eq!(records(&open_log(&machine.start().0, A).unwrap()), expected);
+    }
 }
