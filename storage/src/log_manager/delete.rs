@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
-use super::dir_names::{deleted_name, stray_name};
+use super::dir_names::{deleted_name, is_future, stray_name};
 use super::{LogManager, LogTable, ManagedDir, copy_location};
 use crate::TopicPartition;
 use crate::data_dirs::purge::PostponedRename;
@@ -124,6 +124,11 @@ impl LogManager {
             path = log.path();
             is_unsynced |= log.snapshot().has_unsynced_dir;
             delay_ms = log.config().file_delete_delay_ms;
+        }
+        // A postponed move may have renamed the copy without opening it yet.
+        let moved_path = dir.path_of(partition);
+        if is_future(path) && dir.fs().exists(path).is_ok_and(|exists| !exists) {
+            path = &moved_path;
         }
         let renamed = dir.rename_or_postpone(partition, path, disposal);
         let mut logs = self.logs.write();

@@ -1,5 +1,7 @@
 //! Classifies and builds the names of the subdirectories of a log directory.
 
+use std::path::Path;
+
 use protocol_codec::Uuid;
 
 use crate::TopicPartition;
@@ -91,6 +93,12 @@ pub(super) fn parse_move_dir(name: &str) -> Option<(TopicPartition, Uuid, MoveDi
     };
     let id = Uuid::from_bytes(u128::from_str_radix(id, 16).ok()?.to_be_bytes());
     Some((TopicPartition::from_dir_name(partition)?, id, kind))
+}
+
+/// Returns whether the last component of `path` is a name from [`future_name`].
+pub(super) fn is_future(path: &Path) -> bool {
+    let parsed = path.file_name().and_then(|name| parse_move_dir(name.to_str()?));
+    parsed.is_some_and(|(_, _, kind)| kind == MoveDirKind::Future)
 }
 
 /// Follows Kafka's format: the ID is in hex, and the topic is shortened to fit the name limit.

@@ -67,6 +67,8 @@ pub(super) struct LogMove {
     source: usize,
     pub(super) destination: usize,
     future_path: PathBuf,
+    /// The copy of an interrupted move, if startup had no space to rename it to `future_path`.
+    previous_path: Option<PathBuf>,
     /// The size of the log when the move was requested.
     requested_bytes: u64,
     pub(super) copied_bytes: AtomicU64,
@@ -169,9 +171,9 @@ impl MoveTable {
     }
 
     fn discard_copy(&mut self, log_move: &LogMove) {
-        let partition = log_move.partition().clone();
-        let path = log_move.future_path.clone();
-        self.discarded.push((partition, log_move.destination, path));
+        for path in log_move.previous_path.iter().chain([&log_move.future_path]) {
+            self.discarded.push((log_move.partition().clone(), log_move.destination, path.clone()));
+        }
     }
 
     /// Cancels the move of a partition that is deleted or recreated, and discards all other copies of it.

@@ -16,7 +16,7 @@ use super::open_dir::io_error;
 use super::{FailedLog, LogEntry, LogManager, ManagedDir};
 use crate::TopicPartition;
 use crate::clock_reading::ClockReading;
-use crate::data_dirs::log_dir::LogDir;
+use crate::data_dirs::log_dir::{LogDir, is_transient};
 use crate::files::checkpoint::offsets::REPLICATION_CHECKPOINT;
 use crate::files::damaged::{self, JOURNAL_LOST_FILE};
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
@@ -165,12 +165,18 @@ impl LogManager {
         let Some(dir) = dir else { return Ok(false) };
         let path = dir.path_of(partition);
         let failed = |source| OpenLogError::Io { path: path.clone(), source };
+        let moved_id = dir.complete_postponed_move(partition).map_err(|it| failed(it.source))?;
+        if !dir.is_online() {
+            return Ok(false);
+        }
         if !dir.fs().exists(&path).map_err(failed)? {
             let may_recreate = *allowed_loss == AllowedLoss::Tail;
             return Ok(may_recreate && self.logs.write().failed.remove(partition).is_some());
         }
         let open = dir.reopen_params(request);
+        let recover = || crate::recovery::open(Arc::clone(&dir.context), &open).map(|(log, _)| log);
         let opened = match allowed_loss {
+            _ if moved_id == Some(*topic_id) => recover(),
             AllowedLoss::Tail => {
                 partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
                 salvage::open_truncated(&dir.context, &open, request.is_last_copy)
@@ -181,13 +187,21 @@ impl LogManager {
             AllowedLoss::Nothing
                 if salvage::replace_lost_segments(dir.fs(), &path)? || request.is_patched =>
             {
-                crate::recovery::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
+                recover()
             }
             AllowedLoss::UncopiedEnd | AllowedLoss::Nothing => return Ok(false),
         };
         // A failed fsync must not be retried.
         if let Some(error) = opened.as_ref().err().and_then(io_error) {
             dir.log_dir().handle_write_error(error, "recovery of a damaged log");
+        }
+        if let Err(error) = &opened
+            && moved_id.is_some()
+            && (!io_error(error).is_some_and(is_transient) || dir.log_dir().io().has_failed_fsync())
+            && let Some(entry) = self.logs.write().failed.get_mut(partition)
+        {
+            // From now on, it is an ordinary damaged log.
+            entry.path.clone_from(&path);
         }
         let log = opened?;
         log.set_topic_id(*topic_id);

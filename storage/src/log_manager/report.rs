@@ -13,7 +13,8 @@ pub struct FailedLog {
     pub reason: String,
     /// `None` if the topic ID could not be read.
     pub topic_id: Option<Uuid>,
-    /// Its files are corrupt or missing, so another replica can repair it.
+    /// Its files are corrupt or missing, so another replica can repair it. This is also set for a moved log that awaits
+    /// space for its last rename.
     pub is_damaged: bool,
     /// The index of its log directory.
     pub(super) dir: usize,

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
@@ -15,11 +16,13 @@ use tests::barnabas::Node;
 use tests::client::{Client, call_once};
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs::set_for_all_brokers;
+use tests::disk::LoopDisk;
 use tests::environment::rounds;
 use tests::metrics::{scrape, value};
 use tests::numbered::NumberedProducer;
 use tests::ports::free_port;
 use tests::reassignment::produce_bytes;
+use tests::runbook::read_all;
 use tests::topics::{create_topic, create_topic_on};
 
 use crate::commands::run_cli;
@@ -177,6 +180,49 @@ fn cli_lists_moves_cancels_and_empties_directories() {
     node.set("log.dirs", "a,c");
     let broker = node.start();
     assert_eq!(fetch_error(&address, "orders"), Some(ErrorCode::KafkaStorageError.code()));
+    broker.stop();
+}
+
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn an_interrupted_move_to_a_full_disk_completes_once_there_is_space() {
+    let disk = LoopDisk::new(64);
+    let destination = disk.path().join("b");
+    let node = Node::new().with("log.dirs", &format!("a,{}", destination.display()));
+    let address = node.bootstrap();
+    // The files that the node removes from the directory leave no room for such a long name.
+    let topic = "t".repeat(200);
+    let broker = node.start();
+    request_move(&address, &topic, "a");
+    create_topic(&mut Client::connect(&address), &topic, 1, &[]);
+    produce_bytes(&address, &topic, 200_000);
+    let records = read_all(&address, &topic).len();
+    broker.stop();
+
+    // A crash between the two renames of a move leaves these directories.
+    let source = node.scratch().join("a");
+    let name = |suffix: &str| format!("{topic}-0.{:032x}-{suffix}", 1);
+    let moved = source.join(name("moved"));
+    fs::rename(source.join(format!("{topic}-0")), &moved).unwrap();
+    let future = destination.join(name("future"));
+    assert!(Command::new("cp").arg("-r").arg(&moved).arg(&future).status().unwrap().success());
+    for file in [".kafka_cleanshutdown", "barnabas-reserve"] {
+        fs::remove_file(destination.join(file)).unwrap();
+    }
+    let empty = disk.path().join("empty");
+    fs::write(&empty, "").unwrap();
+    let ballast = disk.fill();
+    let mut links = 0;
+    while fs::hard_link(&empty, destination.join(format!(".{links:0100}"))).is_ok() {
+        links += 1;
+    }
+
+    let mut broker = node.start();
+    let _ = broker.process().wait_for_line("is completed once the disk has space");
+    fs::remove_file(ballast).unwrap();
+    wait_until("the log is served", || (fetch_error(&address, &topic)? == 0).then_some(()));
+    assert_eq!(locate(&address, &topic, false), Some(("b".to_owned(), 0)));
+    assert_eq!(read_all(&address, &topic).len(), records);
     broker.stop();
 }
 

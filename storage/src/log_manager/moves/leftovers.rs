@@ -3,6 +3,9 @@
 //!
 //! Such a directory is kept, with its checkpoint entries, until the metadata names the online directory of the log, or
 //! the partition is deleted or recreated. Until then it may be needed to complete a move or to keep a partition offline.
+//!
+//! If startup has no space to rename the copy of a committed move, that copy counts as a damaged log, because those are reopened
+//! once their disk has space. The move cannot be undone, because the journal's replay has skipped the `-moved` directory.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -14,9 +17,11 @@ use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::{clean_shutdown, partition_metadata};
 use crate::fs::is_out_of_space;
-use crate::log_manager::dir_names::{MoveDirKind, deleted_name, future_name, parse_move_dir};
+use crate::log_manager::dir_names::{
+    MoveDirKind, deleted_name, future_name, is_future, parse_move_dir,
+};
 use crate::log_manager::lost::LostLog;
-use crate::log_manager::{FailedLog, LogManager, LogTable, ManagedDir};
+use crate::log_manager::{DeleteLogError, FailedLog, LogManager, LogTable, ManagedDir};
 use crate::random_id::random_uuid;
 
 /// A `-future` or `-moved` directory.
@@ -40,6 +45,8 @@ pub(in crate::log_manager) struct FoundCopy {
     kind: MoveDirKind,
     dir: usize,
     path: PathBuf,
+    /// It is the copy of a committed move, and its rename has found no space.
+    awaits_rename: bool,
 }
 
 impl Leftover {
@@ -75,7 +82,8 @@ pub(in crate::log_manager) fn complete_committed_moves(dirs: &mut [ManagedDir]) 
         for entry in entries.into_iter().filter(|entry| entry.is_dir) {
             if let Some((partition, id, kind)) = parse_move_dir(&entry.name) {
                 let path = path.join(&entry.name);
-                found.push(FoundCopy { partition, id, kind, dir: dir.index, path });
+                let dir = dir.index;
+                found.push(FoundCopy { partition, id, kind, dir, path, awaits_rename: false });
             }
             names.insert(entry.name);
         }
@@ -83,7 +91,7 @@ pub(in crate::log_manager) fn complete_committed_moves(dirs: &mut [ManagedDir]) 
     let (futures, mut kept): (Vec<FoundCopy>, Vec<FoundCopy>) =
         found.into_iter().partition(|copy| copy.kind == MoveDirKind::Future);
     let sources: HashMap<Uuid, usize> = kept.iter().map(|moved| (moved.id, moved.dir)).collect();
-    for future in futures {
+    for mut future in futures {
         let name = future.partition.dir_name();
         if let Some(source) = sources.get(&future.id).filter(|_| !names.contains(&name)) {
             dirs[future.dir].is_clean = false;
@@ -95,19 +103,36 @@ pub(in crate::log_manager) fn complete_committed_moves(dirs: &mut [ManagedDir]) 
             }
             // After `kill -9`, the rename of the source may be only in the page cache.
             source.sync_entries();
-            if source.is_online()
-                && matches!(destination.rename(&future.path, |_| name.clone()), Ok(Some(_)))
-            {
-                destination.sync_entries();
-                let partition = &future.partition;
-                tracing::info!(%partition, "Completed an interrupted move to another log directory");
-                names.insert(name);
-                continue;
+            let complete = || destination.complete_move(&future.partition, &future.path);
+            match source.is_online().then(complete) {
+                Some(Ok(true)) => {
+                    names.insert(name);
+                    continue;
+                }
+                Some(Err(error)) if is_out_of_space(&error.source) => {
+                    names.insert(name);
+                    future.awaits_rename = true;
+                }
+                _ => {}
             }
         }
         kept.push(future);
     }
     kept
+}
+
+impl FoundCopy {
+    /// Returns the failed log that stands for this copy until it is renamed. Without a topic ID, the copy could be mistaken
+    /// for the log of a later topic, so it waits for a restart.
+    fn postponed_log(&self, dir: &ManagedDir) -> Option<FailedLog> {
+        if !self.awaits_rename {
+            return None;
+        }
+        let topic_id = Some(partition_metadata::read(dir.fs(), &self.path).ok().flatten()?);
+        let reason = "its move to this log directory is completed once the disk has space";
+        let failed = dir.failed_log(&self.partition, reason.to_owned());
+        Some(FailedLog { path: self.path.clone(), topic_id, is_damaged: true, ..failed })
+    }
 }
 
 impl LogTable {
@@ -138,9 +163,14 @@ impl LogTable {
     /// before the missing partitions are added.
     pub(in crate::log_manager) fn add_copies(
         &mut self,
-        found: Vec<FoundCopy>,
+        mut found: Vec<FoundCopy>,
         dirs: &[ManagedDir],
     ) {
+        found.retain(|copy| {
+            let Some(failed) = copy.postponed_log(&dirs[copy.dir]) else { return true };
+            self.failed.insert(copy.partition.clone(), failed);
+            false
+        });
         let mut destinations = HashSet::new();
         let mut redirected = HashSet::new();
         for copy in found.iter().filter(|copy| copy.kind == MoveDirKind::Future) {
@@ -170,8 +200,12 @@ impl LogTable {
                     let resume = || {
                         let id = random_uuid().ok()?;
                         let log_move = LogMove::new(entry, entry.topic_id?, id, &dirs[dir]);
-                        dirs[dir].rename(&path, |_| future_name(&partition, id)).ok()??;
-                        Some(log_move)
+                        match dirs[dir].rename(&path, |_| future_name(&partition, id)) {
+                            Err(error) if is_out_of_space(&error.source) => {
+                                Some(LogMove { previous_path: Some(path.clone()), ..log_move })
+                            }
+                            renamed => renamed.ok()?.map(|_| log_move),
+                        }
                     };
                     // With two copies, the last requested destination is unknown.
                     let is_resumed = entry.dir != dir && !redirected.contains(&partition);
@@ -205,6 +239,33 @@ impl LogManager {
 }
 
 impl ManagedDir {
+    /// Gives the copy of a committed move at `path` the name of its partition. Returns `false` if the copy is
+    /// missing or this directory is offline. A failed fsync takes it offline.
+    fn complete_move(
+        &self,
+        partition: &TopicPartition,
+        path: &Path,
+    ) -> Result<bool, DeleteLogError> {
+        if self.rename(path, |_| partition.dir_name())?.is_none() {
+            return Ok(false);
+        }
+        self.sync_entries();
+        tracing::info!(%partition, "Completed an interrupted move to another log directory");
+        Ok(true)
+    }
+
+    /// Renames the failed log of `partition` if startup had no space to complete its move. Returns its topic ID in that case.
+    /// The failed log keeps the old path, so that a recovery which lacks space is repeated too.
+    pub(in crate::log_manager) fn complete_postponed_move(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<Option<Uuid>, DeleteLogError> {
+        let failed = self.logs.read().failed.get(partition).cloned();
+        let Some(failed) = failed.filter(|it| is_future(&it.path)) else { return Ok(None) };
+        self.complete_move(partition, &failed.path)?;
+        Ok(failed.topic_id)
+    }
+
     /// Schedules the removal of the confirmed leftovers whose delay has elapsed at `now_ms`, or whose disk is full.
     /// `None` ignores the delay.
     pub(in crate::log_manager) fn expire_leftovers(&self, now_ms: Option<i64>) {

@@ -170,6 +170,7 @@ impl LogMove {
             source: entry.dir,
             destination: dir.index,
             future_path: dir.path().join(future_name(entry.log.topic_partition(), id)),
+            previous_path: None,
             requested_bytes: entry.log.size(),
             copied_bytes: AtomicU64::new(0),
             end_offset: AtomicI64::new(entry.log.stored_start_offset().0),

@@ -18,7 +18,7 @@ use crate::fs::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::journal::{CommitError, PartitionKey};
 use crate::log_copy::{CopyError, LogCopy, PreparedSwitch};
-use crate::log_manager::dir_names::moved_name;
+use crate::log_manager::dir_names::{future_name, moved_name};
 use crate::log_manager::{DeleteLogError, LogManager, ManagedDir};
 
 /// A running move.
@@ -136,6 +136,9 @@ impl LogManager {
         }
         if max_bytes == 0 || source.log_dir().is_hung() || destination.log_dir().is_hung() {
             return Ok(MoveStep::Blocked);
+        }
+        if let Some(path) = log_move.previous_path.as_ref().filter(|_| task.copy.is_none()) {
+            destination.rename(path, |_| future_name(log_move.partition(), log_move.id))?;
         }
         let copied_bytes = task.copy.as_ref().map_or(0, LogCopy::copied_bytes);
         destination.check_space_for(log_move.log.size().saturating_sub(copied_bytes))?;

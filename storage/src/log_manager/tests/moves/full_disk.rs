@@ -162,3 +162,94 @@ fn an_io_error_in_the_last_rename_or_its_reversal_takes_that_directory_offline()
         assert_eq!(records(&open_log(&machine.start().0, A).unwrap()), expected);
     }
 }
+
+/// Returns a node that has started between the two renames of a move, without the space for the second one.
+fn start_with_committed_move() -> (Machine, Arc<LogManager>, Records) {
+    let (machine, manager, log) = started_with_records();
+    let expected = records(&log);
+    assert_eq!(fail_last_rename(&machine, &manager, Fault::Io, || {}), MoveStep::Ended);
+    machine.crash(manager);
+    machine.faulty.heal();
+    fail_renames(&machine.faulty, "/b/orders-0", Fault::NoSpace);
+    let (manager, _) = machine.start();
+    assert_eq!(copies(&machine), ["/a-moved", "/b-future"]);
+    assert!(manager.all_online() && manager.postpones_reopening(&partition(0)));
+    assert!([A, B].into_iter().all(|assigned| open_log(&manager, assigned).is_err()));
+    (machine, manager, expected)
+}
+
+#[test]
+fn a_move_that_startup_had_no_space_to_complete_is_reopened_without_a_loss() {
+    for allowed_loss in [AllowedLoss::Nothing, AllowedLoss::UncopiedEnd, AllowedLoss::Tail] {
+        let (machine, manager, mut expected) = start_with_committed_move();
+        let reopen = || {
+            manager.reopen_damaged(Reopening {
+                partition: partition(0),
+                topic_id: topic_id(1),
+                config: Arc::new(log_config()),
+                allowed_loss,
+                is_last_copy: true,
+                is_patched: false,
+                now_ms: 0,
+            })
+        };
+        // The free space does not show a quota.
+        manager.dirs[B].log_dir().set_full(false);
+        assert!(!reopen() && manager.postpones_reopening(&partition(0)));
+
+        // The rename succeeds, but the recovery finds no space.
+        machine.faulty.heal();
+        manager.tick(0);
+        let rule = FaultRule::next(Op::Open, usize::MAX, Fault::NoSpace);
+        machine.faulty.add(FaultRule { path_contains: "/b/orders-0/".to_owned(), ..rule });
+        assert!(!reopen() && manager.postpones_reopening(&partition(0)));
+        assert_eq!(copies(&machine), ["/a-moved", "/b"]);
+
+        machine.faulty.heal();
+        manager.tick(0);
+        assert!(reopen(), "{allowed_loss:?}");
+        let log = open_log(&manager, A).unwrap();
+        assert_eq!((log.dir().path(), records(&log)), (Path::new("/b"), expected.clone()));
+        put_durably(&manager, &log, 15..16);
+        expected.insert(15, 15);
+        machine.crash(manager);
+        assert_eq!(records(&open_log(&machine.start().0, B).unwrap()), expected);
+    }
+}
+
+#[test]
+fn deleting_a_log_that_awaits_its_last_rename_removes_both_copies() {
+    let (machine, manager, _) = start_with_committed_move();
+    machine.faulty.heal();
+    assert!(manager.delete(&partition(0), 0).unwrap());
+    manager.tick(0);
+    manager.tick(600_000);
+    assert_eq!(copies(&machine), Vec::<String>::new());
+}
+
+#[test]
+fn a_move_that_startup_had_no_space_to_resume_completes_or_can_be_cancelled() {
+    for is_cancelled in [false, true] {
+        let (machine, manager, log) = started_with_records();
+        let expected = records(&log);
+        manager.step_move(&mut start_move(&manager, A, B), 100);
+        machine.crash(manager);
+        fail_renames(&machine.faulty, "/b/orders-0", Fault::NoSpace);
+        let (manager, _) = machine.start();
+        let log = open_log(&manager, A).unwrap();
+        let step = attempt(&manager, &mut manager.next_move((A, B), 0).unwrap());
+        assert_eq!(step, MoveStep::Postponed { reports_space: false });
+
+        machine.faulty.heal();
+        manager.dirs[B].check_disk_space();
+        if is_cancelled {
+            manager.move_log(&partition(0), Path::new("/a")).unwrap();
+            manager.tick(0);
+            assert_eq!(copies(&machine), ["/a"]);
+        } else {
+            finish(&manager, &mut manager.next_move((A, B), 0).unwrap());
+            assert_eq!(copies(&machine), ["/a-moved", "/b"]);
+        }
+        assert_eq!(records(&log), expected);
+    }
+}
