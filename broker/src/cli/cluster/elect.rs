@@ -87,7 +87,8 @@ impl ElectArgs {
             let verify = |(name, result): (TopicPartition, Result<(), _>)| match result {
                 Ok(()) if leaderless.contains(&name) => Err(Failure::new(format!(
                     "{name} still has no leader {LEADER_TIMEOUT:?} after the election; its replica may be unable to \
-                     open its files, so check the broker's log and run barnabas doctor"
+                     open its files, for example on a full disk. Check the broker's log, run barnabas doctor, and \
+                     repeat the election once the cause is fixed"
                 ))),
                 result => result.map_err(Failure::from),
             };

@@ -88,6 +88,7 @@ fn an_election_fails_if_no_leader_appears() {
     let broker = node.start();
     let error = run_cli(&broker.bootstrap(), "cluster elect --unclean --yes").failed();
     assert!(error.contains("orders-0 still has no leader"), "{error}");
+    assert!(error.contains("repeat the election"), "{error}");
 }
 
 #[test]

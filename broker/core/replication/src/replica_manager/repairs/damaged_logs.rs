@@ -64,6 +64,13 @@ impl ReplicaManager {
             PatchStep::Exhausted(None)
         };
         let is_postponed = was_postponed || self.logs.postpones_reopening(partition);
+        if accepts_loss && is_postponed {
+            tracing::warn!(
+                %partition,
+                "The unclean election has no effect, because the disk of the damaged log is full or hung. Repeat it \
+                 once the disk accepts writes, unless the topic has unclean.leader.election.enable=true"
+            );
+        }
         let new = UnopenedLog { config: config.clone(), step, is_postponed };
         let repairs = &self.shared.repairs;
         repairs.unopened.lock().entry(partition.clone()).or_insert(new).is_postponed = is_postponed;
