@@ -16,7 +16,7 @@
 //! Invariants:
 //!
 //! - Bytes are written to the segment before they enter a frame. The segment's directory entry and
-//!   `partition.metadata` are durable before that.
+//!   `partition.metadata` are durable before that, unless replay can create them ([`creation`]).
 //! - Frames are written one at a time, and an fsync covers all earlier frames. Each frame tells which of them were not
 //!   durable yet, so replay can distinguish a torn frame from corruption.
 //! - A frame counts as durable only after its own fsync and those of all earlier frames have succeeded.
@@ -37,12 +37,14 @@
 //! | `dirty_table.rs` | the frames that each partition needs, and its durable end offset |
 //! | `flush_schedule.rs` | the order and pace of flushing dirty partitions |
 //! | `write.rs` | building frames |
+//! | `creation.rs` | standing in for the files of a new log |
 //! | `file.rs` | writing and fsyncing the file |
 //! | `erase.rs` | overwriting dead frames |
 //! | `replay.rs` | replay at startup |
 //! | `pending.rs` | a read-only view of the result of a replay |
 //! | `listing.rs` | the contents for `barnabas storage dump` |
 
+mod creation;
 mod dirty_table;
 mod erase;
 mod file;
@@ -135,6 +137,7 @@ pub struct Journal {
     /// No more writes are allowed, after a clean shutdown or a failed write or fsync.
     is_closed: AtomicBool,
     may_overlap: AtomicBool,
+    may_create: AtomicBool,
     is_serial: AtomicBool,
     dirty_table: Mutex<DirtyTable>,
     /// Wakes the frames that wait for the fsync of an earlier one. Its mutex is `dirty_table`.
@@ -201,6 +204,7 @@ impl Journal {
                 descriptors: Mutex::default(),
                 is_closed: AtomicBool::new(false),
                 may_overlap: AtomicBool::new(false),
+                may_create: AtomicBool::new(false),
                 is_serial: AtomicBool::new(false),
                 dirty_table: Mutex::new(table),
                 frame_ended: Condvar::new(),

@@ -172,17 +172,19 @@ impl<'a> PartitionDir<'a> {
         if plan.syncs_names {
             self.sync_dir(self.path())?;
         }
-        if plan.syncs_dir {
-            self.log_dir().sync_created_dirs(|| {
-                // A log that has waited for a failed fsync must not repeat it.
-                if let Some(reason) = self.log_dir().offline_reason() {
-                    return Err((io::Error::other(reason), "the directory is offline".to_owned()));
-                }
-                let synced = self.sync_dir(self.log_dir().path());
-                synced.inspect_err(on_error)
-            })?;
-        }
-        Ok(())
+        if plan.syncs_dir { self.sync_log_dir(on_error) } else { Ok(()) }
+    }
+
+    /// Makes the names of all new partition directories durable. See [`Self::sync`] for `on_error`.
+    pub(crate) fn sync_log_dir(&self, on_error: &dyn Fn(&SyncError)) -> Result<(), SyncError> {
+        self.log_dir().sync_created_dirs(|| {
+            // A log that has waited for a failed fsync must not repeat it.
+            if let Some(reason) = self.log_dir().offline_reason() {
+                return Err((io::Error::other(reason), "the directory is offline".to_owned()));
+            }
+            let synced = self.sync_dir(self.log_dir().path());
+            synced.inspect_err(on_error)
+        })
     }
 
     pub(crate) fn sync_dir(&self, path: &Path) -> Result<(), SyncError> {
@@ -365,7 +367,7 @@ impl<'a> PartitionDir<'a> {
 const REPLAYED_BYTES_MAX: u64 = 64 << 10;
 
 /// Fsyncs `segments` in their order. The caller holds `file_lock`.
-pub(crate) fn sync_segments(segments: &[Arc<Segment>]) -> Result<(), SyncError> {
+fn sync_segments(segments: &[Arc<Segment>]) -> Result<(), SyncError> {
     let sync = |segment: &Arc<Segment>| {
         segment.sync().map_err(|error| (error, format!("cannot sync {segment}")))
     };

@@ -1,7 +1,7 @@
 //! Group commit: makes the new bytes of many logs durable together.
 //!
-//! A log takes part if it has few new bytes and its directory entries and `partition.metadata` are durable. Otherwise
-//! another thread flushes it on its own, so that it does not delay the group.
+//! A log takes part if it has few new bytes, and its directory entries and `partition.metadata` are durable or journal replay
+//! can create them (`journal/creation.rs`). Otherwise another thread flushes it on its own, so that it does not delay the group.
 //!
 //! The new bytes take one of two paths, as `policy.rs` decides. The journal needs one fsync for all logs, but writes
 //! each byte twice. The segments need one fsync each, and these run concurrently (`segments.rs`).
@@ -75,7 +75,12 @@ pub(crate) fn begin<'a>(
     }
     group.summary.bytes = parts.iter().map(CommitPart::bytes).sum();
     group.summary.logs = parts.len();
-    let direct = take_direct(journal, &mut parts, path);
+    let mut direct = take_direct(journal, &mut parts, path);
+    // The fsync of its segment would not make a new log durable.
+    direct.extract_if(.., |part| part.plan.is_new).for_each(|part| group.cancel(&part));
+    if parts.iter().find(|part| part.creates_log()).is_some_and(|part| !part.log.sync_log_dir()) {
+        parts.extract_if(.., |part| part.plan.is_new).for_each(|part| group.cancel(&part));
+    }
     if direct.is_empty() {
         return group.write_frame(journal, parts).map(|()| group);
     }
@@ -182,6 +187,10 @@ impl CommitPart<'_> {
         self.plan.range.end.bytes - self.plan.range.start.bytes
     }
 
+    fn creates_log(&self) -> bool {
+        self.plan.is_new && self.plan.range.start.bytes == 0
+    }
+
     /// Copies the new bytes from the segment, where they are in the page cache.
     fn add_to(&self, frame: &mut Frame<'_>) -> Result<(), std::io::Error> {
         let dirty = DirtyRange {
@@ -193,6 +202,7 @@ impl CommitPart<'_> {
             bytes: self.bytes() as usize,
             base_offset: self.plan.range.start.offset,
             end_offset: self.plan.range.end.offset,
+            creates_log: self.creates_log(),
         };
         let file = self.plan.active.open(self.plan.fs)?;
         frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, dirty.position))

@@ -50,6 +50,8 @@ pub(crate) struct CommitPlan<'a> {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     /// The part of `active` that no earlier commit covers.
     pub(crate) range: Range<SyncPoint>,
+    /// The log's files are not durable, so the bytes must go to the journal, whose replay can create them.
+    pub(crate) is_new: bool,
     pub(crate) _exclusion: RwLockReadGuard<'a, (), rank::LogSync>,
 }
 
@@ -93,6 +95,10 @@ pub(crate) trait SyncTarget: Debug + Send + Sync {
     /// Returns the bytes from `start` on to the next fsync, because the commit could not write them.
     fn cancel_commit(&self, start: SyncPoint);
 
+    /// Makes the names of all new partition directories in the log's directory durable, and returns whether that has
+    /// succeeded. If not, the log is no longer writable.
+    fn sync_log_dir(&self) -> bool;
+
     /// Runs `sync` on one of the log's segments, and returns whether it has succeeded. If not, the log is no longer
     /// writable, so no fsync is retried.
     fn sync_segment(&self, segment: &Segment, sync: &dyn Fn() -> io::Result<()>) -> bool;
@@ -107,7 +113,7 @@ pub(crate) trait SyncTarget: Debug + Send + Sync {
     /// error, which makes the log unwritable.
     fn write_back(&self, pages: DirtyPages) -> bool;
 
-    /// Fsyncs the active segment if the log is dirty in the journal. It does not block the log's commits.
+    /// Fsyncs the active segment, and the other files of a new log, if the log is dirty in the journal. It does not block the log's commits.
     fn sync_dirty(&self) -> Result<DirtySync, NotDurable>;
 
     /// Writes the indexes and leader epochs after a flush up to `flushed`, and advances the recovery point. Without

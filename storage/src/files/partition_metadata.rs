@@ -3,9 +3,9 @@
 //! A recreated topic has a new ID, which makes stale directories detectable. The format is Kafka's version 0: two
 //! lines, without a final newline.
 //!
-//! The file is written when the directory is created, and fsynced before any record is acknowledged as durable. After
-//! an unclean shutdown, a directory with a missing or blank file and no recovery point therefore holds no durably
-//! acknowledged records, and may belong to any earlier topic of that name.
+//! The file is written when the directory is created. It is fsynced before any record is acknowledged as durable, unless
+//! journal replay would restore it. After that replay, a directory with a missing or blank file and no recovery point
+//! therefore holds no durably acknowledged records, and may belong to any earlier topic of that name.
 
 use std::io;
 use std::path::Path;
@@ -79,7 +79,7 @@ pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Uuid>, PartitionMetadataEr
     file.as_deref().map(decode).transpose()
 }
 
-/// Writes the file without an fsync. The partition's first durable append calls [`sync`].
+/// Writes the file without an fsync. The partition's first flush calls [`sync`].
 ///
 /// # Errors
 /// Returns any I/O error.

@@ -127,6 +127,8 @@ pub fn verify(
         report.merge(partition::verify(&*fs, &partition, dir, &checkpoints, meter));
     } else {
         report.merge(of_checkpoints);
+        // The replay may create partition directories.
+        let entries = list_logs(&*fs, dir)?;
         directory::verify(&*fs, dir, &entries, &checkpoints, meter, &mut report);
     }
     Ok(report)

@@ -22,6 +22,8 @@ struct PartitionEntry {
     mentioned: u64,
     /// The newest frame with bytes of the partition, or 0.
     held: u64,
+    /// The frame with the partition's `Create` entry, or 0 if it has none or that is revoked.
+    created: u64,
     /// The oldest frame that the partition needs, or `None` if it is clean.
     needed: Option<u64>,
     /// The bytes of the partition in the frames since its last flush.
@@ -220,6 +222,19 @@ impl DirtyTable {
         self.mention(key, sequence);
     }
 
+    /// Records that the bytes of the partition in frame `sequence` are a `Create` entry.
+    pub(super) fn mark_created(&mut self, key: PartitionKey, sequence: u64) {
+        if let Some(entry) = self.partitions.get_mut(&key) {
+            entry.created = sequence;
+        }
+    }
+
+    /// Returns whether a live frame has a `Create` entry of the partition that is not revoked.
+    pub(super) fn may_recreate(&self, key: PartitionKey) -> bool {
+        let is_live = |created: u64| created > 0 && created >= self.recorded_tail;
+        self.partitions.get(&key).is_some_and(|entry| is_live(entry.created))
+    }
+
     /// Records that the partition's segments durably contain its bytes of all frames up to `sequence`.
     pub(super) fn mark_flushed(&mut self, key: PartitionKey, sequence: u64) {
         let Some(entry) = self.partitions.get_mut(&key) else { return };
@@ -261,6 +276,7 @@ impl DirtyTable {
         }
         let Some(entry) = self.partitions.get_mut(&key) else { return };
         entry.durable_end = durable_end;
+        entry.created = 0;
         if covers_all {
             // Older frames may still hold its bytes, but replay reads this frame after them.
             entry.held = 0;
@@ -348,6 +364,7 @@ impl DirtyTable {
             durable_end: Offset::ZERO,
             mentioned: 0,
             held: 0,
+            created: 0,
             needed: None,
             dirty_bytes: 0,
         })

@@ -192,6 +192,9 @@ pub enum EntryKind {
     /// Invalidates the partition's earlier entries for segments below the segment base, which may be truncated or
     /// replaced. The end offset is the new durable end offset.
     Invalidate = 3,
+    /// The first bytes of a new log, whose files may not be durable. Replay creates them, unless any `Invalidate` entry of
+    /// the partition follows.
+    Create = 4,
 }
 
 /// The header of a frame entry.
@@ -281,6 +284,7 @@ fn decode_entry<'a>(reader: &mut &'a [u8]) -> Option<Entry<'a>> {
         1 => EntryKind::Bytes,
         2 => EntryKind::DurableEnd,
         3 => EntryKind::Invalidate,
+        4 => EntryKind::Create,
         _ => return None,
     };
     let partition = reader.try_get_i32().ok()?;

@@ -3,19 +3,21 @@
 //!
 //! Reads return exactly what startup would read after its replay. All modifications are rejected.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, Uuid};
 
-use super::replay::{self, JournalReader, JournaledRange};
+use super::creation::{CREATED_FILES, FIRST_SEGMENT_FILE};
+use super::replay::{self, JournalReader, JournaledRange, ReplayPlan};
 use super::{JOURNAL_FILE, JournalError};
 use crate::TopicPartition;
-use crate::files::clean_shutdown;
+use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
+use crate::files::{clean_shutdown, if_exists};
 use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, read_at_most, read_exact_at};
 
 /// A view of a log directory after journal replay.
@@ -63,13 +65,15 @@ impl ReplayView {
         };
         let replay = JournalReader::open(&**fs, dir, &path)?;
         let frames = replay.live_frames(header.generation)?;
-        let (segments, ends, _) = replay.ranges_to_replay(&frames, header.bytes_from)?;
+        let ReplayPlan { created, segments, ends, .. } = replay.plan(&frames, header.bytes_from)?;
         let durable_ends = ends.into_iter().map(|(_, note)| {
             (TopicPartition::new(note.topic, note.key.partition), note.durable_end)
         });
         let restored = ReplayedFs {
             inner: Arc::clone(fs),
             journal: Arc::clone(replay.file()),
+            dir: dir.to_owned(),
+            created,
             segments: segments.into_iter().map(|(path, pieces)| (path, pieces.into())).collect(),
         };
         let mut incomplete = Vec::new();
@@ -92,6 +96,9 @@ impl ReplayView {
 struct ReplayedFs {
     inner: Arc<dyn Fs>,
     journal: Arc<dyn File>,
+    dir: PathBuf,
+    /// The partition directories whose files the replay would create, with their topic IDs.
+    created: BTreeMap<PathBuf, Uuid>,
     segments: HashMap<PathBuf, Arc<[JournaledRange]>>,
 }
 
@@ -108,10 +115,31 @@ impl ReplayedFs {
 
     fn segment(&self, path: &Path) -> io::Result<Option<ReplayedFile>> {
         let Some(pieces) = self.segments.get(path) else { return Ok(None) };
-        let inner = self.inner.open(path, OpenMode::Read)?;
+        let inner = self.open_created(path)?;
         let journal = Arc::clone(&self.journal);
         let pieces = Arc::clone(pieces);
         Ok(Some(ReplayedFile { inner, journal, pieces }))
+    }
+
+    /// Returns the topic ID of the new log that has the file `path`, if that has one of the `names`.
+    fn creator(&self, path: &Path, names: &[&str]) -> Option<Uuid> {
+        let topic_id = self.created.get(path.parent()?)?;
+        names.iter().any(|name| path.ends_with(name)).then_some(*topic_id)
+    }
+
+    fn is_created(&self, path: &Path) -> bool {
+        self.created.contains_key(path) || self.creator(path, &CREATED_FILES).is_some()
+    }
+
+    /// Opens a file as it is after the replay has created the files of new logs, and before it writes any records.
+    fn open_created(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        if let Some(topic_id) = self.creator(path, &[PARTITION_METADATA_FILE]) {
+            return Ok(Arc::new(CreatedFile(partition_metadata::encode(topic_id).into_bytes())));
+        }
+        if self.creator(path, &[FIRST_SEGMENT_FILE]).is_some() && !self.inner.exists(path)? {
+            return Ok(Arc::new(CreatedFile(Vec::new())));
+        }
+        self.inner.open(path, OpenMode::Read)
     }
 }
 
@@ -131,7 +159,7 @@ impl Fs for ReplayedFs {
         }
         match self.segment(path)? {
             Some(file) => Ok(Arc::new(file)),
-            None => self.inner.open(path, mode),
+            None => self.open_created(path),
         }
     }
 
@@ -152,16 +180,37 @@ impl Fs for ReplayedFs {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.inner.list(path)
+        let mut entries = Vec::new();
+        if self.created.contains_key(path) {
+            entries.extend(if_exists(self.inner.list(path))?.unwrap_or_default());
+            entries.extend(CREATED_FILES.map(|name| DirEntry { name: name.into(), is_dir: false }));
+        } else {
+            entries.extend(self.inner.list(path)?);
+        }
+        if path == self.dir {
+            let names = self.created.keys().filter_map(|dir| dir.file_name()?.to_str());
+            entries.extend(names.map(|name| DirEntry { name: name.into(), is_dir: true }));
+        }
+        entries.sort();
+        entries.dedup();
+        Ok(entries)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.inner.exists(path)
+        Ok(self.is_created(path) || self.inner.exists(path)?)
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        let metadata = self.inner.metadata(path)?;
-        let end = self.segments.get(path).map_or(0, |pieces| end_of(pieces));
+        let metadata = match self.inner.metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_created(path) => {
+                Metadata { len: 0, ..self.inner.metadata(&self.dir.join(JOURNAL_FILE))? }
+            }
+            found => found?,
+        };
+        let end = match self.creator(path, &[PARTITION_METADATA_FILE]) {
+            Some(topic_id) => partition_metadata::encode(topic_id).len() as u64,
+            None => self.segments.get(path).map_or(0, |pieces| end_of(pieces)),
+        };
         Ok(Metadata { len: metadata.len.max(end), ..metadata })
     }
 
@@ -171,6 +220,37 @@ impl Fs for ReplayedFs {
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         self.inner.space(path)
+    }
+}
+
+/// The contents with which the replay creates a file.
+#[derive(Debug)]
+struct CreatedFile(Vec<u8>);
+
+impl File for CreatedFile {
+    fn write_at(&self, _parts: &[IoSlice<'_>], _position: u64) -> io::Result<usize> {
+        read_only()
+    }
+
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        let rest = usize::try_from(position).ok().and_then(|position| self.0.get(position..));
+        io::Read::read(&mut rest.unwrap_or_default(), buf)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_len(&self, _len: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.len() as u64)
+    }
+
+    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+        None
     }
 }
 

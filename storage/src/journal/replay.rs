@@ -7,7 +7,7 @@
 //! Bytes are skipped if their segment or partition directory is missing (its name was durable, so it has been deleted
 //! since), if the directory has another topic ID, or if a later frame invalidates them. After `kill -9` a deletion may
 //! exist only in the page cache. It is fsynced before the bytes are invalidated, or a later power failure could bring
-//! the file back without them.
+//! the file back without them. The files of a new log are the exception: replay creates them ([`creation`]).
 //!
 //! If the erasure of an orphan has failed, the page cache may show zeros while the disk still has the frame. Replay
 //! therefore evicts the journal's pages first, which is only a best effort. An orphan can still be replayed after this
@@ -20,16 +20,16 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Offset;
 use protocol_codec::topic_partition::TopicPartition;
+use protocol_codec::{Offset, Uuid};
 
-use super::JournalError;
 use super::dirty_table::DurableEndNote;
 use super::format::{
     self, BLOCK_BYTES, Entry, EntryHead, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
     JournalHeaderError, OVERLAPPING_VERSION, PartitionKey, in_blocks,
 };
 use super::ring::FrameLocation;
+use super::{JournalError, creation};
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{self, LOG_SUFFIX};
@@ -86,6 +86,19 @@ type DurableEndMap = BTreeMap<PartitionKey, (u64, DurableEndNote)>;
 
 /// The journaled ranges of each segment, in write order.
 type SegmentRangeMap = BTreeMap<(PartitionKey, Offset), Vec<JournaledRange>>;
+
+/// The latest log with each name whose `Create` entry is not revoked.
+type CreatedLogs = BTreeMap<TopicPartition, PartitionKey>;
+
+/// The work of a replay.
+pub(super) struct ReplayPlan {
+    /// The partition directories whose files may be missing, with their topic IDs.
+    pub(super) created: BTreeMap<PathBuf, Uuid>,
+    pub(super) segments: Vec<SegmentRanges>,
+    pub(super) ends: DurableEnds,
+    /// The durable end offsets of the partitions that no longer exist.
+    removed: DurableEnds,
+}
 
 pub(super) struct JournalReader<'a> {
     fs: &'a dyn Fs,
@@ -156,10 +169,13 @@ pub(super) fn replay(
     }
     let frames: Vec<_> = found.split_off(&live.start).into_values().collect();
     replay.settle(&frames, orphans.values())?;
-    let (segments, ends, removed) = replay.ranges_to_replay(&frames, header.bytes_from)?;
-    // Make the deletion or replacement of partition directories durable.
+    let ReplayPlan { created, segments, ends, removed } =
+        replay.plan(&frames, header.bytes_from)?;
+    let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && fs.can_sync_all(dir.path());
+    replay.create_logs(dir, &created, !sync_all)?;
+    // Make the creation, deletion or replacement of partition directories durable.
     fs.sync_dir(dir.path()).map_err(|error| replay.io_error(error))?;
-    let bytes_written = replay.write_back(dir, &segments)?;
+    let bytes_written = replay.write_back(dir, &segments, sync_all)?;
     let to_slot = |found: &ScannedFrame| FrameLocation {
         sequence: found.head.sequence,
         position: found.position - BLOCK_BYTES,
@@ -190,19 +206,23 @@ impl<'a> JournalReader<'a> {
         &self.file
     }
 
-    /// Returns the ranges to replay for existing partitions, their durable end offsets, and the durable end offsets
-    /// of the other partitions.
-    pub(super) fn ranges_to_replay(
+    /// Returns what a replay of `frames` must write.
+    pub(super) fn plan(
         &self,
         frames: &[ScannedFrame],
         bytes_from: u64,
-    ) -> Result<(Vec<SegmentRanges>, DurableEnds, DurableEnds), JournalError> {
-        let (segments, ends) = self.gather(frames, bytes_from)?;
+    ) -> Result<ReplayPlan, JournalError> {
+        let (segments, ends, new_logs) = self.gather(frames, bytes_from)?;
+        let mut created = BTreeMap::new();
         let mut dirs = HashMap::new();
         for (_, note) in ends.values() {
             let partition = TopicPartition::new(Arc::clone(&note.topic), note.key.partition);
             let dir = self.dir.join(partition.dir_name());
-            if self.belongs_to(&dir, note.key)? {
+            let is_new = new_logs.get(&partition) == Some(&note.key);
+            if self.topic_id_of(&dir)?.map_or(is_new, |found| found == note.key.topic_id) {
+                if is_new {
+                    created.insert(dir.clone(), note.key.topic_id);
+                }
                 dirs.insert(note.key, dir);
             } else {
                 tracing::debug!(%partition, "Skipping journal entries of a deleted partition");
@@ -213,7 +233,7 @@ impl<'a> JournalReader<'a> {
         let existing = segments.into_iter().filter_map(|((key, base), pieces)| {
             Some((names::path(dirs.get(&key)?, base, LOG_SUFFIX), pieces))
         });
-        Ok((existing.collect(), ends, removed))
+        Ok(ReplayPlan { created, segments: existing.collect(), ends, removed })
     }
 
     fn io_error(&self, source: io::Error) -> JournalError {
@@ -350,12 +370,13 @@ impl<'a> JournalReader<'a> {
         Ok(head.is_intact(frame).then_some(head))
     }
 
-    /// Collects the frames' ranges by segment, and the latest durable end offset of each partition.
+    /// Collects the frames' ranges by segment, the latest durable end offset of each partition, and the new logs.
     fn gather(
         &self,
         frames: &[ScannedFrame],
         bytes_from: u64,
-    ) -> Result<(SegmentRangeMap, DurableEndMap), JournalError> {
+    ) -> Result<(SegmentRangeMap, DurableEndMap, CreatedLogs), JournalError> {
+        let mut created = CreatedLogs::new();
         let mut segments = SegmentRangeMap::new();
         let mut ends = DurableEndMap::new();
         let mut bytes = Vec::new();
@@ -367,8 +388,12 @@ impl<'a> JournalReader<'a> {
                 }
                 end += entry.size(data.len()) as u64;
                 let EntryHead { key, segment_base, position, .. } = entry;
+                let partition = || TopicPartition::new(entry.topic, key.partition);
                 match entry.kind {
-                    EntryKind::Bytes => {
+                    EntryKind::Bytes | EntryKind::Create => {
+                        if entry.kind == EntryKind::Create {
+                            created.insert(partition(), key);
+                        }
                         let range = JournaledRange {
                             at: end - data.len() as u64,
                             position,
@@ -379,6 +404,9 @@ impl<'a> JournalReader<'a> {
                     EntryKind::DurableEnd => {}
                     EntryKind::Invalidate => {
                         segments.retain(|(of, base), _| *of != key || *base >= segment_base);
+                        if created.get(&partition()) == Some(&key) {
+                            created.remove(&partition());
+                        }
                     }
                 }
                 let note = DurableEndNote {
@@ -390,40 +418,77 @@ impl<'a> JournalReader<'a> {
             }
             if found.head.sequence < bytes_from {
                 segments.clear();
+                created.clear();
             }
         }
-        Ok((segments, ends))
+        Ok((segments, ends, created))
     }
 
-    /// Returns whether the partition directory `dir` has the topic ID of `key`.
-    fn belongs_to(&self, dir: &Path, key: PartitionKey) -> Result<bool, JournalError> {
+    /// Returns the topic ID of the partition directory `dir`, unless it is missing or corrupt.
+    fn topic_id_of(&self, dir: &Path) -> Result<Option<Uuid>, JournalError> {
         match partition_metadata::read(self.fs, dir) {
-            Ok(found) => Ok(found == Some(key.topic_id)),
+            Ok(found) => Ok(found),
             Err(PartitionMetadataError::Io(error))
                 if error.kind() != io::ErrorKind::InvalidData =>
             {
                 Err(JournalError::Io { path: dir.to_owned(), source: error })
             }
-            Err(_) => Ok(false),
+            Err(_) => Ok(None),
         }
     }
 
-    /// Writes the ranges to the segments and fsyncs them. Returns the number of bytes that they lacked.
-    fn write_back(&self, dir: &LogDir, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
-        let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all(self.dir);
-        let threads = (segments.len() / SEGMENTS_PER_THREAD).min(THREADS_MAX);
-        let results = for_each(segments.iter().collect(), threads, |(path, pieces)| {
-            let written = self.write_segment(dir, path, pieces, !sync_all);
-            written.map_err(|source| self.segment_error(path, source))
+    /// Creates the missing files of new logs. With `sync`, it fsyncs their `partition.metadata` and their names.
+    fn create_logs(
+        &self,
+        dir: &LogDir,
+        created: &BTreeMap<PathBuf, Uuid>,
+        sync: bool,
+    ) -> Result<(), JournalError> {
+        let create = |path: &Path, topic_id: Uuid| -> io::Result<()> {
+            retry_with_reserve(self.fs, dir, || creation::create_files(self.fs, path, topic_id))?;
+            if sync {
+                partition_metadata::sync(self.fs, path, Some(topic_id))?;
+                self.fs.sync_dir(path)?;
+            }
+            Ok(())
+        };
+        let logs: Vec<(&PathBuf, &Uuid)> = created.iter().collect();
+        let results = self.in_parallel(logs, |(path, topic_id)| {
+            create(path, *topic_id).map_err(|source| self.segment_error(path, source))
         });
-        if results.len() < segments.len() {
+        results.map(drop)
+    }
+
+    /// Runs `work` for each of `items`, on several threads if there are many.
+    fn in_parallel<T: Send, R: Send>(
+        &self,
+        items: Vec<T>,
+        work: impl Fn(T) -> Result<R, JournalError> + Sync,
+    ) -> Result<Vec<R>, JournalError> {
+        let count = items.len();
+        let results = for_each(items, (count / SEGMENTS_PER_THREAD).min(THREADS_MAX), work);
+        if results.len() < count {
             return Err(self.io_error(io::Error::other("a thread has panicked")));
         }
-        let written = results.into_iter().sum::<Result<u64, _>>()?;
+        results.into_iter().collect()
+    }
+
+    /// Writes the ranges to the segments and fsyncs them. Returns the number of bytes that they lacked.
+    fn write_back(
+        &self,
+        dir: &LogDir,
+        segments: &[SegmentRanges],
+        sync_all: bool,
+    ) -> Result<u64, JournalError> {
+        let segments: Vec<&SegmentRanges> = segments.iter().collect();
+        let written = self.in_parallel(segments, |(path, pieces)| {
+            let written = self.write_segment(dir, path, pieces, !sync_all);
+            written.map_err(|source| self.segment_error(path, source))
+        })?;
         if sync_all {
             self.fs.sync_all(self.dir).map_err(|error| self.io_error(error))?;
         }
-        Ok(written)
+        Ok(written.into_iter().sum())
     }
 
     fn write_segment(

@@ -31,6 +31,8 @@ pub(crate) struct DirtyRange<'a> {
     /// The offset range of the bytes. `end_offset` is exclusive.
     pub(crate) base_offset: Offset,
     pub(crate) end_offset: Offset,
+    /// These are the first bytes of a log whose files are not durable. See [`super::creation`].
+    pub(crate) creates_log: bool,
 }
 
 /// A frame being built. Dropping it without a commit discards it.
@@ -41,6 +43,7 @@ pub(crate) struct Frame<'a> {
     file: MutexGuard<'a, JournalFile, rank::JournalFile>,
     entries: u32,
     dirtied: Vec<(PartitionKey, Arc<str>, Offset, u64)>,
+    created: Vec<PartitionKey>,
     invalidated: Vec<Invalidation>,
     /// The frame frees space, so it may use the reserve.
     uses_reserve: bool,
@@ -58,6 +61,7 @@ impl Journal {
             file,
             entries: 0,
             dirtied: Vec::new(),
+            created: Vec::new(),
             invalidated: Vec::new(),
             uses_reserve: false,
         }
@@ -160,12 +164,13 @@ impl<'a> Frame<'a> {
         dirty: &DirtyRange<'_>,
         read: impl FnOnce(&mut [u8]) -> io::Result<()>,
     ) -> io::Result<()> {
+        let kind = if dirty.creates_log { EntryKind::Create } else { EntryKind::Bytes };
         let head = EntryHead {
             leader_epoch: dirty.leader_epoch,
             segment_base: dirty.segment_base,
             position: dirty.position,
             base_offset: dirty.base_offset,
-            ..EntryHead::new(EntryKind::Bytes, dirty.key, dirty.topic, dirty.end_offset)
+            ..EntryHead::new(kind, dirty.key, dirty.topic, dirty.end_offset)
         };
         let buffer = &mut self.file.buffer;
         let before = buffer.len();
@@ -177,6 +182,7 @@ impl<'a> Frame<'a> {
             return Err(error);
         }
         self.entries += 1;
+        self.created.extend(dirty.creates_log.then_some(dirty.key));
         self.dirtied.push((
             dirty.key,
             Arc::clone(dirty.topic),
@@ -283,6 +289,7 @@ impl<'a> Frame<'a> {
             for (key, topic, end, bytes) in &self.dirtied {
                 table.mark_dirty(*key, topic, *end, *bytes, draft.order.sequence);
             }
+            self.created.iter().for_each(|key| table.mark_created(*key, draft.order.sequence));
         }
         if self.file.buffer.capacity() > BUFFER_KEPT_BYTES.max(64 * self.file.buffer.len()) {
             self.file.buffer = Vec::new();

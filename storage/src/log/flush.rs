@@ -29,11 +29,11 @@ use crate::files::is_out_of_descriptors;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal};
 use crate::lock::{RwLockWriteGuard, lock_exclusive, rank};
-use crate::log_state::durability::{FlushPlan, SyncPoint};
+use crate::log_state::durability::{DirState, FlushPlan, SyncPoint};
 use crate::log_state::lifecycle::{Stage, Unwritable};
 use crate::log_state::unflushed::FlushDue;
 use crate::log_state::waiters::{Durable, NotDurable, Notifications};
-use crate::partition_dir::{SyncError, sync_segments};
+use crate::partition_dir::SyncError;
 use crate::segment::Segment;
 
 /// The maximum number of attempts to write an invalidation to a full journal.
@@ -62,12 +62,17 @@ impl Log {
         lock_exclusive(&self.sync_lock)
     }
 
-    /// Fsyncs the log's own files on the calling thread, making all earlier appends durable.
+    /// Fsyncs the log's own files on the calling thread, making all earlier appends durable. Journal replay no longer
+    /// creates those files afterwards, so they may be moved.
     ///
     /// # Errors
-    /// Fails if the log is not writable or an fsync fails.
+    /// Fails if the log is not writable, an fsync fails, or the journal stays full.
     pub fn flush(&self) -> Result<Durable, NotDurable> {
         self.finish_flush(self.flush_records()?, true);
+        // A clean shutdown invalidates the whole journal.
+        if !self.is_closed() {
+            revoke_creation(self)?;
+        }
         Ok(self.offsets.durable())
     }
 
@@ -122,6 +127,7 @@ impl Log {
 
     /// Completes [`Log::begin_close`] after the written files have become durable.
     pub(crate) fn end_close(&self, plan: FlushPlan) {
+        self.state.lock().durability.end_dir_sync();
         self.end_sync(plan.end).call(&self.topic_partition);
         Writer::lock(self).update_durability(|it| it.end_flush(plan.end, plan.end.segment));
     }
@@ -131,6 +137,7 @@ impl Log {
         {
             let _maintenance = self.maintenance_lock.lock();
             let _no_sync = self.exclude_syncs();
+            abandon_creation(self);
             let writer = Writer::lock(self);
             self.lifecycle.advance(Stage::Deleted);
             drop(writer);
@@ -181,6 +188,9 @@ impl SyncTarget for Log {
         }
         let mut writer = Writer::lock(self);
         let end = writer.end();
+        if journal.is_creation_allowed() {
+            writer.durability.leave_dir_to_journal(end);
+        }
         let range = writer.durability.plan_commit(end).ok_or(CommitOutcome::ByFiles)?;
         if range.start.offset == range.end.offset {
             return Err(CommitOutcome::Done);
@@ -194,12 +204,17 @@ impl SyncTarget for Log {
             active: Arc::clone(&writer.active),
             leader_epoch: writer.epochs.latest().map(|latest| latest.epoch),
             range,
+            is_new: writer.durability.dir() == DirState::Journaled,
             _exclusion,
         })
     }
 
     fn cancel_commit(&self, start: SyncPoint) {
         Writer::lock(self).durability.set_submitted(start);
+    }
+
+    fn sync_log_dir(&self) -> bool {
+        self.files().sync_log_dir(&|error| on_sync_error(self, error)).is_ok()
     }
 
     fn sync_segment(&self, segment: &Segment, sync: &dyn Fn() -> io::Result<()>) -> bool {
@@ -250,8 +265,7 @@ impl SyncTarget for Log {
             &segments,
             plan.first_segment..Offset(plan.end.segment.0.saturating_add(1)),
         );
-        if let Err(error) = self.files().sync(unsynced, &plan, &|error| on_sync_error(self, error))
-        {
+        if let Err(error) = sync_files(self, unsynced, &plan) {
             on_sync_error(self, &error);
             return Err(self.fail(None));
         }
@@ -287,7 +301,7 @@ impl SyncTarget for Log {
         let sequence = journal.last_sequence();
         if self.has_failed() && !self.dir().is_offline() {
             // The entries of a failed log would otherwise fill the journal, which the other logs need.
-            match sync_segments(&self.segment_list()) {
+            match sync_journaled(self, &self.segment_list()) {
                 Ok(()) => journal.mark_flushed(key, sequence),
                 Err(error) => on_sync_error(self, &error),
             }
@@ -299,7 +313,7 @@ impl SyncTarget for Log {
         };
         let active = Arc::clone(&writer.active);
         drop(writer);
-        check_sync(self, sync_segments(&[active]))?;
+        check_sync(self, sync_journaled(self, &[active]))?;
         journal.mark_flushed(key, sequence);
         Ok(DirtySync::Synced(end))
     }
@@ -367,6 +381,56 @@ impl SyncTarget for Log {
     }
 }
 
+/// Fsyncs `segments` and the names that `plan` covers. The caller holds `file_lock`.
+fn sync_files(log: &Log, segments: &[Arc<Segment>], plan: &FlushPlan) -> Result<(), SyncError> {
+    log.files().sync(segments, plan, &|error| on_sync_error(log, error))?;
+    if plan.syncs_dir {
+        log.state.lock().durability.end_dir_sync();
+    }
+    Ok(())
+}
+
+/// Fsyncs `segments`, and the other files that only journal replay would restore. The caller holds `file_lock`.
+fn sync_journaled(log: &Log, segments: &[Arc<Segment>]) -> Result<(), SyncError> {
+    let plan = log.state.lock().durability.plan_cleaning();
+    sync_files(log, segments, &plan)
+}
+
+fn is_dir_journaled(log: &Log) -> bool {
+    log.state.lock().durability.dir() == DirState::Journaled
+}
+
+/// Makes the files of a new log durable, and keeps journal replay from creating them again. See `journal/creation.rs`.
+pub(super) fn revoke_creation(log: &Log) -> Result<(), Unwritable> {
+    let Some((journal, key)) = log.journal() else { return Ok(()) };
+    if !is_dir_journaled(log) && !journal.may_recreate(key) {
+        return Ok(());
+    }
+    let _no_sync = log.exclude_syncs();
+    if is_dir_journaled(log) {
+        let _file_guard = log.file_lock.lock();
+        log.check_writable()?;
+        check_sync(log, sync_journaled(log, &log.segment_list()))?;
+    }
+    invalidate_replaced(log, Offset::ZERO)
+}
+
+/// Like [`revoke_creation`] for a log that is being deleted, whose files need no fsync. The caller holds `sync_lock`.
+fn abandon_creation(log: &Log) {
+    let Some((journal, key)) = log.journal() else { return };
+    if journal.may_recreate(key) && !log.dir().is_offline() {
+        let invalidate = || journal.invalidate_all(key, &log.topic_partition.topic, Offset::ZERO);
+        if let Err(error) = retry_when_full(log, journal, invalidate) {
+            tracing::warn!(log = %log.topic_partition, %error, "Failed to record a deletion in the journal. If a crash restores the log, it is deleted again");
+        }
+    }
+    if is_dir_journaled(log) {
+        // No background flush may still use the directory's path when that is renamed.
+        let _file_guard = log.file_lock.lock();
+        log.state.lock().durability.mark_dir_created();
+    }
+}
+
 /// Takes the directory offline after a failed fsync. If only a file descriptor was missing, the disk is healthy and only
 /// this log fails.
 pub(super) fn on_sync_error(log: &Log, (error, operation): &SyncError) {
@@ -390,12 +454,12 @@ pub(super) fn check_sync(log: &Log, synced: Result<(), SyncError>) -> Result<(),
 /// truncated data. It publishes nothing, because these records must not count as durable. The caller holds `sync_lock`.
 pub(super) fn invalidate_journal(log: &Log) -> Result<(), Unwritable> {
     let Some((journal, key)) = log.journal() else { return Ok(()) };
-    if journal.is_dirty(key) {
+    if journal.is_dirty(key) || is_dir_journaled(log) {
         let _file_guard = log.file_lock.lock();
         log.check_writable()?;
         let sequence = journal.last_sequence();
         let first = log.state.lock().durability.durable().segment;
-        let synced = sync_segments(segments_in(&log.segment_list(), first..Offset::MAX));
+        let synced = sync_journaled(log, segments_in(&log.segment_list(), first..Offset::MAX));
         check_sync(log, synced.and_then(|()| log.files().sync_dir(log.path())))?;
         journal.mark_flushed(key, sequence);
     }

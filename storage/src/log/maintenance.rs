@@ -17,7 +17,7 @@ use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use storage_types::LogConfig;
 
 use super::Log;
-use super::flush::{check_sync, invalidate_replaced, retire};
+use super::flush::{check_sync, invalidate_replaced, retire, revoke_creation};
 use super::replica::make_start_durable;
 use super::writer::{Writer, snapshot_of};
 use crate::files::damaged;
@@ -155,6 +155,11 @@ impl<'a> Maintenance<'a> {
 
     /// Applies `change`. Returns `false` if the change was outdated or had no effect.
     pub(crate) fn apply(&self, change: SegmentChange<'_>) -> Result<bool, ChangeError> {
+        // A truncation that has an effect does the same by itself, and that of a new follower has none.
+        if !matches!(change, SegmentChange::Truncate { .. }) {
+            self.log.state.lock().durability.end_pristine();
+            revoke_creation(self.log)?;
+        }
         match change {
             SegmentChange::Delete(deletion) => self.delete(deletion),
             SegmentChange::Split(prefix) => self.split(prefix),

@@ -55,7 +55,7 @@ fn inconsistent(partition: &TopicPartition, found: Uuid, expected: Uuid) -> Crea
 impl LogManager {
     /// Returns the log of `partition`, creating it if necessary.
     ///
-    /// A new log exists only in memory. Its first append creates its files, and its first durable append fsyncs them.
+    /// A new log exists only in memory. Its first append creates its files, and its first flush fsyncs them.
     /// The checkpoints and the journal of a hung directory are updated before it accepts appends again. If a full disk
     /// prevents that update, the log rejects appends until a tick has made it.
     ///

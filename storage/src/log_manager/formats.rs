@@ -28,6 +28,7 @@ impl ManagedDir {
         }
         if let Some(journal) = self.context.sync_queue.journal() {
             journal.allow_overlap();
+            journal.allow_creation();
         }
         self.has_latest_format.store(true, Ordering::Release);
     }

@@ -16,7 +16,8 @@
 //! - `recovery_point <= durable.offset` and `first_unsealed <= durable.segment`. Only a truncation lowers them.
 //! - No truncation and no flush runs between the start and the end of an fsync. The log's `sync_lock` ensures this. Commits
 //!   may overlap, and each one that ends has made the bytes of the earlier ones durable too.
-//! - The journal takes only bytes of a segment whose predecessors and directory entries are durable.
+//! - The journal takes only bytes of a segment whose predecessors and directory entries are durable, or of the first
+//!   segment of a [`DirState::Journaled`] log.
 
 use std::mem;
 use std::ops::Range;
@@ -60,6 +61,9 @@ pub(crate) enum DirState {
     Existing,
     /// The next flush covers it.
     Unsynced,
+    /// Like `Unsynced`, but commits proceed, because journal replay can create the directory and the first segment. The log
+    /// must not become clean in the journal before it has left this state.
+    Journaled,
     Synced,
 }
 
@@ -109,6 +113,8 @@ pub(crate) struct Durability {
     /// The batches for which the config requires an fsync on this replica.
     required: Unsynced,
     dir: DirState,
+    /// This process has created the log, and only appends have changed it.
+    is_pristine: bool,
     /// Files were created or removed since the last flush began.
     has_unsynced_names: bool,
     /// The epochs that have records differ from the leader epoch checkpoint file.
@@ -126,6 +132,7 @@ impl Durability {
             acks_all: Unsynced::NONE,
             required: Unsynced::NONE,
             dir,
+            is_pristine: dir == DirState::Missing,
             has_unsynced_names: false,
             has_unwritten_epochs: false,
         }
@@ -188,6 +195,38 @@ impl Durability {
         self.has_unsynced_names = true;
     }
 
+    /// Makes a new log [`DirState::Journaled`] if its only files are those that journal replay can create.
+    pub(crate) fn leave_dir_to_journal(&mut self, end: LogEnd) {
+        let is_in_first_segment = end.segment_base == Offset::ZERO && end.position > 0;
+        if self.dir == DirState::Unsynced && self.is_pristine && is_in_first_segment {
+            self.dir = DirState::Journaled;
+            self.has_unsynced_names = false;
+        }
+    }
+
+    /// Prevents that the log becomes [`DirState::Journaled`], before a change other than an append.
+    pub(crate) fn end_pristine(&mut self) {
+        self.is_pristine = false;
+    }
+
+    /// Returns the fsyncs that a log needs besides those of its segments before it becomes clean in the journal.
+    pub(crate) fn plan_cleaning(&self) -> FlushPlan {
+        let is_journaled = self.dir == DirState::Journaled;
+        FlushPlan {
+            first_segment: self.durable.segment,
+            end: self.durable,
+            syncs_names: is_journaled,
+            syncs_dir: is_journaled,
+        }
+    }
+
+    /// Records that the fsyncs of a plan with [`FlushPlan::syncs_dir`] have succeeded.
+    pub(crate) fn end_dir_sync(&mut self) {
+        if self.dir == DirState::Journaled {
+            self.dir = DirState::Synced;
+        }
+    }
+
     /// Records that a file in the partition directory was created or removed.
     pub(crate) fn mark_names_changed(&mut self) {
         self.has_unsynced_names = true;
@@ -217,7 +256,7 @@ impl Durability {
         if self.dir == DirState::Existing {
             self.mark_dir_created();
         }
-        if self.dir != DirState::Synced || self.has_unsynced_names {
+        if !matches!(self.dir, DirState::Synced | DirState::Journaled) || self.has_unsynced_names {
             return None;
         }
         Some(self.submitted.max(self.durable)..self.point_in_durable_segment(end)?)
@@ -231,14 +270,14 @@ impl Durability {
 
     /// Starts an fsync of the log's own files up to its `end`.
     pub(crate) fn begin_flush(&mut self, end: LogEnd) -> FlushPlan {
-        let syncs_dir = self.dir == DirState::Unsynced;
-        if syncs_dir {
+        let syncs_dir = matches!(self.dir, DirState::Unsynced | DirState::Journaled);
+        if self.dir == DirState::Unsynced {
             self.dir = DirState::Synced;
         }
         FlushPlan {
             first_segment: self.durable.segment,
             end: SyncPoint::at(end, self.truncations()),
-            syncs_names: mem::take(&mut self.has_unsynced_names),
+            syncs_names: mem::take(&mut self.has_unsynced_names) || syncs_dir,
             syncs_dir,
         }
     }
@@ -281,6 +320,7 @@ impl Durability {
     /// Records a truncation to the new log `end`. No byte of the active segment counts as durable afterwards, so the next
     /// fsync covers all of it.
     pub(crate) fn truncate(&mut self, end: LogEnd) {
+        self.end_pristine();
         let durable = &mut self.durable;
         durable.truncations += 1;
         durable.offset = durable.offset.min(end.offset);

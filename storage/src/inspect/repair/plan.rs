@@ -43,7 +43,7 @@ pub(super) fn add_steps(
     let failed = io_error(dir);
     // View the files as they will be after journal replay.
     let ReplayView { fs: restored, durable_ends, .. } = ReplayView::open(fs, dir)?;
-    let entries = fs.list(dir).map_err(failed)?;
+    let entries = restored.list(dir).map_err(failed)?;
     let report = verify::verify(fs, dir, VerifyOptions::default(), &mut |_| {}).map_err(failed)?;
     let mut findings: BTreeMap<PathBuf, PartitionFindings> = BTreeMap::new();
     for corruption in report.corruptions {

@@ -44,6 +44,7 @@ impl TestPartition {
             bytes: range.len(),
             base_offset: Offset(range.start as i64),
             end_offset: Offset(range.end as i64),
+            creates_log: false,
         };
         let read = |buffer: &mut [u8]| {
             buffer.copy_from_slice(&self.bytes[range]);

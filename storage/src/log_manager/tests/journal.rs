@@ -2,6 +2,7 @@
 //!
 //! These tests start no threads. `run_pending` performs the queued fsyncs.
 
+mod creation;
 mod flushes;
 mod segments;
 

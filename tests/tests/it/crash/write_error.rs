@@ -129,7 +129,7 @@ fn the_journal_stays_usable_after_a_failed_commit() {
         let write = |value: &str| {
             produce_request(BatchBuilder::new(), ("other", &[0]), &[(now_ms(), value.into())])
         };
-        // The first commit of a log bypasses the journal.
+        // The first commit of a log may bypass the journal.
         let response = client.call(9, &write("first"));
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         machine.disk.fail_writes_of("unwritable");

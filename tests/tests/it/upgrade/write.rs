@@ -279,7 +279,7 @@ fn write_transactions(client: &mut Client) {
 /// Returns a segment and the size that it had before the records that are durable only in the journal.
 fn write_journaled(fixture: &FixtureNode, client: &mut Client) -> (PathBuf, u64) {
     create_topic(client, "journaled", 2, &[KEEP_FOREVER]);
-    // The first write fsyncs the new files of the partitions.
+    // The first write may fsync the new files of the partitions.
     send(client, "journaled", &[0, 1], &["fsynced"]);
     let segment = fixture.node.data().join("journaled-0/00000000000000000000.log");
     let fsynced = segment.metadata().unwrap().len();

@@ -62,6 +62,7 @@ fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Resu
                 EntryKind::Bytes => "bytes",
                 EntryKind::DurableEnd => "durable-end",
                 EntryKind::Invalidate => "invalidate",
+                EntryKind::Create => "create",
             };
             let fields = [
                 ("entry", Value::from(kind)),

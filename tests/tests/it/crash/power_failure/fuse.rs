@@ -36,7 +36,7 @@ fn a_clean_shutdown_on_fuse_survives_a_power_failure() {
     let node = Node::new().on(mounted.path()).with("num.partitions", &PARTITIONS.to_string());
     let broker = node.start();
     let mut load = NumberedProducer::new(&node.bootstrap(), "fuse", PARTITIONS);
-    // The first records of a log are fsynced with its new files, and later ones only in the journal.
+    // The first records of a log may be fsynced with its new files, but later ones only in the journal.
     for _ in 0..3 {
         load.produce_until_acked(1_000);
         load.finish();
