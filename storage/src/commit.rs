@@ -111,9 +111,6 @@ impl SyncQueue {
 
     /// Creates a queue that commits through `journal`, if any.
     pub fn with(journal: Option<Arc<Journal>>) -> Self {
-        if let Some(journal) = journal.as_ref().filter(|_| policy::KNOBS.serial) {
-            journal.keep_serial();
-        }
         let shared = QueueShared { journal, ..QueueShared::default() };
         Self { shared: Arc::new(shared) }
     }
@@ -156,12 +153,12 @@ impl SyncQueue {
 
     pub(crate) fn push_request(&self, request: SyncRequest) {
         if let Some(request) = defer_sync(request) {
-            self.wake_committer(self.push_all([request]));
+            self.push_all([request]);
         }
     }
 
-    /// Queues several logs, which the next commit takes together. The caller starts that commit, or wakes a thread for it.
-    fn push_all(&self, requests: impl IntoIterator<Item = SyncRequest>) -> QueueGuard<'_> {
+    /// Queues several logs, which the next commit takes together.
+    fn push_all(&self, requests: impl IntoIterator<Item = SyncRequest>) {
         let mut queue = self.shared.queue.lock();
         for SyncRequest { log, is_repeated } in requests {
             queue.commits.add_request(is_repeated);
@@ -176,7 +173,7 @@ impl SyncQueue {
                 SyncState::Queued | SyncState::SyncingAndRequested => {}
             }
         }
-        queue
+        self.wake_committer(queue);
     }
 
     fn enqueue(&self, queue: &mut PendingSyncs, log: Arc<dyn SyncTarget>) {

@@ -138,7 +138,6 @@ pub struct Journal {
     is_closed: AtomicBool,
     may_overlap: AtomicBool,
     may_create: AtomicBool,
-    is_serial: AtomicBool,
     dirty_table: Mutex<DirtyTable>,
     /// Wakes the frames that wait for the fsync of an earlier one. Its mutex is `dirty_table`.
     frame_ended: Condvar,
@@ -205,7 +204,6 @@ impl Journal {
                 is_closed: AtomicBool::new(false),
                 may_overlap: AtomicBool::new(false),
                 may_create: AtomicBool::new(false),
-                is_serial: AtomicBool::new(false),
                 dirty_table: Mutex::new(table),
                 frame_ended: Condvar::new(),
                 erasure_requests: Mutex::new(Some(next_sequence..=next_sequence)),
@@ -221,13 +219,11 @@ impl Journal {
     /// Lets later frames be written while earlier ones are being fsynced. This needs version 2 of the format, and an operating
     /// system that reports a write error to each descriptor.
     pub(crate) fn allow_overlap(&self) {
-        let is_serial = self.is_serial.load(Ordering::Relaxed);
-        self.may_overlap.store(cfg!(target_os = "linux") && !is_serial, Ordering::Relaxed);
+        self.may_overlap.store(cfg!(target_os = "linux"), Ordering::Relaxed);
     }
 
-    /// Makes later calls of [`Self::allow_overlap`] do nothing, for the knob `X_SERIAL`.
-    pub(crate) fn keep_serial(&self) {
-        self.is_serial.store(true, Ordering::Relaxed);
+    pub(crate) fn is_overlap_allowed(&self) -> bool {
+        self.may_overlap.load(Ordering::Relaxed)
     }
 
     /// Returns the sequence number of the newest written frame. The segments already contain all bytes of the frames up

@@ -214,7 +214,7 @@ impl Connection<'_> {
 
     /// Starts the requests that have arrived and may start. Returns `true` if more can start after a flush or a yield.
     fn start_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
-        let mut group_commit: Option<GroupCommitScope> = None;
+        let mut group_commit = None;
         loop {
             let throttle =
                 self.pending.take_finished(&mut self.output, &self.net.response_budget)?;
@@ -240,15 +240,9 @@ impl Connection<'_> {
             if self.net.is_draining() || self.muted_until.is_some() {
                 return Ok(false);
             }
-            let Some(frame) = self.take_frame()? else {
-                // Finished responses must not wait for the disk.
-                if let Some(scope) = group_commit.filter(|_| self.output.is_empty()) {
-                    scope.end_and_commit();
-                }
-                return Ok(false);
-            };
-            // Consecutive writes share one fsync. Other requests must not delay it.
-            if dispatch::is_write(&frame) {
+            let Some(frame) = self.take_frame()? else { return Ok(false) };
+            // Consecutive Produce requests share one fsync. Other requests must not delay it.
+            if dispatch::is_produce(&frame) {
                 group_commit.get_or_insert_with(GroupCommitScope::enter);
             } else {
                 group_commit = None;

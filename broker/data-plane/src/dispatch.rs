@@ -327,11 +327,9 @@ pub(crate) fn overlaps(frame: &[u8]) -> bool {
         .is_some_and(|api| api.waits == Waits::Overlapping)
 }
 
-/// Returns whether `frame` holds a request whose handler appends to a log and then only waits for the commit.
-pub(crate) fn is_write(frame: &[u8]) -> bool {
-    [ApiKey::Produce, ApiKey::OffsetCommit]
-        .iter()
-        .any(|key| frame.starts_with(&key.code().to_be_bytes()))
+/// Returns whether `frame` holds a Produce request.
+pub(crate) fn is_produce(frame: &[u8]) -> bool {
+    frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
 }
 
 /// The body of a request of any API. As a trait object, it lets all APIs share one copy of the admission code.

@@ -85,11 +85,6 @@ impl Commits {
             && (self.running == 0 || self.policy.overlap(self.running).is_some())
     }
 
-    /// Returns whether the thread of a request should begin the next commit.
-    pub(super) fn is_inline(&self) -> bool {
-        self.running == 0 && !self.is_blocked && self.policy.is_inline()
-    }
-
     /// Returns when the next commit may begin, or `None` if it must wait for a running one.
     pub(super) fn next(&mut self, now: Instant) -> Option<NextCommit> {
         if self.is_writing {
@@ -165,6 +160,7 @@ mod tests {
     /// Returns the state after many commits of one log, and the time at which the last one has ended.
     fn steady(duration: Duration, requests: usize, bytes: u64) -> (Commits, Instant) {
         let mut commits = Commits::default();
+        commits.policy.may_overlap = true;
         let mut now = Instant::now();
         for _ in 0..100 {
             (0..requests).for_each(|_| commits.add_request(false));
@@ -194,7 +190,7 @@ mod tests {
 
     #[test]
     fn commits_do_not_overlap_on_a_fast_disk_or_in_the_segments() {
-        for (duration, bytes) in [(FAST, 100), (SLOW, 100_000)] {
+        for (duration, bytes) in [(FAST, 100), (SLOW, 200_000)] {
             let (mut commits, now) = steady(duration, 1, bytes);
             let commit = written(&mut commits, now);
             assert_eq!((commits.needs_thread(), commits.next(now + SLOW)), (false, None));
@@ -222,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_delay_ends_with_the_awaited_requests_or_its_timeout() {
-        let (mut commits, now) = steady(SLOW, 5, 80_000);
+        let (mut commits, now) = steady(SLOW, 5, 160_000);
         let Some(After(timeout)) = commits.next(now) else { panic!("there is no delay") };
         assert_eq!(commits.next(now + timeout), Some(Now));
         for _ in 0..5 {
@@ -239,20 +235,9 @@ mod tests {
         let commit = commits.begin(now);
         commits.end_writing(&commit, true, now);
         commits.end(commit);
-        assert!(!commits.is_inline());
         assert_eq!(commits.next(now), Some(After(BUSY_RETRY)));
         assert_eq!(commits.next(now + BUSY_RETRY), Some(Now));
         commits.add_request(false);
         assert_eq!((commits.needs_thread(), commits.next(now)), (true, Some(Now)));
-    }
-
-    #[test]
-    fn only_a_lone_request_on_a_fast_and_idle_disk_commits_inline() {
-        assert!(!steady(SLOW, 1, 100).0.is_inline());
-        assert!(!steady(FAST, 2, 100).0.is_inline());
-        let (mut commits, now) = steady(FAST, 1, 100);
-        assert!(commits.is_inline());
-        written(&mut commits, now);
-        assert!(!commits.is_inline());
     }
 }

@@ -12,7 +12,7 @@
 use std::mem;
 use std::sync::Arc;
 
-use super::policy::{CommitPath, CommitSummary, KNOBS, SEGMENTS_MAX};
+use super::policy::{CommitPath, CommitSummary, SEGMENTS_MAX};
 use super::segments::SegmentSyncs;
 use super::target::{CommitOutcome, CommitPlan, SyncTarget};
 use crate::fs::read_exact_at;
@@ -60,7 +60,7 @@ pub(crate) fn begin<'a>(
     let mut parts = Vec::with_capacity(logs.len());
     let mut budget = GROUP_BYTES_MAX;
     let mut admit = |bytes: u64| {
-        if bytes == 0 || bytes > KNOBS.log_max {
+        if bytes == 0 || bytes > LOG_BYTES_MAX {
             return Err(CommitOutcome::ByFiles);
         }
         budget =

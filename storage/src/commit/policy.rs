@@ -3,6 +3,8 @@
 //!
 //! - **The path.** The journal costs one fsync and a second copy of each byte. The segments cost an fsync each, with
 //!   file metadata. They are used while few logs have many bytes in flight.
+//! - **The overlap.** A request that arrives during a commit would wait for two fsyncs. Small commits through a slow journal
+//!   therefore overlap, at even intervals. Large ones wait for the disk's bandwidth, so an overlap would only cost CPU time.
 //! - **The commit delay.** A producer with five requests in flight sends the next ones as soon as a commit responds. A
 //!   commit that starts at once misses most of them, so each request waits for two fsyncs. While the segments are used
 //!   and each log has several requests in flight, a commit therefore waits until as many have arrived again. Under any
@@ -12,43 +14,15 @@
 
 use std::time::Duration;
 
-pub(crate) struct Knobs {
-    pub lanes: usize,
-    pub spacing: f64,
-    pub min_us: f64,
-    pub path: f64,
-    pub log_max: u64,
-    pub inline_us: f64,
-    pub step: u64,
-    pub delay: bool,
-    pub gap_us: f64,
-    pub serial: bool,
-    pub short: bool,
-}
-pub(crate) static KNOBS: std::sync::LazyLock<Knobs> = std::sync::LazyLock::new(|| {
-    let get = |name: &str, default: f64| {
-        std::env::var(name).ok().map_or(default, |it| it.parse().expect("a number"))
-    };
-    Knobs {
-        lanes: get("X_LANES", 6.0) as usize,
-        spacing: get("X_SPACING", 0.15),
-        min_us: get("X_MIN_US", 400.0),
-        gap_us: get("X_GAP_US", 0.0),
-        path: get("X_PATH", SEGMENT_BYTES_MIN),
-        log_max: get("X_LOG_MAX", super::group::LOG_BYTES_MAX as f64) as u64,
-        inline_us: get("X_INLINE_US", 1000.0),
-        step: get("X_STEP", 1.0) as u64,
-        delay: get("X_DELAY", 1.0) > 0.0,
-        serial: get("X_SERIAL", 0.0) > 0.0,
-        short: get("X_SHORT", 0.0) > 0.0,
-    }
-});
-
-/// A request commits on its own thread only if fewer requests than this are in flight for each log on average.
-const INLINE_REQUESTS_MAX: f64 = 1.1;
+use super::group::LOG_BYTES_MAX;
+use crate::journal::OVERLAPPING_FRAMES_MAX;
 
 /// The segments are used if each log has more bytes in flight on average. These are 2.5 full batches of a Java producer.
 const SEGMENT_BYTES_MIN: f64 = 40_960.0;
+/// A commit of up to this size waits for the disk's latency rather than for its bandwidth.
+const SMALL_BYTES_MAX: f64 = LOG_BYTES_MAX as f64;
+/// Commits overlap only if they take this long on average. On a faster disk, the additional fsyncs cost more than they save.
+const OVERLAP_SECONDS_MIN: f64 = 0.000_4;
 /// A commit of more logs uses the journal.
 pub(crate) const SEGMENTS_MAX: usize = 64;
 /// A commit is delayed only if each log has at least this many requests in flight on average.
@@ -96,6 +70,8 @@ pub(crate) struct CommitSample {
 /// The recent commits of one log directory.
 #[derive(Debug, Default)]
 pub(crate) struct CommitPolicy {
+    /// Whether the format of the journal and the operating system let frames overlap.
+    pub(crate) may_overlap: bool,
     /// The requests that were in flight during the last commit.
     last_requests: usize,
     // These are moving averages per commit.
@@ -110,7 +86,10 @@ impl CommitPolicy {
     pub(crate) fn path(&self) -> CommitPath {
         // The size of a new request is not known yet, so it counts as an average one.
         let bytes_in_flight = self.bytes * self.requests_in_flight / self.requests.max(1.0);
-        if self.logs <= SEGMENTS_MAX as f64 && bytes_in_flight > self.logs * KNOBS.path {
+        let is_overlap_faster = self.may_overlap && bytes_in_flight <= SMALL_BYTES_MAX;
+        let has_few_large_logs =
+            self.logs <= SEGMENTS_MAX as f64 && bytes_in_flight > self.logs * SEGMENT_BYTES_MIN;
+        if has_few_large_logs && !is_overlap_faster {
             CommitPath::Segments
         } else {
             CommitPath::Journal
@@ -123,31 +102,23 @@ impl CommitPolicy {
         let is_pipelined = self.requests_in_flight >= self.logs * DELAY_REQUESTS_MIN;
         let awaited = self.last_requests.saturating_mul(AWAITED_PERCENT).div_ceil(100);
         let timeout = Duration::from_secs_f64(DELAY_COMMITS * self.seconds).min(DELAY_MAX);
-        (KNOBS.delay && self.path() == CommitPath::Segments && is_pipelined && awaited > 1)
+        (self.path() == CommitPath::Segments && is_pipelined && awaited > 1)
             .then_some((awaited, timeout))
     }
 
     /// Returns how long after the start of the last commit the next one may begin while `running` ones wait for the disk, or
     /// `None` if it must wait for one of them.
     pub(crate) fn overlap(&self, running: usize) -> Option<Duration> {
-        let is_worthwhile =
-            self.path() == CommitPath::Journal && self.seconds * 1e6 >= KNOBS.min_us;
-        (is_worthwhile && running < KNOBS.lanes.min(crate::journal::OVERLAPPING_FRAMES_MAX)).then(
-            || Duration::from_secs_f64((self.seconds * KNOBS.spacing).max(KNOBS.gap_us / 1e6)),
-        )
-    }
-
-    /// Returns whether a request that finds the disk idle should commit on its own thread.
-    pub(crate) fn is_inline(&self) -> bool {
-        self.requests_in_flight < self.logs * INLINE_REQUESTS_MAX
-            && self.seconds * 1e6 < KNOBS.inline_us
+        let is_worthwhile = self.path() == CommitPath::Journal
+            && self.seconds >= OVERLAP_SECONDS_MIN
+            && self.bytes <= SMALL_BYTES_MAX;
+        (self.may_overlap && is_worthwhile && running < OVERLAPPING_FRAMES_MAX)
+            .then(|| Duration::from_secs_f64(self.seconds / OVERLAPPING_FRAMES_MAX as f64))
     }
 
     /// Returns the journaled bytes between two background flushes.
     pub(crate) fn flush_step(&self) -> u64 {
-        KNOBS.step
-            * FLUSH_STEP_BYTES
-            * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEP_FACTOR_MAX)
+        FLUSH_STEP_BYTES * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEP_FACTOR_MAX)
     }
 
     pub(crate) fn record_commit(&mut self, sample: CommitSample) {
@@ -205,6 +176,21 @@ mod tests {
         ] {
             let policy = steady(sample);
             assert_eq!((policy.path(), policy.delay().is_some()), (path, is_delayed), "{load}");
+        }
+    }
+
+    #[test]
+    fn only_small_commits_overlap_and_they_prefer_the_journal() {
+        for (load, sample, path, overlaps) in [
+            ("one full window", sample(1, FULL_BATCH, 2, 3), Journal, true),
+            ("many slow producers", sample(12, 1000, 8, 8), Journal, true),
+            ("twelve full windows", sample(12, FULL_BATCH, 2, 3), Segments, false),
+            ("many logs", sample(100, FULL_BATCH, 1, 1), Journal, false),
+        ] {
+            let serial = steady(sample);
+            assert_eq!(serial.overlap(1), None, "{load}");
+            let policy = CommitPolicy { may_overlap: true, ..serial };
+            assert_eq!((policy.path(), policy.overlap(1).is_some()), (path, overlaps), "{load}");
         }
     }
 

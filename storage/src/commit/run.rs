@@ -27,6 +27,7 @@ impl SyncQueue {
         let logs = queue.take_commit_group();
         let start = Instant::now();
         let running = queue.commits.begin(start);
+        queue.commits.policy.may_overlap = journal.is_overlap_allowed();
         let path = path.unwrap_or(queue.commits.policy.path());
         let flush_step = queue.commits.policy.flush_step();
         drop(queue);

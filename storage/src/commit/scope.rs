@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::marker::PhantomData;
 
-use super::{QueueGuard, SyncQueue, SyncRequest};
+use super::SyncRequest;
 use crate::lock::{Held, rank};
 
 /// The logs that have requested an fsync in this thread's [`GroupCommitScope`].
@@ -25,7 +25,7 @@ thread_local! {
 #[derive(Debug)]
 pub struct GroupCommitScope {
     is_outermost: bool,
-    held: Option<Held<rank::GroupCommit>>,
+    _held: Held<rank::GroupCommit>,
     /// The scope belongs to one thread, so it must not be held across an `await`.
     _not_send: PhantomData<*const ()>,
 }
@@ -37,37 +37,7 @@ impl GroupCommitScope {
     pub fn enter() -> Self {
         let is_outermost = DEFERRED_SYNCS
             .with_borrow_mut(|deferred| !std::mem::replace(&mut deferred.is_deferring, true));
-        Self { is_outermost, held: Some(Held::new()), _not_send: PhantomData }
-    }
-
-    /// Ends the scope. If a lone client waits for a fast disk, this thread runs the commit, which saves two thread switches.
-    /// The caller must hold no lock, and have nothing more urgent to do.
-    pub fn end_and_commit(mut self) {
-        self.end(SyncQueue::commit_here_or_wake);
-    }
-
-    /// Queues the requests. `start_last` is responsible for the commit of the last queue.
-    fn end(&mut self, start_last: for<'a> fn(&'a SyncQueue, QueueGuard<'a>)) {
-        self.held = None;
-        if !std::mem::take(&mut self.is_outermost) {
-            return;
-        }
-        let mut requests = DEFERRED_SYNCS.with_borrow_mut(|deferred| {
-            deferred.is_deferring = false;
-            std::mem::take(&mut deferred.requests)
-        });
-        // Logs of one directory share a queue.
-        while let Some(queue) = requests.first().map(|first| first.log.queue().clone()) {
-            let uses_queue = |request: &mut SyncRequest| request.log.queue().is(&queue);
-            let guard = queue.push_all(requests.extract_if(.., uses_queue));
-            if requests.is_empty() {
-                start_last(&queue, guard)
-            } else {
-                queue.wake_committer(guard)
-            }
-        }
-        // Keep the allocation for the next call.
-        DEFERRED_SYNCS.with_borrow_mut(|deferred| deferred.requests = requests);
+        Self { is_outermost, _held: Held::new(), _not_send: PhantomData }
     }
 }
 
@@ -91,6 +61,19 @@ pub(super) fn defer_sync(request: SyncRequest) -> Option<SyncRequest> {
 
 impl Drop for GroupCommitScope {
     fn drop(&mut self) {
-        self.end(|queue, guard| queue.wake_committer(guard));
+        if !self.is_outermost {
+            return;
+        }
+        let mut requests = DEFERRED_SYNCS.with_borrow_mut(|deferred| {
+            deferred.is_deferring = false;
+            std::mem::take(&mut deferred.requests)
+        });
+        // Logs of one directory share a queue.
+        while let Some(queue) = requests.first().map(|first| first.log.queue().clone()) {
+            let uses_queue = |request: &mut SyncRequest| request.log.queue().is(&queue);
+            queue.push_all(requests.extract_if(.., uses_queue));
+        }
+        // Keep the allocation for the next call.
+        DEFERRED_SYNCS.with_borrow_mut(|deferred| deferred.requests = requests);
     }
 }

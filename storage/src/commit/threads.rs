@@ -5,9 +5,7 @@ use std::time::Instant;
 use std::{io, thread};
 
 use super::commits::NextCommit;
-use super::policy::KNOBS;
 use super::{PendingSyncs, QueueGuard, SyncQueue};
-use crate::fs::watch::with_short_calls;
 use crate::journal::OVERLAPPING_FRAMES_MAX;
 use crate::lock::check_outside_scope;
 
@@ -74,19 +72,6 @@ impl SyncQueue {
         }
         drop(queue);
         self.shared.wake_commit.notify_one();
-    }
-
-    /// Runs the next commit on this thread if the policy prefers that, and otherwise wakes a thread for it.
-    pub(super) fn commit_here_or_wake<'a>(&'a self, mut queue: QueueGuard<'a>) {
-        let has_threads = !queue.committers.threads.is_empty();
-        if has_threads && !queue.to_commit.is_empty() && queue.commits.is_inline() {
-            queue = if KNOBS.short {
-                with_short_calls(move || self.commit(queue, false, None))
-            } else {
-                self.commit(queue, false, None)
-            };
-        }
-        self.wake_committer(queue);
     }
 
     fn commit_until_stopped(&self) {

@@ -211,8 +211,7 @@ impl Journal {
         state: &mut JournalFile,
         slot: FrameAllocation,
     ) -> io::Result<()> {
-        let may_overlap = self.may_overlap.load(Ordering::Relaxed);
-        let version = if may_overlap { OVERLAPPING_VERSION } else { state.header.version };
+        let version = if self.is_overlap_allowed() { OVERLAPPING_VERSION } else { state.header.version };
         let header = JournalHeader { version, is_open: true, ..state.header };
         if header != state.header {
             write_at(file, &header.encode(), 0).inspect_err(|_| {

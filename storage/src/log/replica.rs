@@ -114,9 +114,8 @@ impl Log {
         callback(result);
     }
 
-    /// Runs `callback` without locks on the thread that completes the next fsync of this log, which may be a Tokio worker. It
-    /// replaces an earlier callback, and requests no fsync. The awaited one may have completed already, so check the offsets
-    /// after this call.
+    /// Runs `callback` on a sync thread, without locks, when the next fsync of this log completes. It replaces an earlier
+    /// callback, and requests no fsync. The awaited one may have completed already, so check the offsets after this call.
     pub fn after_next_sync(&self, callback: impl FnOnce() + Send + 'static) {
         self.waiters.lock().set_after_sync(Box::new(callback));
     }

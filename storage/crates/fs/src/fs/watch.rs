@@ -47,7 +47,6 @@ pub type BlockingHook = fn(Latency, &mut dyn FnMut());
 
 thread_local! {
     static HOOK: Cell<Option<BlockingHook>> = const { Cell::new(None) };
-    static ARE_CALLS_SHORT: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Routes the current thread's blocking calls through `hook`, and returns the previous hook. An async runtime uses
@@ -56,22 +55,9 @@ pub fn set_blocking_hook(hook: Option<BlockingHook>) -> Option<BlockingHook> {
     HOOK.replace(hook)
 }
 
-/// Runs `work`, and reports its long calls to the current thread's hook as short ones.
-pub fn with_short_calls<T>(work: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            ARE_CALLS_SHORT.set(self.0);
-        }
-    }
-    let _restore = Restore(ARE_CALLS_SHORT.replace(true));
-    work()
-}
-
 /// Runs `work` through the current thread's hook.
 pub fn run_blocking<T>(latency: Latency, work: impl FnOnce() -> T) -> T {
     let Some(hook) = HOOK.get() else { return work() };
-    let latency = if ARE_CALLS_SHORT.get() { Latency::Short } else { latency };
     let mut work = Some(work);
     let mut result = None;
     hook(latency, &mut || result = work.take().map(|work| work()));
