@@ -16,7 +16,8 @@
 //! Nothing that was removed returns:
 //!
 //! - Every invalidation of the partition revokes the entry, even one that covers no segment.
-//! - A log writes one before it is deleted or moved, and before any change other than an append (`log/flush.rs`).
+//! - A log writes one before it is deleted or moved, and before any change other than an append (`log/flush.rs`). The logs of a
+//!   deleted topic share their frames.
 //!
 //! If a full journal rejects the invalidation for a deletion, the deletion proceeds. A crash can then restore the deleted log
 //! in part, but not over a later log with durable records, and the metadata deletes it again.

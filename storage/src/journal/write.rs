@@ -115,10 +115,30 @@ impl Journal {
         &self,
         partitions: &[(PartitionKey, Arc<str>)],
     ) -> Result<(), CommitError> {
+        self.invalidate_selected(partitions, |key| !self.is_dirty(key))
+    }
+
+    /// Invalidates those partitions of a deleted topic whose files a replay could create. Their records need no flush.
+    pub(crate) fn abandon_creations(
+        &self,
+        partitions: &[(PartitionKey, Arc<str>)],
+    ) -> Result<(), CommitError> {
+        // Most deletions need not wait for a frame.
+        if !partitions.iter().any(|(key, _)| self.may_recreate(*key)) {
+            return Ok(());
+        }
+        self.invalidate_selected(partitions, |key| self.may_recreate(key))
+    }
+
+    fn invalidate_selected(
+        &self,
+        partitions: &[(PartitionKey, Arc<str>)],
+        is_selected: impl Fn(PartitionKey) -> bool,
+    ) -> Result<(), CommitError> {
         for partitions in partitions.chunks(INVALIDATIONS_MAX) {
             // No partition can become dirty meanwhile, because that requires a frame.
             let mut frame = self.begin_frame();
-            for (key, topic) in partitions.iter().filter(|(key, _)| !self.is_dirty(*key)) {
+            for (key, topic) in partitions.iter().filter(|(key, _)| is_selected(*key)) {
                 frame.invalidate(*key, topic, Offset::MAX, Some(Offset::ZERO));
             }
             frame.commit_invalidations()?;

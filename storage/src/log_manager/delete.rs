@@ -4,10 +4,11 @@
 //! because fetches may still be reading its files, or immediately if the disk is full. Removals that a shutdown
 //! interrupts resume at the next startup. A rename that finds no space is repeated by the tick, as a part of the purge.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol_codec::Uuid;
 use thiserror::Error;
@@ -21,6 +22,7 @@ use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::fs::is_out_of_space;
+use crate::journal::{CommitError, PartitionKey};
 use crate::log::Log;
 use crate::random_id::random_uuid;
 
@@ -56,7 +58,41 @@ pub(super) enum Disposal {
     Stray,
 }
 
+/// Whether each log directory has renames whose fsync is left to [`LogManager::delete_topic`].
+type DueSyncs = Arc<[AtomicBool]>;
+
 impl LogManager {
+    /// Like [`Self::delete`] for the logs of a topic that no longer exists, which share their fsyncs. Errors are logged.
+    pub fn delete_topic(self: &Arc<Self>, partitions: &[TopicPartition], now_ms: i64) {
+        let mut by_dir: BTreeMap<usize, Vec<(PartitionKey, Arc<str>)>> = BTreeMap::new();
+        for partition in partitions {
+            for location in self.locate(partition) {
+                let key = location.log.as_ref().and_then(|log| Some(log.journal()?.1));
+                let keys = by_dir.entry(location.dir).or_default();
+                keys.extend(key.map(|key| (key, Arc::clone(&partition.topic))));
+            }
+        }
+        let indexes: Vec<usize> = by_dir.keys().copied().collect();
+        for (index, keys) in by_dir {
+            let manager = Arc::clone(self);
+            let abandon = move || manager.dirs[index].abandon_creations(&keys);
+            self.dirs[index].log_dir().io().run_job(abandon);
+        }
+        let due: DueSyncs = self.dirs.iter().map(|_| AtomicBool::new(false)).collect();
+        for partition in partitions {
+            let _logged = self.delete_log(partition, now_ms, Some(&due));
+        }
+        for index in indexes {
+            let manager = Arc::clone(self);
+            let due = Arc::clone(&due);
+            self.dirs[index].log_dir().io().run_job(move || {
+                if due[index].load(Ordering::SeqCst) && manager.dirs[index].is_online() {
+                    manager.dirs[index].sync_entries();
+                }
+            });
+        }
+    }
+
     /// Deletes the log of `partition`, even if it failed to open, and returns whether it existed. The files are removed
     /// `file.delete.delay.ms` after `now_ms`. The partition's name is free when this returns. A hung or full log directory
     /// renames the partition directory before it accepts appends to a new log with that name.
@@ -68,13 +104,23 @@ impl LogManager {
         partition: &TopicPartition,
         now_ms: i64,
     ) -> Result<bool, DeleteLogError> {
+        self.delete_log(partition, now_ms, None)
+    }
+
+    fn delete_log(
+        self: &Arc<Self>,
+        partition: &TopicPartition,
+        now_ms: i64,
+        due: Option<&DueSyncs>,
+    ) -> Result<bool, DeleteLogError> {
         let locations = self.locate(partition);
         if locations.is_empty() {
             self.logs.write().discard_orphans(partition);
             return Ok(false);
         }
         // Every copy is disposed of, even if one fails.
-        let dispose = |location| self.dispose(partition, location, Disposal::Delete { now_ms });
+        let dispose =
+            |location| self.dispose(partition, location, Disposal::Delete { now_ms }, due.cloned());
         locations.into_iter().map(dispose).fold(Ok(None), Result::and).map(|_| true)
     }
 
@@ -85,6 +131,7 @@ impl LogManager {
         partition: &TopicPartition,
         location: LogLocation,
         disposal: Disposal,
+        due: Option<DueSyncs>,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
         // During a switch to another log directory, either disk can block the log.
         let hung = location.log.as_ref().filter(|log| log.is_hung()).map(|log| log.job_dir());
@@ -93,7 +140,7 @@ impl LogManager {
         let manager = Arc::clone(self);
         let name = partition.clone();
         let job = move || {
-            manager.dispose_now(&name, &location, disposal).inspect_err(|error| {
+            manager.dispose_now(&name, &location, disposal, due.as_deref()).inspect_err(|error| {
                 tracing::error!(partition = %name, %error, "Cannot rename the directory of a log that is no longer needed");
             })
         };
@@ -112,6 +159,7 @@ impl LogManager {
         partition: &TopicPartition,
         location: &LogLocation,
         disposal: Disposal,
+        due: Option<&[AtomicBool]>,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
         let mut is_unsynced = !location.has_topic_id;
         let mut delay_ms = self.shared.config.default_log_config.file_delete_delay_ms;
@@ -150,7 +198,11 @@ impl LogManager {
             }
         }
         if is_unsynced {
-            dir.sync_entries();
+            // The shared fsync covers only the log directories in which the logs were located.
+            match due.filter(|_| dir.index == location.dir) {
+                Some(due) => due[dir.index].store(true, Ordering::SeqCst),
+                None => dir.sync_entries(),
+            }
         }
         Ok(Some(path))
     }
@@ -186,7 +238,7 @@ impl LogManager {
         self: &Arc<Self>,
         partition: &TopicPartition,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
-        let dispose = |location| self.dispose(partition, location, Disposal::Stray);
+        let dispose = |location| self.dispose(partition, location, Disposal::Stray, None);
         self.locate(partition).into_iter().map(dispose).fold(Ok(None), Result::and)
     }
 
@@ -236,6 +288,16 @@ struct LogLocation {
 }
 
 impl ManagedDir {
+    /// Saves each new log of a deleted topic the frame that keeps a replay from restoring it.
+    fn abandon_creations(&self, keys: &[(PartitionKey, Arc<str>)]) {
+        let journal = self.context.sync_queue.journal().filter(|_| self.is_online());
+        match journal.map_or(Ok(()), |journal| journal.abandon_creations(keys)) {
+            // Each log frees space in a full journal, and repeats its invalidation.
+            Ok(()) | Err(CommitError::Full) => {}
+            Err(error) => self.log_dir().take_offline(&error.to_string()),
+        }
+    }
+
     /// Removes the deleted partition directories whose delay has expired.
     pub(super) fn remove_due(&self, now_ms: i64) {
         self.expire_leftovers(Some(now_ms));

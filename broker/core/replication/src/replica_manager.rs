@@ -259,9 +259,9 @@ impl ReplicaManager {
         for topic in &deleted {
             let activity = format_args!("the deletion of {}", topic.name);
             catch_panic(activity, || {
-                topic.partitions.iter().flatten().for_each(|replica| {
-                    self.delete_log(replica.topic_partition(), now_ms);
-                });
+                let replicas = topic.partitions.iter().flatten();
+                let names: Vec<_> = replicas.map(|it| it.topic_partition().clone()).collect();
+                self.logs.delete_topic(&names, now_ms);
             });
         }
         let unassigned = self.unassigned_placement(is_startup, image);

@@ -100,6 +100,25 @@ fn the_first_appends_to_many_logs_share_two_fsyncs() {
 }
 
 #[test]
+fn the_deletion_of_many_new_logs_shares_two_fsyncs() {
+    let machine = roomy_machine(&["/a"]);
+    let manager = start_with_latest_format(&machine);
+    // The first log stays, and keeps the frame live.
+    let logs: Vec<_> = (0..50).map(|number| create(&manager, number)).collect();
+    commit(&logs);
+    let deleted: Vec<_> = (1..50).map(partition).collect();
+    let counts = || [Op::SyncData, Op::SyncDir].map(|op| machine.faulty.count(op));
+    let [files, dirs] = counts();
+    manager.delete_topic(&deleted, 0);
+    assert_eq!(counts(), [files + 1, dirs + 1]);
+    machine.crash(manager);
+
+    let (manager, _) = machine.start();
+    assert!(deleted.iter().all(|name| manager.get(name).is_none()));
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(1));
+}
+
+#[test]
 fn new_logs_survive_a_power_failure_at_each_fsync() {
     let machine = machine();
     let manager = start_with_latest_format(&machine);
