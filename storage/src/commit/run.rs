@@ -42,7 +42,10 @@ impl SyncQueue {
         if is_overlapping {
             self.end_writing(&running, &mut commit);
         }
+        let is_small = commit.summary.bytes <= group::LOG_BYTES_MAX;
+        let urgent = is_small.then(|| journal.dir().io().start_urgent_sync());
         or_fail(journal, &logs, || commit.finish());
+        drop(urgent);
         let end = Instant::now();
         self.shared.queue.lock().commits.record(&running, commit.summary, end);
         if commit.summary.bytes > 0 {

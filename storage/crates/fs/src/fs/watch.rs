@@ -14,6 +14,7 @@ mod readers;
 mod stall;
 #[cfg(test)]
 mod tests;
+mod urgent;
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -29,6 +30,7 @@ pub use device::BlockDevice;
 pub use monitor::{DiskMonitor, DiskReport};
 pub use readers::{ActiveRead, READERS_MAX};
 pub use stall::Stall;
+pub use urgent::UrgentSync;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
 pub const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -79,6 +81,7 @@ pub struct IoWatch {
     is_monitor_parked: AtomicBool,
     jobs: Mutex<jobs::Jobs>,
     readers: readers::Readers,
+    urgent: urgent::UrgentSyncs,
 }
 
 /// Counts one call until it is dropped.
