@@ -123,10 +123,12 @@ impl File for WatchedFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         match self.read_cached_at(buf, position) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.watch.call(Long, || {
-                self.watch.yield_to_urgent_sync();
-                self.inner.read_at(buf, position)
-            }),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.watch.call(Long, || {
+                    self.watch.yield_to_urgent_sync();
+                    self.inner.read_at(buf, position)
+                })
+            }
             cached => cached,
         }
     }
