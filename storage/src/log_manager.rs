@@ -16,6 +16,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `open.rs`, `open_dir.rs`, `report.rs` | loading and recovery at startup, and the recovery report |
+//! | `postponed.rs` | the replay and recovery for which startup had no space |
 //! | `create.rs` | looking up or creating the log of a partition |
 //! | `purge.rs` | removing an earlier log from the checkpoints and the journal |
 //! | `lost.rs` | missing partition directories |
@@ -47,6 +48,7 @@ pub(crate) mod lost;
 mod moves;
 mod open;
 mod open_dir;
+mod postponed;
 mod purge;
 mod repair;
 mod report;
@@ -62,8 +64,8 @@ mod writeback;
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
@@ -235,8 +237,11 @@ struct ManagedDir {
     has_lost_journal: bool,
     /// The files were copied from a node that had not shut down.
     is_live_copy: bool,
-    /// The durable end offsets that the journal recorded at the end of the previous run.
-    durable_ends: HashMap<PartitionKey, Offset>,
+    /// The durable end offsets that the journal recorded at the end of the previous run. It is unset while the replay waits for
+    /// space.
+    durable_ends: OnceLock<HashMap<PartitionKey, Offset>>,
+    /// The first error for which the replay or the recovery of a log was postponed.
+    space_shortage: OnceLock<String>,
 }
 
 impl ManagedDir {

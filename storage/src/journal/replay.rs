@@ -243,8 +243,8 @@ impl<'a> JournalReader<'a> {
     fn segment_error(&self, segment: &Path, source: io::Error) -> JournalError {
         let mut text = format!("cannot restore the records of {}: {source}", segment.display());
         if is_out_of_space(&source) {
-            text += ". Add space, and restart the node if it has started without this log directory. \
-                     Do not delete the journal: it may hold the only copy of acknowledged records";
+            text += ". Add space. Do not delete the journal: \
+                     it may hold the only copy of acknowledged records";
         }
         self.io_error(io::Error::new(source.kind(), text))
     }

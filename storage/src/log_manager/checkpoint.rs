@@ -157,7 +157,7 @@ impl ManagedDir {
         name: &'static str,
         offsets: impl FnOnce(&Offsets) -> Offsets,
     ) -> bool {
-        self.log_dir().write_checkpoint(self.fs(), name, offsets)
+        !self.awaits_replay() && self.log_dir().write_checkpoint(self.fs(), name, offsets)
     }
 
     /// Returns whether any checkpoint file has an entry for `partition`. A new log with that name must not inherit it.
@@ -191,7 +191,7 @@ impl ManagedDir {
         let offset = |name| self.checkpointed(name, partition)?.offset_for(topic_id);
         let key =
             topic_id.map(|topic_id| PartitionKey { topic_id, partition: partition.partition });
-        let durable_end = key.and_then(|key| self.durable_ends.get(&key).copied());
+        let durable_end = key.and_then(|key| self.durable_ends.get()?.get(&key).copied());
         OpenLogParams {
             topic_partition: partition.clone(),
             path: self.path_of(partition),

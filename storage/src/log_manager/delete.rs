@@ -383,6 +383,10 @@ impl ManagedDir {
         name: impl Fn(Uuid) -> String,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
         let rename = || {
+            // The replay may still have to create or complete the directory.
+            if self.is_online() && self.awaits_replay() {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             if !self.is_online() || !self.fs().exists(path)? {
                 return Ok(None);
             }
@@ -452,7 +456,7 @@ impl ManagedDir {
         let name = if is_stray { stray_name } else { deleted_name };
         let rename = || self.rename(path, |id| name(partition, id));
         match rename() {
-            Err(error) if is_out_of_space(&error.source) && !is_stray => {
+            Err(error) if is_out_of_space(&error.source) && !is_stray && !self.awaits_replay() => {
                 // With the topic ID, a startup still recognizes the partition as deleted.
                 self.remove_files(path, Some(PARTITION_METADATA_FILE));
                 rename()

@@ -129,7 +129,9 @@ impl ManagedDir {
         if !self.is_online() {
             return;
         }
-        if let Err(error) = reserve::maintain(self.fs(), self.log_dir()) {
+        if !self.awaits_replay()
+            && let Err(error) = reserve::maintain(self.fs(), self.log_dir())
+        {
             tracing::debug!(%error, "Failed to check or recreate barnabas-reserve, which reserves disk space");
         }
         let space = self.fs().space(self.path()).ok();

@@ -2,16 +2,18 @@
 //!
 //! After a clean shutdown no log is scanned. Otherwise each log is scanned from its recovery point, by several threads
 //! per log directory. A log that cannot be opened is kept as failed. Only an I/O error takes its log directory offline,
-//! and the other directories are unaffected. If none remains and one has only lacked space, the caller may start over.
+//! and the other directories are unaffected. A recovery that lacks space is postponed. If no directory is usable and one has
+//! only lacked space, the caller may start over.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use thiserror::Error;
 
 use super::moves::{Mover, complete_committed_moves};
 use super::open_dir::OpenedLog;
+use super::postponed::{fail_unless_one_is_usable, lacks_only_space, log_replay};
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
@@ -106,6 +108,7 @@ impl LogManager {
         assert_eq!(opened.len(), loaders.len(), "a thread panicked while loading a log directory");
         report.has_lost_writes =
             loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
+        fail_unless_one_is_usable(&dirs);
 
         let mut logs = LogTable { counts: vec![0; dirs.len()], ..LogTable::default() };
         opened.into_iter().flatten().for_each(|opened| add_opened(&mut logs, opened, &dirs));
@@ -167,6 +170,7 @@ impl ManagedDir {
         });
         let mut started = JournalStartup::default();
         let mut has_lost_journal = false;
+        let mut shortage = None;
         let is_live_copy = config.is_restored && !is_clean(dir);
         let is_journal_needed = !is_clean(dir) && !is_live_copy;
         if !dir.log_dir.is_offline() {
@@ -174,6 +178,7 @@ impl ManagedDir {
             let capacity = config.journal_bytes_max;
             let start = || Journal::start(fs, &dir.log_dir, is_clean(dir), capacity);
             let mut result = start();
+            let may_wait = is_journal_needed && matches!(result, Err(JournalError::Io { .. }));
             if let Err(JournalError::Corrupt { path, position }) = &result
                 && (config.has_peers || !is_journal_needed)
             {
@@ -186,17 +191,11 @@ impl ManagedDir {
             }
             match result {
                 Ok(journal) => started = journal,
-                Err(error) => fail_replay(&dir.log_dir, &error),
+                Err(error) => shortage = fail_replay(&dir.log_dir, &error, may_wait),
             }
         }
-        if started.segments > 0 {
-            tracing::info!(
-                dir = %dir.log_dir.path().display(),
-                segments = started.segments,
-                bytes_written = started.bytes_written,
-                "Replayed the journal"
-            );
-        }
+        log_replay(&dir.log_dir, &started);
+        let ends = OnceLock::from(started.durable_ends);
         let sync_queue = SyncQueue::with(started.journal);
         let count = config.sync_threads_per_data_dir;
         let threads = SyncThreads::start(&sync_queue, count, resources.round_threads)?;
@@ -225,7 +224,8 @@ impl ManagedDir {
             has_latest_format: AtomicBool::new(false),
             has_lost_journal,
             is_live_copy,
-            durable_ends: started.durable_ends,
+            durable_ends: if shortage.is_some() { OnceLock::new() } else { ends },
+            space_shortage: shortage.map(OnceLock::from).unwrap_or_default(),
         })
     }
 
@@ -240,11 +240,17 @@ impl ManagedDir {
     }
 }
 
-fn fail_replay(dir: &LogDir, error: &JournalError) {
+/// Takes the directory offline, unless the replay `may_wait` and has only lacked space. Returns the reason in that case.
+fn fail_replay(dir: &LogDir, error: &JournalError, may_wait: bool) -> Option<String> {
     match error {
+        JournalError::Io { source, .. } if may_wait && lacks_only_space(dir, source) => {
+            dir.set_full(true);
+            return Some(error.to_string());
+        }
         JournalError::Io { source, .. } => dir.fail_recovery(source, &error.to_string()),
         _ => dir.take_offline(&error.to_string()),
     }
+    None
 }
 
 /// Returns the error for a node without a usable log directory. The directories that have only lacked space are reset for

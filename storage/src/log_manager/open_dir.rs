@@ -9,13 +9,17 @@ use storage_types::LogConfig;
 
 use super::dir_names::{SubdirKind, classify};
 use super::lost::LostLog;
+use super::postponed::lacks_only_space;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS, RECOVERY_POINT_CHECKPOINT};
 use crate::files::clean_shutdown;
+use crate::files::damaged::JOURNAL_LOST_FILE;
+use crate::files::is_out_of_descriptors;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::isolate::isolated;
+use crate::journal::pending::ReplayView;
 use crate::recovery::OpenLogError;
 use crate::segment::SegmentError;
 use crate::threads::for_each;
@@ -26,6 +30,10 @@ pub(super) struct DirLoader<'a> {
     pub(super) lost: Vec<(TopicPartition, LostLog)>,
     /// Recovered logs are synced together once all are open.
     sync_later: bool,
+    /// The files after the journal's replay, if that waits for space.
+    replayed: Option<ReplayView>,
+    /// An earlier attempt has lacked space, and may have changed the files.
+    is_retry: bool,
     partitions: Vec<TopicPartition>,
     done: AtomicUsize,
     /// See [`RecoveryReport::has_lost_writes`].
@@ -46,7 +54,13 @@ impl ManagedDir {
         let fail = |error: &io::Error, action: &str| {
             self.log_dir().fail_recovery(error, &format!("{action} {}: {error}", path.display()));
         };
-        let entries = self.fs().list(path).inspect_err(|e| fail(e, "cannot list")).ok()?;
+        let replayed = self.awaits_replay().then(|| ReplayView::open(&self.context.fs, path));
+        let replayed = replayed
+            .transpose()
+            .inspect_err(|e| self.log_dir().take_offline(&e.to_string()))
+            .ok()?;
+        let fs = replayed.as_ref().map_or(&self.context.fs, |view| &view.fs);
+        let entries = fs.list(path).inspect_err(|e| fail(e, "cannot list")).ok()?;
         let mut partitions = Vec::new();
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             let subdir = path.join(&entry.name);
@@ -78,24 +92,43 @@ impl ManagedDir {
             tracing::info!(dir = %path.display(), "Recovering logs after an unclean shutdown");
             report.recovered_dirs.push(path.to_owned());
         }
-        Some(DirLoader {
-            dir: self,
-            lost,
-            sync_later: !self.is_clean && self.should_sync_filesystem(partitions.len()),
-            partitions,
-            done: AtomicUsize::new(0),
-            has_lost_writes: AtomicBool::new(false),
-        })
+        let sync_later = !self.is_clean && self.should_sync_filesystem(partitions.len());
+        Some(DirLoader { lost, sync_later, replayed, partitions, ..DirLoader::new(self) })
+    }
+
+    /// Opens a log whose recovery has waited for space. Returns `None` if it has become a stray.
+    pub(super) fn load_postponed(
+        &self,
+        partition: &TopicPartition,
+        config: &Arc<LogConfig>,
+        now_ms: i64,
+    ) -> Result<Option<LogEntry>, FailedLog> {
+        assert!(!self.awaits_replay(), "the journal is replayed before any log is opened");
+        DirLoader { is_retry: true, ..DirLoader::new(self) }.open_log(partition, config, now_ms)
     }
 
     /// Describes a log in this directory that is unavailable, but not damaged, and whose topic ID is unknown.
     pub(super) fn failed_log(&self, partition: &TopicPartition, reason: String) -> FailedLog {
         let path = self.path_of(partition);
-        FailedLog { path, reason, topic_id: None, is_damaged: false, dir: self.index }
+        let dir = self.index;
+        FailedLog { path, reason, topic_id: None, is_damaged: false, awaits_recovery: false, dir }
     }
 }
 
-impl DirLoader<'_> {
+impl<'a> DirLoader<'a> {
+    fn new(dir: &'a ManagedDir) -> Self {
+        Self {
+            dir,
+            lost: Vec::new(),
+            sync_later: false,
+            replayed: None,
+            is_retry: false,
+            partitions: Vec::new(),
+            done: AtomicUsize::new(0),
+            has_lost_writes: AtomicBool::new(false),
+        }
+    }
+
     /// Opens the logs of the directory. If it goes offline, the remaining ones are skipped.
     pub(super) fn run(
         &self,
@@ -143,22 +176,31 @@ impl DirLoader<'_> {
     ) -> Result<Option<LogEntry>, FailedLog> {
         let failed = |reason| self.dir.failed_log(partition, reason);
         let path = &self.dir.path_of(partition);
+        if let Some(replayed) = &self.replayed {
+            let topic_id = partition_metadata::read(&*replayed.fs, path).ok().flatten();
+            let failed = failed("the journal is replayed once the disk has space".to_owned());
+            return Err(FailedLog { topic_id, is_damaged: true, awaits_recovery: true, ..failed });
+        }
         let unusable = |error: io::Error| {
             let reason =
                 format!("cannot use the partition.metadata in {}: {error}", path.display());
-            self.dir.log_dir().fail_recovery(&error, &reason);
-            failed(reason)
+            self.postpone_or_fail(&error, failed(reason))
         };
         let topic_id = match partition_metadata::read(self.dir.fs(), path) {
             Ok(Some(topic_id)) => {
                 if self.may_be_unsynced(partition, Some(topic_id)) {
-                    partition_metadata::rewrite(self.dir.fs(), path, topic_id).map_err(unusable)?;
+                    partition_metadata::rewrite(self.dir.fs(), path, topic_id).map_err(
+                        |error| FailedLog { topic_id: Some(topic_id), ..unusable(error) },
+                    )?;
                 }
                 Some(topic_id)
             }
             Ok(None) | Err(PartitionMetadataError::Blank) => {
                 // A recovery point proves that the file was once fsynced, so it is missing for another reason.
-                if self.may_be_unsynced(partition, None) {
+                // A lost journal may have had the topic ID and acknowledged records, so that log is damaged instead.
+                if self.may_be_unsynced(partition, None)
+                    && !self.dir.fs().exists(&path.join(JOURNAL_LOST_FILE)).map_err(unusable)?
+                {
                     self.has_lost_writes.store(true, Ordering::Relaxed);
                     let renamed = self.dir.mark_stray_without_id(partition, path, now_ms);
                     return renamed.map(|()| None).map_err(|error| failed(error.to_string()));
@@ -177,11 +219,26 @@ impl DirLoader<'_> {
             }
         };
         self.recover(partition, topic_id, config, now_ms).map(Some).map_err(|error| {
-            if let Some(source) = io_error(&error) {
-                self.dir.log_dir().fail_recovery(source, &error.to_string());
+            let is_damaged = error.is_damage();
+            let failed = FailedLog { topic_id, is_damaged, ..failed(error.to_string()) };
+            match io_error(&error) {
+                Some(source) => self.postpone_or_fail(source, failed),
+                None => failed,
             }
-            FailedLog { topic_id, is_damaged: error.is_damage(), ..failed(error.to_string()) }
         })
+    }
+
+    /// Lets a log wait if `error` is temporary, and otherwise takes the directory offline.
+    fn postpone_or_fail(&self, error: &io::Error, failed: FailedLog) -> FailedLog {
+        let dir = self.dir.log_dir();
+        if lacks_only_space(dir, error) {
+            dir.set_full(true);
+            self.dir.space_shortage.get_or_init(|| failed.reason.clone());
+        } else if !self.is_retry || !is_out_of_descriptors(error) || dir.io().has_failed_fsync() {
+            dir.fail_recovery(error, &failed.reason);
+            return failed;
+        }
+        FailedLog { is_damaged: true, awaits_recovery: true, ..failed }
     }
 
     fn recover(
@@ -200,7 +257,7 @@ impl DirLoader<'_> {
         }
         let mut open = self.dir.recovery_params(partition, topic_id, config, now_ms);
         open.durable_end = open.durable_end.max(open.recovery_point);
-        open.clean_shutdown = self.dir.is_clean;
+        open.clean_shutdown = self.dir.is_clean && !self.is_retry;
         open.sync_later = self.sync_later;
         let (log, recovery) = crate::recovery::open(self.dir.context.clone(), &open)?;
         if let Some(topic_id) = topic_id {

@@ -20,10 +20,13 @@ impl ManagedDir {
     /// Purges the earlier log of `partition`, or leaves that to [`Self::retry_purges`].
     pub(super) fn purge_or_postpone(&self, partition: TopicPartition, topic_id: Uuid) {
         if !self.purge_earlier_log(&partition, topic_id) && self.is_online() {
-            tracing::warn!(
-                %partition, dir = %self.path().display(),
-                "A new log rejects appends until there is space to remove the offsets of an earlier log with its name"
-            );
+            // Before the replay, this concerns every new log, although most are in other directories.
+            if !self.awaits_replay() {
+                tracing::warn!(
+                    %partition, dir = %self.path().display(),
+                    "A new log rejects appends until there is space to remove the offsets of an earlier log with its name"
+                );
+            }
             self.log_dir().unpurged().lock().entry(partition).or_default().topic_id =
                 Some(topic_id);
         }
@@ -60,7 +63,7 @@ impl ManagedDir {
         if self.is_online() && self.has_unsynced_rename.swap(false, Ordering::SeqCst) {
             self.sync_entries();
         }
-        if !self.is_online() {
+        if !self.is_online() || self.awaits_replay() {
             return false;
         }
         if self.checkpoints_contain(partition) && !self.write_checkpoints() {
@@ -81,7 +84,8 @@ impl ManagedDir {
 
     /// Returns whether [`Self::purge_earlier_log`] may have work here. This does not wait for the disk.
     pub(super) fn may_need_purge(&self, partition: &TopicPartition, key: PartitionKey) -> bool {
-        self.checkpoints_may_contain(partition)
+        self.awaits_replay()
+            || self.checkpoints_may_contain(partition)
             || self.has_unsynced_rename.load(Ordering::SeqCst)
             || self.context.sync_queue.journal().is_some_and(|journal| journal.may_contain(key))
     }

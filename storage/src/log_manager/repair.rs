@@ -68,7 +68,8 @@ impl LogManager {
 
     /// Returns whether a damaged log is on a full or hung disk, so that [`LogManager::reopen_damaged`] has to wait.
     pub fn postpones_reopening(&self, partition: &TopicPartition) -> bool {
-        self.dir_of_damaged(partition).is_some_and(|dir| dir.log_dir().rejects_appends())
+        let dir = self.dir_of_damaged(partition);
+        dir.is_some_and(|dir| dir.log_dir().rejects_appends() || dir.awaits_replay())
     }
 
     /// Returns the checkpointed high watermark of a log for which [`LogManager::is_damaged`] is true. It is `None` for
@@ -109,6 +110,10 @@ impl LogManager {
     /// Fails on an I/O error, or if the log directory is hung.
     pub fn find_hole(&self, request: &Reopening) -> Result<Option<Hole>, ChangeError> {
         let Some(dir) = self.dir_of_damaged(&request.partition) else { return Ok(None) };
+        // The journal may have the missing bytes.
+        if self.awaits_recovery(&request.partition) {
+            return Ok(None);
+        }
         if dir.log_dir().is_hung() {
             return Err(ChangeError::DiskUnavailable);
         }
@@ -162,7 +167,13 @@ impl LogManager {
     fn reopen_now(&self, request: &Reopening) -> Result<bool, OpenLogError> {
         let Reopening { partition, topic_id, allowed_loss, .. } = request;
         let dir = self.dir_of_damaged(partition).filter(|_| !self.is_closed());
-        let Some(dir) = dir else { return Ok(false) };
+        let Some(dir) = dir.filter(|dir| !dir.awaits_replay()) else { return Ok(false) };
+        if self.awaits_recovery(partition) {
+            let is_open = self.recover_postponed(dir, request);
+            if is_open || self.awaits_recovery(partition) || !self.is_damaged(partition) {
+                return Ok(is_open);
+            }
+        }
         let path = dir.path_of(partition);
         let failed = |source| OpenLogError::Io { path: path.clone(), source };
         let moved_id = dir.complete_postponed_move(partition).map_err(|it| failed(it.source))?;

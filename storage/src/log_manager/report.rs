@@ -13,9 +13,11 @@ pub struct FailedLog {
     pub reason: String,
     /// `None` if the topic ID could not be read.
     pub topic_id: Option<Uuid>,
-    /// Its files are corrupt or missing, so another replica can repair it. This is also set for a moved log that awaits
-    /// space for its last rename.
+    /// Its files are corrupt or missing, so another replica can repair it. This is also set for a log that awaits
+    /// space for its recovery, or for the last rename of its move.
     pub is_damaged: bool,
+    /// Its recovery has lacked space, so its files may be intact.
+    pub(super) awaits_recovery: bool,
     /// The index of its log directory.
     pub(super) dir: usize,
 }

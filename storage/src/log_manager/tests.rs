@@ -15,6 +15,7 @@ mod many;
 mod moves;
 mod panics;
 mod pending;
+mod postponed;
 mod recreated;
 mod restarts;
 mod ticking;

@@ -56,6 +56,9 @@ impl ManagedDir {
     /// Runs the work that is due at `now`. `is_space_short` tells whether any directory needs space. This one may be on the
     /// same file system, and must then notice that it is full to free its deleted files.
     pub(super) fn tick(&self, now: ClockReading, is_space_short: bool) {
+        if catch_panic("the replay of the journal", || self.finish_replay()) != Some(true) {
+            return;
+        }
         let mut schedule = self.schedule.lock();
         let recovery_points = schedule.recovery_points.is_due(now.monotonic_ms);
         let log_starts = schedule.log_start_offsets.is_due(now.monotonic_ms);
