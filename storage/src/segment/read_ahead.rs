@@ -7,7 +7,8 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use protocol_codec::Offset;
@@ -23,9 +24,10 @@ const PREDICTIONS_MAX: usize = 1_024;
 /// A prediction lasts for this many ticks of one second. Later, its pages may have been evicted.
 pub(crate) const LIFETIME_TICKS: u32 = 3;
 
-/// The threads of one log directory. With several partitions, one verifies while another waits for the disk. With twelve
-/// partitions, a cold read is about 7 % faster with four threads than with one.
-const THREADS_MAX: usize = 4;
+/// The threads of one log directory. With several partitions, one verifies while another waits for the disk. They get at most
+/// half of the cores, because each step of a producer's commit would otherwise wait for the end of a time slice.
+static THREADS_MAX: LazyLock<usize> =
+    LazyLock::new(|| (available_parallelism().map_or(1, usize::from) / 2).clamp(1, 4));
 
 /// How long a thread waits for work before it exits.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
@@ -100,7 +102,7 @@ impl ReadAhead {
             Prediction { segment, positions, offset, truncations, tick, verification, result };
         queue.predictions.push_back(prediction);
         let waiting = || queue.predictions.iter().filter(|it| it.verification.is_some());
-        if has_work && queue.threads < THREADS_MAX && waiting().nth(queue.threads).is_some() {
+        if has_work && queue.threads < *THREADS_MAX && waiting().nth(queue.threads).is_some() {
             let shared = Arc::clone(&self.0);
             // Without a thread, readers verify their bytes themselves.
             queue.threads +=
