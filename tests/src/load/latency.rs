@@ -95,21 +95,24 @@ pub fn of_paced_writes(
     paced_writes(address, topic, per_second).take(count).collect()
 }
 
-/// Writes `per_second` single records with `acks=all`, and yields the seconds until each response. A write that had to
-/// wait for the previous one counts from the time at which it was due, so a stall affects all of them.
+/// Writes `per_second` records with `acks=all`, and yields the seconds until each is acknowledged. As in a real producer, the
+/// records that become due during a request share the next one. Each counts from the time at which it was due.
 pub fn paced_writes(address: &str, topic: &str, per_second: u32) -> impl Iterator<Item = f64> {
     let mut connection = Connection::open(address);
-    let frame = produce::frame(topic, 0, -1, &batches::plain(1, RECORD_BYTES));
     let start = Instant::now();
-    (1..).map(move |number: u32| {
-        let due = start + Duration::from_secs(1) / per_second * number;
-        let sent = due.checked_duration_since(Instant::now()).map_or(due, |wait| {
-            std::thread::sleep(wait);
-            Instant::now()
-        });
-        produce::base_offset(connection.call(&frame));
-        sent.elapsed().as_secs_f64()
-    })
+    let due = move |number: u32| start + Duration::from_secs(1) / per_second * number;
+    let mut next = 1;
+    let request = move || {
+        std::thread::sleep(due(next).saturating_duration_since(Instant::now()));
+        let sent = Instant::now();
+        let times: Vec<_> = (next..).map(due).take_while(|due| *due <= sent).collect();
+        next += times.len() as u32;
+        let batch = batches::plain(times.len(), RECORD_BYTES);
+        produce::base_offset(connection.call(&produce::frame(topic, 0, -1, &batch)));
+        let acknowledged = Instant::now();
+        times.into_iter().map(move |due| (acknowledged - due).as_secs_f64())
+    };
+    std::iter::repeat_with(request).flatten()
 }
 
 /// A producer that sends records at a fixed rate. It has one request in flight, and batches the records that become due
