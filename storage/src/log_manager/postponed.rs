@@ -8,6 +8,7 @@
 
 use std::io;
 
+use super::dir_names::is_future;
 use super::{LogManager, ManagedDir, Reopening};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::{LogDir, is_transient};
@@ -72,6 +73,14 @@ impl ManagedDir {
 }
 
 impl LogManager {
+    /// Returns whether a log counts as damaged only because its recovery, or the last rename of its move, has not run yet.
+    /// It may have committed records that all other replicas lack.
+    pub fn may_be_intact(&self, partition: &TopicPartition) -> bool {
+        let logs = self.logs.read();
+        let failed = logs.failed.get(partition);
+        failed.is_some_and(|it| it.is_damaged && (it.awaits_recovery || is_future(&it.path)))
+    }
+
     /// Returns whether startup had no space to find out if the log of `partition` is intact.
     pub(super) fn awaits_recovery(&self, partition: &TopicPartition) -> bool {
         self.logs.read().failed.get(partition).is_some_and(|failed| failed.awaits_recovery)

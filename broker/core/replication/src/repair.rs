@@ -38,7 +38,7 @@ pub enum Health {
 pub(crate) struct UnopenedLog {
     pub(crate) config: Arc<LogConfig>,
     pub(crate) step: PatchStep,
-    /// A full or hung disk has prevented the attempts to open the log as it is.
+    /// A full or hung disk, or a lack of file descriptors, has prevented the attempts to open the log as it is.
     pub(crate) is_postponed: bool,
 }
 

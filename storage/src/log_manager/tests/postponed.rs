@@ -42,6 +42,7 @@ fn start_waiting(machine: &Machine, full_path: &str) -> Arc<LogManager> {
     assert_eq!(report.failed[0].1.topic_id, Some(topic_id(1)));
     manager.tick(0);
     assert!(manager.postpones_reopening(&partition(0)) && !reopen(&manager, AllowedLoss::Tail));
+    assert!(manager.may_be_intact(&partition(0)));
     manager
 }
 
@@ -76,6 +77,7 @@ fn a_replay_resumes_once_there_is_space() {
 
         machine.faulty.heal();
         manager.tick(0);
+        assert!(manager.may_be_intact(&partition(0)), "the log is not recovered yet");
         assert!(reopen(&manager, allowed_loss), "{path}");
         let log = log_in_b(&manager, 0, 1).unwrap();
         assert_eq!(log.log_end_offset(), Offset(3));
@@ -167,7 +169,7 @@ fn a_new_log_without_a_topic_id_is_damaged_if_the_journal_is_lost() {
     journal.sync_data().unwrap();
     for _ in 0..2 {
         let (manager, _) = machine.start();
-        assert!(manager.is_damaged(&partition(0)));
+        assert!(manager.is_damaged(&partition(0)) && !manager.may_be_intact(&partition(0)));
         assert!(matches!(log_in_b(&manager, 0, 1), Err(CreateLogError::Failed { .. })));
         machine.crash(manager);
     }

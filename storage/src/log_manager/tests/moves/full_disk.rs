@@ -174,6 +174,7 @@ fn start_with_committed_move() -> (Machine, Arc<LogManager>, Records) {
     let (manager, _) = machine.start();
     assert_eq!(copies(&machine), ["/a-moved", "/b-future"]);
     assert!(manager.all_online() && manager.postpones_reopening(&partition(0)));
+    assert!(manager.may_be_intact(&partition(0)));
     assert!([A, B].into_iter().all(|assigned| open_log(&manager, assigned).is_err()));
     (machine, manager, expected)
 }

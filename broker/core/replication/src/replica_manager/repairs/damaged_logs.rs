@@ -63,7 +63,9 @@ impl ReplicaManager {
         } else {
             PatchStep::Exhausted(None)
         };
-        let is_postponed = was_postponed || self.logs.postpones_reopening(partition);
+        let may_be_intact = self.logs.may_be_intact(partition);
+        let is_postponed =
+            was_postponed || may_be_intact || self.logs.postpones_reopening(partition);
         if accepts_loss && is_postponed {
             tracing::warn!(
                 %partition,
@@ -73,8 +75,12 @@ impl ReplicaManager {
         }
         let new = UnopenedLog { config: config.clone(), step, is_postponed };
         let repairs = &self.shared.repairs;
+        // A recovery that has failed again, as for lack of file descriptors, must not be repeated at once.
+        let is_repeated = may_be_intact && repairs.unopened.lock().contains_key(partition);
         repairs.unopened.lock().entry(partition.clone()).or_insert(new).is_postponed = is_postponed;
-        repairs.wake.notify_one();
+        if !is_repeated {
+            repairs.wake.notify_one();
+        }
         None
     }
 

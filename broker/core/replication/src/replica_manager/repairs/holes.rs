@@ -13,6 +13,10 @@ pub(super) async fn patch_unopened_logs(node: &NodeContext, replicas: &ReplicaMa
     let repairs = &replicas.context().repairs;
     let unopened = repairs.unopened.lock().clone();
     for (name, log) in unopened.into_iter().take_while(|_| !node.is_draining()) {
+        // A search would find no hole and end the patching, so that elections would stop waiting for the log.
+        if replicas.logs().may_be_intact(&name) {
+            continue;
+        }
         if let Err(error) = patch(node, replicas, &name, log).await {
             tracing::warn!(partition = %name, %error, "Failed to repair a log");
         }
