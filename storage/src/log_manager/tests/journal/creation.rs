@@ -185,6 +185,32 @@ fn the_offline_tools_and_replay_restore_a_lost_directory() {
 }
 
 #[test]
+fn a_lost_directory_is_damaged_if_the_journal_has_only_some_of_its_records() {
+    // The missing record is at the end, or in a hole before a journaled one.
+    for has_hole in [false, true] {
+        let machine = roomy_machine(&["/a"]);
+        let manager = start_with_latest_format(&machine);
+        // The first log stays dirty, which keeps the first frame live.
+        let logs = journaled_logs(&manager, 2);
+        let queue = &logs[1].context().sync_queue;
+        let ack = append_acks_all(&logs[1], 1);
+        queue.run_pending_by(CommitPath::Segments);
+        assert_eq!(ack.try_recv(), Ok(Ok(2)));
+        if has_hole {
+            commit(&logs[1..]);
+        } else {
+            queue.write_durable_ends();
+        }
+        machine.crash(manager);
+        machine.mem.remove_dir_all(Path::new("/a/orders-1")).unwrap();
+
+        let (manager, _) = machine.start();
+        assert!(manager.get(&partition(0)).is_some());
+        assert!(manager.is_damaged(&partition(1)), "has_hole: {has_hole}");
+    }
+}
+
+#[test]
 fn replay_restores_nothing_that_was_removed() {
     let machine = roomy_machine(&["/a", "/b"]);
     let manager = start_with_latest_format(&machine);
