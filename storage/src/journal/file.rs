@@ -211,7 +211,8 @@ impl Journal {
         state: &mut JournalFile,
         slot: FrameAllocation,
     ) -> io::Result<()> {
-        let version = if self.is_overlap_allowed() { OVERLAPPING_VERSION } else { state.header.version };
+        let version =
+            if self.is_overlap_allowed() { OVERLAPPING_VERSION } else { state.header.version };
         let header = JournalHeader { version, is_open: true, ..state.header };
         if header != state.header {
             write_at(file, &header.encode(), 0).inspect_err(|_| {
