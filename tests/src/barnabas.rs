@@ -5,12 +5,13 @@ use crate::ports::free_port;
 use crate::process::Process;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 /// The configuration and directories of a test broker. They outlive the process, so that the node can be restarted.
 #[derive(Debug)]
 pub struct Node {
-    directory: TempDir,
+    directory: Arc<TempDir>,
     data: PathBuf,
     address: String,
     properties: Vec<(String, String)>,
@@ -23,6 +24,8 @@ pub struct Node {
 pub struct Barnabas {
     process: Process,
     address: String,
+    /// A test may drop its [`Node`] while the broker is running.
+    _directory: Arc<TempDir>,
 }
 
 impl Node {
@@ -35,7 +38,7 @@ impl Node {
         let data = directory.path().join("data");
         let address = format!("127.0.0.1:{}", free_port());
         let node = Self {
-            directory,
+            directory: Arc::new(directory),
             data,
             address,
             properties: Vec::new(),
@@ -174,6 +177,7 @@ impl Node {
         Barnabas {
             process: Process::start("barnabas", &mut command),
             address: self.address.clone(),
+            _directory: Arc::clone(&self.directory),
         }
     }
 
