@@ -49,7 +49,7 @@ fn evaluate_disk(broker: i32, disk: &Disk) -> Option<Finding> {
     if *is_offline {
         let message = format!(
             "log directory {path} on broker {broker} is offline after an I/O error or a lack of space at \
-             startup; check the broker's log, fix the disk or add space, and restart the broker"
+             startup; check the broker's log, then add space or fix the disk and restart the broker"
         );
         return Some(Finding::problem(Check::Disks, message));
     }
