@@ -63,7 +63,11 @@ fn is_retry(log: &Log, batch: &ValidatedBatch, original: &AppendInfo, limit: usi
     // The topic's timestamp type may have changed since the original.
     let has_client_times = is_create_time(batch) && stored.as_ref().is_none_or(is_create_time);
     match producer.record_timestamp(original.last_offset).filter(|_| has_client_times) {
-        Some(time_ms) => batch.has_timestamp_near(time_ms, RETRY_WINDOW_MS, limit).unwrap_or(false),
+        // A replica that has copied the original after its compaction knows only the timestamp of a remaining record.
+        Some(time_ms) if stored.is_some() => {
+            batch.has_timestamp_near(time_ms, RETRY_WINDOW_MS, limit).unwrap_or(false)
+        }
+        Some(time_ms) => time_ms.abs_diff(header.max_timestamp) <= RETRY_WINDOW_MS,
         None => !producer.is_idle(),
     }
 }
