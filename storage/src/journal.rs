@@ -122,6 +122,8 @@ pub struct JournalStartup {
     /// Number of segments replayed. `bytes_written` is the number of bytes that they lacked.
     pub segments: usize,
     pub bytes_written: u64,
+    /// The first segment of a new log was missing, so the log may lack records that came after its last frame.
+    pub has_recreated_logs: bool,
 }
 
 /// The journal of one log directory.
@@ -185,8 +187,8 @@ impl Journal {
                 .and_then(|()| file.sync_data())
                 .map_err(failed)?;
         }
-        let ReplayResult { ends, removed, frames, next_sequence, segments, bytes_written } =
-            replayed;
+        let ReplayResult { ends, removed, frames, next_sequence, .. } = replayed;
+        let ReplayResult { segments, bytes_written, has_recreated_logs, .. } = replayed;
         let durable_ends = ends.iter().map(|(_, end)| (end.key, end.durable_end)).collect();
         let journal = capacity.map(|capacity| {
             let share = fs.space(dir.path()).map_or(0, |space| space.total / DISK_SHARE);
@@ -209,7 +211,7 @@ impl Journal {
                 erasure_requests: Mutex::new(Some(next_sequence..=next_sequence)),
             })
         });
-        Ok(JournalStartup { journal, durable_ends, segments, bytes_written })
+        Ok(JournalStartup { journal, durable_ends, segments, bytes_written, has_recreated_logs })
     }
 
     pub(crate) fn dir(&self) -> &LogDir {

@@ -235,6 +235,8 @@ struct ManagedDir {
     is_clean: bool,
     /// Startup has set a corrupt journal aside.
     has_lost_journal: bool,
+    /// See [`crate::journal::JournalStartup::has_recreated_logs`].
+    has_recreated_logs: bool,
     /// The files were copied from a node that had not shut down.
     is_live_copy: bool,
     /// The durable end offsets that the journal recorded at the end of the previous run. It is unset while the replay waits for

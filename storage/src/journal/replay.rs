@@ -59,6 +59,7 @@ pub(super) struct ReplayResult {
     pub(super) next_sequence: u64,
     pub(super) segments: usize,
     pub(super) bytes_written: u64,
+    pub(super) has_recreated_logs: bool,
 }
 
 /// A frame's header and its position in the file.
@@ -172,6 +173,8 @@ pub(super) fn replay(
     let ReplayPlan { created, segments, ends, removed } =
         replay.plan(&frames, header.bytes_from)?;
     let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && fs.can_sync_all(dir.path());
+    let has_segment = |log: &PathBuf| fs.exists(&log.join(creation::FIRST_SEGMENT_FILE));
+    let has_recreated_logs = !created.keys().all(|log| has_segment(log).unwrap_or(false));
     replay.create_logs(dir, &created, !sync_all)?;
     // Make the creation, deletion or replacement of partition directories durable.
     fs.sync_dir(dir.path()).map_err(|error| replay.io_error(error))?;
@@ -188,6 +191,7 @@ pub(super) fn replay(
         next_sequence: live.end.max(header.bytes_from).max(1),
         segments: segments.len(),
         bytes_written,
+        has_recreated_logs,
     })
 }
 

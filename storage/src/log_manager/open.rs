@@ -106,8 +106,8 @@ impl LogManager {
         let opened =
             for_each(loaders.iter().collect(), dirs.len(), |it| it.run(config, now_ms, progress));
         assert_eq!(opened.len(), loaders.len(), "a thread panicked while loading a log directory");
-        report.has_lost_writes =
-            loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
+        report.has_lost_writes = dirs.iter().any(|dir| dir.has_recreated_logs)
+            || loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
         fail_unless_one_is_usable(&dirs);
 
         let mut logs = LogTable { counts: vec![0; dirs.len()], ..LogTable::default() };
@@ -223,6 +223,7 @@ impl ManagedDir {
             offline_reported: AtomicBool::new(false),
             has_latest_format: AtomicBool::new(false),
             has_lost_journal,
+            has_recreated_logs: started.has_recreated_logs,
             is_live_copy,
             durable_ends: if shortage.is_some() { OnceLock::new() } else { ends },
             space_shortage: shortage.map(OnceLock::from).unwrap_or_default(),

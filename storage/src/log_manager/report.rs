@@ -50,7 +50,7 @@ pub struct RecoveryReport {
     /// An empty log cannot prove that it never had records. The proof is an intact checkpoint of the recovery points from
     /// a clean shutdown, which lists every log that has records.
     pub may_hide_lost_logs: bool,
-    /// A log lacks data that was written but not fsynced: it was truncated, ends before its checkpointed high watermark,
+    /// A log lacks data that was written but not fsynced: it was truncated or recreated, ends before its checkpointed high watermark,
     /// or its topic ID is missing or differs from its checkpoint entries.
     pub has_lost_writes: bool,
     /// Logs that could not be opened.

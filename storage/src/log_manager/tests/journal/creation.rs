@@ -185,6 +185,20 @@ fn the_offline_tools_and_replay_restore_a_lost_directory() {
 }
 
 #[test]
+fn a_restart_is_lossless_only_if_replay_finds_the_files_of_the_new_logs() {
+    for is_removed in [false, true] {
+        let machine = roomy_machine(&["/a"]);
+        let manager = start_with_latest_format(&machine);
+        drop(journaled_logs(&manager, 2));
+        machine.crash(manager);
+        if is_removed {
+            machine.mem.remove_dir_all(Path::new("/a/orders-1")).unwrap();
+        }
+        assert_eq!(machine.start().1.has_lost_writes, is_removed);
+    }
+}
+
+#[test]
 fn a_lost_directory_is_damaged_if_the_journal_has_only_some_of_its_records() {
     // The missing record is at the end, or in a hole before a journaled one.
     for has_hole in [false, true] {
