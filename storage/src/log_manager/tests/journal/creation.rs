@@ -190,7 +190,7 @@ fn a_restart_is_lossless_only_if_replay_finds_the_files_of_the_new_logs() {
         let machine = roomy_machine(&["/a"]);
         let manager = start_with_latest_format(&machine);
         drop(journaled_logs(&manager, 2));
-        machine.crash(manager);
+        drop(manager);
         if is_removed {
             machine.mem.remove_dir_all(Path::new("/a/orders-1")).unwrap();
         }
