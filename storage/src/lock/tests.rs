@@ -34,7 +34,7 @@ fn every_way_to_wait_is_checked() {
     let waits: [&dyn Fn(); 7] = [
         &|| drop(mutex.lock()),
         &|| drop(io.lock()),
-        &|| drop(io.lock_another()),
+        &|| drop(shared.read_another()),
         &|| drop(io.lock_unless(|| false)),
         &|| drop(shared.read()),
         &|| drop(shared.write()),
