@@ -36,6 +36,7 @@ mod writer;
 pub use flush::CloseError;
 pub(crate) use maintenance::{FrozenLog, LoadedLog, Maintenance};
 pub use replica::DeleteRecordsError;
+pub(crate) use replica::on_start_checkpointed;
 
 use std::fmt;
 use std::ops::{Deref, Range};
@@ -135,46 +136,9 @@ impl Log {
         let state =
             LogState::new(Arc::clone(&active), Offset::ZERO, Offset::ZERO, DirState::Missing);
         let location = Location { context, segment_dir };
-        let log = Self::assemble(location, topic_partition, config.into(), vec![active], state);
+        let log = assemble(location, topic_partition, config.into(), vec![active], state);
         log.set_topic_id(topic_id);
         log
-    }
-
-    fn assemble(
-        location: Location,
-        topic_partition: TopicPartition,
-        config: Arc<LogConfig>,
-        segments: Vec<Arc<Segment>>,
-        mut state: LogState,
-    ) -> Arc<Self> {
-        let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-        if let Some(producers) = state.producers.allocated_mut() {
-            producers.on_high_watermark(state.commit.high_watermark());
-        }
-        state.counted_producers =
-            CountedProducers::new(&location.context.producer_count, state.producers.len());
-        Arc::new_cyclic(|this| Self {
-            this: Weak::clone(this),
-            topic_partition,
-            topic_id: OnceLock::new(),
-            location: LogLocation::new(location),
-            config: ArcSwap::new(config),
-            view: AtomicView::new(ReplicationView::default()),
-            segments: ArcSwap::from_pointee(segments),
-            offsets: PublishedOffsets::new(&state),
-            start: LogStart::new(start),
-            first_dirty_offset: FirstDirtyOffset::default(),
-            lifecycle: Lifecycle::default(),
-            is_changed: AtomicBool::new(false),
-            queue_state: QueueState::default(),
-            deleted_files: DeletedFiles::default(),
-            checkpoint: Mutex::default(),
-            maintenance_lock: IoMutex::new(()),
-            sync_lock: RwLock::new(()),
-            file_lock: IoMutex::new(()),
-            state: IoMutex::new(state),
-            waiters: Mutex::default(),
-        })
     }
 
     /// Returns the topic and partition.
@@ -585,4 +549,41 @@ impl fmt::Debug for Log {
             .field("lifecycle", &self.lifecycle)
             .finish_non_exhaustive()
     }
+}
+
+fn assemble(
+    location: Location,
+    topic_partition: TopicPartition,
+    config: Arc<LogConfig>,
+    segments: Vec<Arc<Segment>>,
+    mut state: LogState,
+) -> Arc<Log> {
+    let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
+    if let Some(producers) = state.producers.allocated_mut() {
+        producers.on_high_watermark(state.commit.high_watermark());
+    }
+    state.counted_producers =
+        CountedProducers::new(&location.context.producer_count, state.producers.len());
+    Arc::new_cyclic(|this| Log {
+        this: Weak::clone(this),
+        topic_partition,
+        topic_id: OnceLock::new(),
+        location: LogLocation::new(location),
+        config: ArcSwap::new(config),
+        view: AtomicView::new(ReplicationView::default()),
+        segments: ArcSwap::from_pointee(segments),
+        offsets: PublishedOffsets::new(&state),
+        start: LogStart::new(start),
+        first_dirty_offset: FirstDirtyOffset::default(),
+        lifecycle: Lifecycle::default(),
+        is_changed: AtomicBool::new(false),
+        queue_state: QueueState::default(),
+        deleted_files: DeletedFiles::default(),
+        checkpoint: Mutex::default(),
+        maintenance_lock: IoMutex::new(()),
+        sync_lock: RwLock::new(()),
+        file_lock: IoMutex::new(()),
+        state: IoMutex::new(state),
+        waiters: Mutex::default(),
+    })
 }

@@ -12,16 +12,12 @@
 use std::mem;
 use std::sync::Arc;
 
-use super::policy::{CommitPath, CommitSummary, SEGMENTS_MAX};
+use super::policy::{CommitPath, CommitSummary, LOG_BYTES_MAX, SEGMENTS_MAX};
 use super::segments::SegmentSyncs;
 use super::target::{CommitOutcome, CommitPlan, SyncTarget};
 use crate::fs::read_exact_at;
 use crate::journal::{CommitError, DirtyRange, Frame, Journal, UnsyncedFrame};
 use crate::log_state::waiters::Notifications;
-
-/// A log with more new bytes is flushed on its own. Cloud volumes count up to 256 KiB as one operation, so from about
-/// half of that on, a second copy costs more than an fsync.
-pub(super) const LOG_BYTES_MAX: u64 = 128 << 10;
 
 /// Maximum total size of one commit. A default producer has up to five requests of 1 MiB in flight.
 const GROUP_BYTES_MAX: u64 = 6 << 20;

@@ -14,9 +14,11 @@
 
 use std::time::Duration;
 
-use super::group::LOG_BYTES_MAX;
 use crate::journal::OVERLAPPING_FRAMES_MAX;
 
+/// A log with more new bytes is flushed on its own. Cloud volumes count up to 256 KiB as one operation, so from about
+/// half of that on, a second copy costs more than an fsync.
+pub(super) const LOG_BYTES_MAX: u64 = 128 << 10;
 /// The segments are used if each log has more bytes in flight on average. These are 2.5 full batches of a Java producer.
 const SEGMENT_BYTES_MIN: f64 = 40_960.0;
 /// A commit of up to this size waits for the disk's latency rather than for its bandwidth.

@@ -7,7 +7,7 @@ use std::time::Instant;
 use super::commits::RunningCommit;
 use super::deferred_wakes::with_deferred_wakes;
 use super::group::{self, GroupCommit};
-use super::policy::CommitPath;
+use super::policy::{CommitPath, LOG_BYTES_MAX};
 use super::segments::SegmentSyncs;
 use super::target::{CommitOutcome, SyncState, SyncTarget};
 use super::{QueueGuard, SyncQueue};
@@ -23,7 +23,9 @@ impl SyncQueue {
         wait: bool,
         path: Option<CommitPath>,
     ) -> QueueGuard<'a> {
-        let journal = self.journal().expect("only a queue with a journal has logs to commit");
+        let Some(journal) = self.journal() else {
+            unreachable!("only a queue with a journal has logs to commit")
+        };
         let logs = queue.take_commit_group();
         let start = Instant::now();
         let running = queue.commits.begin(start);
@@ -42,7 +44,7 @@ impl SyncQueue {
         if is_overlapping {
             self.end_writing(&running, &mut commit);
         }
-        let is_small = commit.summary.bytes <= group::LOG_BYTES_MAX;
+        let is_small = commit.summary.bytes <= LOG_BYTES_MAX;
         let urgent = is_small.then(|| journal.dir().io().start_urgent_sync());
         or_fail(journal, &logs, || commit.finish());
         drop(urgent);

@@ -361,6 +361,11 @@ impl LogDir {
     }
 }
 
+/// Returns whether a recovery may be repeated after `error`, once there is space.
+pub(crate) fn lacks_only_space(dir: &LogDir, error: &io::Error) -> bool {
+    is_out_of_space(error) && !dir.io().has_failed_fsync()
+}
+
 /// Returns whether `error` does not indicate a failed disk, so that a retry may succeed.
 pub(crate) fn is_transient(error: &io::Error) -> bool {
     is_out_of_space(error) || is_out_of_descriptors(error)

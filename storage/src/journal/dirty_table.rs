@@ -162,7 +162,9 @@ impl DirtyTable {
         };
         let notes = keys.into_iter().filter_map(note).collect();
         let sequence = self.next_sequence;
-        let unsynced = u8::try_from(sequence - self.first_unsynced).expect("few frames overlap");
+        let Ok(unsynced) = u8::try_from(sequence - self.first_unsynced) else {
+            unreachable!("the descriptors limit the frames that overlap")
+        };
         FrameDraft { order: FrameOrder { sequence, tail, unsynced }, notes }
     }
 

@@ -56,12 +56,6 @@ impl Log {
         }
     }
 
-    /// Waits for the running commits or the running flush, and excludes new ones.
-    #[track_caller]
-    pub(super) fn exclude_syncs(&self) -> RwLockWriteGuard<'_, (), rank::LogSync> {
-        lock_exclusive(&self.sync_lock)
-    }
-
     /// Fsyncs the log's own files on the calling thread, making all earlier appends durable. Journal replay no longer
     /// creates those files afterwards, so they may be moved.
     ///
@@ -104,7 +98,7 @@ impl Log {
     /// the log is already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
     pub(crate) fn begin_close(&self) -> Result<Option<FlushPlan>, CloseError> {
         let _maintenance = self.maintenance_lock.lock();
-        let _no_sync = self.exclude_syncs();
+        let _no_sync = exclude_syncs(self);
         self.check_writable().map_err(NotDurable::from)?;
         let mut writer = Writer::lock(self);
         if self.lifecycle.advance(Stage::Closed) == Stage::Closed {
@@ -136,7 +130,7 @@ impl Log {
     pub(crate) fn mark_deleted(&self) {
         {
             let _maintenance = self.maintenance_lock.lock();
-            let _no_sync = self.exclude_syncs();
+            let _no_sync = exclude_syncs(self);
             abandon_creation(self);
             let writer = Writer::lock(self);
             self.lifecycle.advance(Stage::Deleted);
@@ -254,7 +248,7 @@ impl SyncTarget for Log {
 
     /// Runs steps 1 to 3 of a [flush](self).
     fn flush_records(&self) -> Result<SyncPoint, NotDurable> {
-        let sync_guard = self.exclude_syncs();
+        let sync_guard = exclude_syncs(self);
         let file_guard = self.file_lock.lock();
         self.check_writable()?;
         // Read this before the log's state: the fsync does not cover later frames.
@@ -381,6 +375,12 @@ impl SyncTarget for Log {
     }
 }
 
+/// Waits for the running commits or the running flush, and excludes new ones.
+#[track_caller]
+pub(super) fn exclude_syncs(log: &Log) -> RwLockWriteGuard<'_, (), rank::LogSync> {
+    lock_exclusive(&log.sync_lock)
+}
+
 /// Fsyncs `segments` and the names that `plan` covers. The caller holds `file_lock`.
 fn sync_files(log: &Log, segments: &[Arc<Segment>], plan: &FlushPlan) -> Result<(), SyncError> {
     log.files().sync(segments, plan, &|error| on_sync_error(log, error))?;
@@ -406,7 +406,7 @@ pub(super) fn revoke_creation(log: &Log) -> Result<(), Unwritable> {
     if !is_dir_journaled(log) && !journal.may_recreate(key) {
         return Ok(());
     }
-    let _no_sync = log.exclude_syncs();
+    let _no_sync = exclude_syncs(log);
     if is_dir_journaled(log) {
         let _file_guard = log.file_lock.lock();
         log.check_writable()?;

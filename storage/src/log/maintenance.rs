@@ -16,10 +16,10 @@ use std::{io, slice};
 use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use storage_types::LogConfig;
 
-use super::Log;
-use super::flush::{check_sync, invalidate_replaced, retire, revoke_creation};
+use super::flush::{check_sync, exclude_syncs, invalidate_replaced, retire, revoke_creation};
 use super::replica::make_start_durable;
 use super::writer::{Writer, snapshot_of};
+use super::{Log, assemble};
 use crate::files::damaged;
 use crate::files::names::{CLEANED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX};
 use crate::leader_epoch_cache::LeaderEpochCache;
@@ -73,13 +73,8 @@ pub(crate) struct LoadedLog {
 impl LoadedLog {
     /// Builds the log, and applies its start offsets.
     pub(crate) fn into_log(self) -> Result<Arc<Log>, ChangeError> {
-        let log = Log::assemble(
-            self.location,
-            self.topic_partition,
-            self.config,
-            self.segments,
-            self.state,
-        );
+        let log =
+            assemble(self.location, self.topic_partition, self.config, self.segments, self.state);
         let offset = self.log_start_offset;
         if offset > log.log_end_offset() {
             let restart =
@@ -199,7 +194,7 @@ impl<'a> Maintenance<'a> {
             files.persist_producers(old, &next)?;
         }
 
-        let no_sync = log.exclude_syncs();
+        let no_sync = exclude_syncs(log);
         let mut writer = Writer::to_write(log)?;
         writer.advance_start(next.base_offset());
         writer.set_segments(log.segments.load().split_at(count).1.to_vec());
@@ -372,7 +367,7 @@ impl<'a> Maintenance<'a> {
             segment.make_aborted_writable().map_err(|error| segment.io_error(error))?;
         }
         // Journal replay must not write bytes of the old segments into the new one.
-        let no_sync = log.exclude_syncs();
+        let no_sync = exclude_syncs(log);
         invalidate_replaced(log, last.base_offset() + 1)?;
         drop(no_sync);
         let failed = |error| files.postponed(REPLACE, error);
@@ -567,7 +562,7 @@ impl<'a> Maintenance<'a> {
     /// Blocks all changes of the log, so that it can switch to one of the log directories `contexts`.
     pub(crate) fn freeze(self, contexts: &[Arc<LogContext>]) -> Result<FrozenLog<'a>, Unwritable> {
         let log = self.log;
-        let no_sync = log.exclude_syncs();
+        let no_sync = exclude_syncs(log);
         let file_guard = log.file_lock.lock();
         let writer = Writer::to_write(log)?;
         Ok(FrozenLog::new(log, contexts, writer, (no_sync, file_guard, self._guard)))

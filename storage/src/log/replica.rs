@@ -146,11 +146,6 @@ impl Log {
         Ok(self.log_start_offset())
     }
 
-    /// Records that the checkpoint has the start offset `offset`.
-    pub(crate) fn on_start_checkpointed(&self, offset: Offset) {
-        make_start_durable(self, |offsets| offsets.on_checkpointed(offset));
-    }
-
     /// Sets the committed remote range. It performs no I/O, and does not wait for a hung directory.
     pub fn set_remote(self: &Arc<Self>, range: Option<RemoteRange>) {
         let previous = self.remote();
@@ -182,6 +177,11 @@ impl Log {
         writer.restored_epochs_start = writer.epochs_start();
         writer.durability.mark_epochs_changed();
     }
+}
+
+/// Records that the checkpoint has the start offset `offset`.
+pub(crate) fn on_start_checkpointed(log: &Log, offset: Offset) {
+    make_start_durable(log, |offsets| offsets.on_checkpointed(offset));
 }
 
 fn apply_committed(log: &Log, mut writer: Writer<'_>, limit: CommitLimit) {

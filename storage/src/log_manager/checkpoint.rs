@@ -140,7 +140,7 @@ impl ManagedDir {
             Some(start)
         });
         if is_written {
-            listed.iter().for_each(|(log, start)| log.on_start_checkpointed(*start));
+            listed.iter().for_each(|(log, start)| crate::log::on_start_checkpointed(log, *start));
         }
         is_written
     }

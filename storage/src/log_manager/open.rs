@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use super::moves::{Mover, complete_committed_moves};
 use super::open_dir::OpenedLog;
-use super::postponed::{fail_unless_one_is_usable, lacks_only_space, log_replay};
+use super::postponed::{fail_unless_one_is_usable, log_replay};
 use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
@@ -21,7 +21,7 @@ use super::{
     LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir, SharedState, copy_location,
 };
 use crate::commit::{SyncQueue, SyncThreads};
-use crate::data_dirs::log_dir::LogDir;
+use crate::data_dirs::log_dir::{LogDir, lacks_only_space};
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::files::clean_shutdown;
 use crate::fs::{Fs, WatchedFs};

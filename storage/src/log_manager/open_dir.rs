@@ -9,10 +9,10 @@ use storage_types::LogConfig;
 
 use super::dir_names::{SubdirKind, classify};
 use super::lost::LostLog;
-use super::postponed::lacks_only_space;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
+use crate::data_dirs::log_dir::lacks_only_space;
 use crate::files::checkpoint::offsets::{self, OFFSET_CHECKPOINTS, RECOVERY_POINT_CHECKPOINT};
 use crate::files::clean_shutdown;
 use crate::files::damaged::JOURNAL_LOST_FILE;

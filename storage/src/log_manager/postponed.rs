@@ -6,20 +6,12 @@
 //!
 //! A late replay closes the journal, and the logs fsync their own files until the next startup.
 
-use std::io;
-
 use super::dir_names::is_future;
 use super::{LogManager, ManagedDir, Reopening};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::{LogDir, is_transient};
 use crate::data_dirs::reserve;
-use crate::fs::is_out_of_space;
 use crate::journal::{Journal, JournalError, JournalStartup};
-
-/// Returns whether a recovery may be repeated after `error`, once there is space.
-pub(super) fn lacks_only_space(dir: &LogDir, error: &io::Error) -> bool {
-    is_out_of_space(error) && !dir.io().has_failed_fsync()
-}
 
 pub(super) fn log_replay(dir: &LogDir, started: &JournalStartup) {
     if started.segments > 0 {

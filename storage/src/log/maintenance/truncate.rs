@@ -9,7 +9,7 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use crate::lock::{MutexGuard, rank};
-use crate::log::flush::invalidate_journal;
+use crate::log::flush::{exclude_syncs, invalidate_journal};
 use crate::log::writer::Writer;
 use crate::log::{Log, Maintenance};
 use crate::log_state::checkpoint::CheckpointState;
@@ -23,7 +23,7 @@ impl Maintenance<'_> {
     pub(super) fn truncate(&self, offset: Offset, epoch: LeaderEpoch) -> Result<bool, ChangeError> {
         let log = self.log;
         let files = self.log.files();
-        let _no_sync = log.exclude_syncs();
+        let _no_sync = exclude_syncs(log);
         if !self.is_longer_than(offset, epoch)? {
             return Ok(false);
         }
@@ -74,7 +74,7 @@ impl Maintenance<'_> {
         let log = self.log;
         let files = self.log.files();
         let Restart { offset, lost_from, leader_epoch, inherited } = restart;
-        let _no_sync = log.exclude_syncs();
+        let _no_sync = exclude_syncs(log);
         drop(self.follower(leader_epoch)?);
         self.lower_recovery_point(Offset::ZERO)?;
         // The log may restart below segments that retention has deleted, so their entries must go too.

@@ -345,7 +345,7 @@ fn retention_waits_for_running_fsync() {
     for number in 0..6 {
         append(&log, &batch(2, number * 100));
     }
-    let syncing = log.exclude_syncs();
+    let syncing = flush::exclude_syncs(&log);
     let plan = Writer::lock(&log).begin_flush();
     let (done, is_done) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {

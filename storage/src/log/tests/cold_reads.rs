@@ -148,7 +148,7 @@ fn a_wait_for_another_flush_is_a_long_call() {
     let log = disk.create();
     append(&log, &batch(3, 0));
     log.flush().unwrap();
-    flush_behind(&log, log.exclude_syncs());
+    flush_behind(&log, flush::exclude_syncs(&log));
     flush_behind(&log, log.file_lock.lock());
     flush_behind(&log, log.maintenance_lock.lock());
 }
