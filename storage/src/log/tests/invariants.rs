@@ -40,13 +40,15 @@ fn a_wrong_high_watermark_is_not_published() {
 
 #[test]
 fn a_wrong_durable_end_is_not_published() {
-    for wrong in [1, 3] {
-        let (_disk, log) = expired_log();
-        let mut end = Writer::lock(&log).begin_flush().end;
-        end.offset = Offset(wrong);
-        log.end_sync(end).call(log.topic_partition());
-        assert_stopped(&log, "durable end offset");
-    }
+    let (_disk, log) = expired_log();
+    let mut end = Writer::lock(&log).begin_flush().end;
+    // Overlapping commits can publish in any order.
+    end.offset = Offset(1);
+    log.end_sync(end).call(log.topic_partition());
+    assert!(log.durable_end() == Offset(2) && log.failure().is_none());
+    end.offset = Offset(3);
+    log.end_sync(end).call(log.topic_partition());
+    assert_stopped(&log, "durable end offset");
 }
 
 #[test]

@@ -138,11 +138,13 @@ async fn a_replica_reports_its_fsync_time_only_if_its_config_allows_a_slow_repli
     let logs = open_logs();
     let partition = lead(&logs);
     let log = partition.log().unwrap();
-    append_one_record(log);
-    log.request_sync();
-    log.context().sync_queue.run_pending();
-    let fsync =
-        || LogConfig { durability: broker_config::Durability::Fsync, ..LogConfig::default() };
+    // The first write fsyncs the log's own files, and only group commits are timed.
+    for _ in 0..2 {
+        append_one_record(log);
+        log.request_sync();
+        log.context().sync_queue.run_pending();
+    }
+    let fsync = || LogConfig { durability: Durability::Fsync, ..LogConfig::default() };
     for (config, is_reported) in [
         (fsync(), true),
         (LogConfig { flush_messages: 1, ..fsync() }, false),
