@@ -85,8 +85,8 @@ pub struct PartitionRegistration {
     /// An upper bound for the number of events in which the partition has lost committed records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub possible_losses: i32,
-    /// A [holder](Self::is_holder) that has received the committed records, but may not have fsynced them. See "Slow
-    /// replicas" in docs/internals/cluster.md.
+    /// A [holder](Self::is_holder) that has received the committed records, but may not have fsynced them. See
+    /// docs/internals/cluster.md#slow-replicas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub slow_replica: Option<BrokerId>,
 }

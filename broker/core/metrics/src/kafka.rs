@@ -94,7 +94,7 @@ pub fn group_commits(out: &mut Exposition, path: &Path, totals: CommitTotals) {
     let help = "The time for which group commits waited for the disk.";
     let seconds = totals.duration.as_secs_f64();
     out.float_counter("barnabas_log_directory_commit_seconds_total", help, &labels, seconds);
-    let help = "The part of that time in which no other group commit could begin.";
+    let help = "The time for which group commits kept the next one from beginning.";
     let seconds = totals.serial_duration.as_secs_f64();
     out.float_counter("barnabas_log_directory_commit_busy_seconds_total", help, &labels, seconds);
     let help = "Bytes that group commits have made durable.";
