@@ -167,7 +167,11 @@ fn a_failover_with_a_coordinator_of_the_previous_release_names_a_remedy_that_wor
     sources.set("primary", &source.bootstrap(), &[]);
     let one_replica = ("offsets.topic.replication.factor", "1");
     let mut standby = Cluster::new(&[(CONFIG_DIR_KEY, sources.dir()), one_replica]);
-    standby.set_binary(3, &PREVIOUS_BINARY);
+    // A cluster that this release forms has a level of `barnabas.version` that the previous one refuses.
+    NODES.into_iter().for_each(|id| standby.set_binary(id, &PREVIOUS_BINARY));
+    standby.start_all();
+    standby.stop_together(&NODES);
+    [1, 2].into_iter().for_each(|id| standby.set_binary(id, &barnabas_binary()));
     standby.start_all();
     let address = standby.bootstrap_of(1);
     create_topic_on(&mut Client::connect(&address), "__consumer_offsets", &[3]);
